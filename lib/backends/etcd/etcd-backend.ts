@@ -3,6 +3,7 @@ import { ConsensusBackend, type AdminOperations } from '../shared/consensus-back
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
+import type { DocumentLink } from '../../spi/document-link.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -18,6 +19,8 @@ import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { PendingReleases } from '../shared/pending-releases.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
 import { isRejection, ServerError } from './client/etcd-failure.js';
+import { collectionPrefix } from './documents/document-format.js';
+import { EtcdDocumentCollection, type DocumentHost } from './documents/etcd-document-collection.js';
 import { isConfigurationError, toBackendError } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
 import { PiggybackedRelease } from './piggybacked-release.js';
@@ -111,6 +114,17 @@ export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBa
       }
     });
     return piggyback ? response.finally(() => piggyback.end()) : response;
+  }
+
+  link(): DocumentLink {
+    const host: DocumentHost = {
+      runtime: () => this.runtime?.documents,
+      execute: (what, work) => this.execute(what, ({ documents }) => work(documents)),
+    };
+    return {
+      kind: 'documents',
+      collection: (name) => new EtcdDocumentCollection(collectionPrefix(this.settings.folder, name), host),
+    };
   }
 
   protected disconnect(runtime: EtcdRuntime): Promise<void> {

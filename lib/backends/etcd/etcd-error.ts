@@ -14,6 +14,8 @@ function remedyOf(failure: EtcdFailure, folder: string): string {
     return ': the cluster has lost its quorum or is electing a leader';
   if (failure.matches(ServerError.learner)) return ': pass the address of a running voting member to etcd()';
   if (failure.matches(ServerError.tooManyOps)) return ': start etcd with a --max-txn-ops of at least 4';
+  if (failure.matches(ServerError.tooLarge))
+    return ': start etcd with a --max-request-bytes of at least 1572864, the default';
   if (failure.matches(ServerError.corrupt)) return ': replace the member that `etcdctl alarm list` names';
   return '';
 }

@@ -1,7 +1,12 @@
 /** Assembles and shuts down the components of a running etcd backend. */
 import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../spi/lock-backend.js';
 import { EtcdClient } from './client/etcd-client.js';
+import { readHttpDate } from './client/http-date.js';
 import { Watcher } from './client/watcher.js';
+import { CompactionCheck } from './documents/compaction-check.js';
+import { DocumentReader } from './documents/document-reader.js';
+import type { DocumentRuntime } from './documents/etcd-document-collection.js';
+import { ServerClock, type TimeSource } from './documents/server-clock.js';
 import { EntryNames } from './entry.js';
 import { rollbackWarning } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
@@ -27,6 +32,7 @@ export class EtcdRuntime {
     readonly registry: EtcdClaimRegistry,
     readonly grantManager: GrantManager,
     readonly admin: LockAdmin,
+    readonly documents: DocumentRuntime,
   ) {}
 
   /** Connects, and verifies the server and the user's privileges. */
@@ -60,6 +66,10 @@ export class EtcdRuntime {
       client.onInterruption = () => reconciler.recover();
       client.onRollback = (from, to) => context.warn?.(rollbackWarning(from, to));
       const grantManager = new GrantManager(queues, registry, reconciler);
+      const timeSource: TimeSource = {
+        addresses: () => [...new Set([client.member.address, ...addresses])],
+        read: (address, signal) => readHttpDate(address, tls, clock, signal),
+      };
       return new EtcdRuntime(
         client,
         watcher,
@@ -68,6 +78,13 @@ export class EtcdRuntime {
         registry,
         grantManager,
         new LockAdmin(queues, registry),
+        {
+          client,
+          watcher,
+          reader: new DocumentReader(client),
+          serverClock: new ServerClock(timeSource, context),
+          compaction: new CompactionCheck(client, context),
+        },
       );
     } catch (error) {
       leases.stopKeepAlive();
@@ -88,6 +105,7 @@ export class EtcdRuntime {
   async stop(): Promise<void> {
     this.reconciler.close();
     await this.registry.shutdown();
+    this.documents.serverClock.close();
     this.watcher.close();
     this.client.close();
   }

@@ -28,13 +28,18 @@ export class EtcdProxyConnection extends ProxyConnection {
   private readonly pendingTraps = new Map<number, Trap>();
   /** The ids of the watch streams. */
   private readonly watches = new Set<number>();
+  /** The connection reads the server's clock with HTTP/1.1, and has no frames. */
+  private isHttp1: boolean | undefined;
 
   protected onRequest(chunk: Buffer): void {
-    for (const frame of this.requestFrames.push(chunk)) if (frame[3] === DATA) this.expect(frame);
+    this.isHttp1 ??= chunk.toString('latin1', 0, 4) === 'GET ';
+    if (!this.isHttp1)
+      for (const frame of this.requestFrames.push(chunk)) if (frame[3] === DATA) this.expect(frame);
     this.requests.send(chunk);
   }
 
   protected onReply(chunk: Buffer): void {
+    if (this.isHttp1) return this.replies.send(chunk);
     for (const frame of this.replyFrames.push(chunk)) {
       const stream = streamOf(frame);
       if (this.watches.has(stream) && this.proxy.dropsNotifications && frame[3] === DATA) {

@@ -15,6 +15,9 @@ export const ServerError = {
   learner: 'rpc not supported for learner',
   tooManyOps: 'too many operations in txn request',
   corrupt: 'corrupt cluster',
+  /** The revision was compacted, or lies in the future. */
+  noRevision: 'required revision',
+  tooLarge: 'request is too large',
 } as const;
 
 // The lists follow etcd's api/v3rpc/rpctypes/error.go and server/auth/store.go. Any other error, such as a
@@ -44,10 +47,10 @@ const REJECTED = [
   'lease is provided',
   'duplicate key given',
   'invalid sort option',
-  'required revision',
+  ServerError.noRevision,
   'lease already exists',
   'too large lease TTL',
-  'request is too large',
+  ServerError.tooLarge,
 ];
 /** Rejections by one member, before it proposes the request. */
 const REJECTED_BY_MEMBER = [
@@ -64,6 +67,8 @@ const REJECTED_BY_MEMBER = [
 const UNKNOWN_ON_HEALTHY_MEMBER = [ServerError.noSpace, ServerError.newLeader];
 /** The gRPC client's messages for requests that were never sent. */
 const UNSENT = /^(\S+ )?(No connection established|Name resolution failed)/;
+/** The server's gRPC layer rejects a request that is far above `--max-request-bytes` before etcd sees it. */
+const OVERSIZED = 'grpc: received message larger than max';
 /** Some releases pass errors of the auth store on untranslated. */
 const FROM_SERVER = /^(etcdserver|auth): /;
 
@@ -93,6 +98,8 @@ export class EtcdFailure extends Error {
     if (error instanceof EtcdFailure) return error;
     const raw = (error as { readonly details?: unknown }).details;
     const details = typeof raw === 'string' && raw !== '' ? raw : errorMessage(error);
+    if (details.startsWith(OVERSIZED))
+      return new EtcdFailure(ServerError.tooLarge, true, false, { cause: error });
     if (!FROM_SERVER.test(details)) {
       const isUnsent = UNSENT.test(details);
       return new EtcdFailure(simplify(details), isUnsent, true, { cause: error });

@@ -1,5 +1,5 @@
 /**
- * The subset of etcd's `rpc.proto` that locks need, with the original field numbers. Other fields are skipped when
+ * The subset of etcd's `rpc.proto` that this backend needs, with the original field numbers. Other fields are skipped when
  * decoding. Keys and values are bytes in etcd and strings here.
  */
 
@@ -28,6 +28,8 @@ export interface RangeRequest {
   /** The exclusive end of the range. Omit it to read one key. */
   readonly rangeEnd?: string;
   readonly limit?: number | undefined;
+  /** Reads a past revision, unless it was compacted. */
+  readonly revision?: Long;
   readonly sortOrder?: 'ASCEND' | 'DESCEND' | undefined;
   readonly sortTarget?: 'KEY' | 'CREATE';
   readonly keysOnly?: boolean;
@@ -68,6 +70,7 @@ export type Compare = { readonly key: string; readonly rangeEnd?: string } & (
   | { readonly target: 'CREATE'; readonly createRevision: Long }
   | { readonly target: 'MOD'; readonly modRevision: Long }
   | { readonly target: 'LEASE'; readonly lease: Long }
+  | { readonly target: 'VALUE'; readonly result: 'GREATER' | 'LESS'; readonly value: string }
 );
 
 export interface TxnRequest {
@@ -175,6 +178,7 @@ export const SCHEMA = {
       nested: {
         SortOrder: numbered('NONE', 'ASCEND', 'DESCEND'),
         SortTarget: numbered('KEY', 'VERSION', 'CREATE'),
+        CompareResult: numbered('EQUAL', 'GREATER', 'LESS'),
         CompareTarget: numbered('VERSION', 'CREATE', 'MOD', 'VALUE', 'LEASE'),
         FilterType: numbered('NOPUT', 'NODELETE'),
         AlarmAction: numbered('GET', 'ACTIVATE', 'DEACTIVATE'),
@@ -193,6 +197,7 @@ export const SCHEMA = {
           key: ['string', 1],
           rangeEnd: ['string', 2],
           limit: ['int64', 3],
+          revision: ['int64', 4],
           sortOrder: ['SortOrder', 5],
           sortTarget: ['SortTarget', 6],
           keysOnly: ['bool', 8],
@@ -233,14 +238,16 @@ export const SCHEMA = {
         ),
         Compare: {
           ...message({
+            result: ['CompareResult', 1],
             target: ['CompareTarget', 2],
             key: ['string', 3],
             createRevision: ['int64', 5],
             modRevision: ['int64', 6],
+            value: ['string', 7],
             lease: ['int64', 8],
             rangeEnd: ['string', 64],
           }),
-          oneofs: { targetUnion: { oneof: ['createRevision', 'modRevision', 'lease'] } },
+          oneofs: { targetUnion: { oneof: ['createRevision', 'modRevision', 'value', 'lease'] } },
         },
         TxnRequest: message({
           compare: ['Compare', 1, 'repeated'],

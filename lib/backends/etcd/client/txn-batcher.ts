@@ -6,12 +6,12 @@ const DEFAULT_BATCH_SIZE = 120;
 
 /** Splits work into transactions that fit `--max-txn-ops`, which etcd reveals only by rejecting one. */
 export class TxnBatcher {
-  private size = DEFAULT_BATCH_SIZE;
+  constructor(private size = DEFAULT_BATCH_SIZE) {}
 
   /**
    * Sends all batches concurrently. Waits for all of them, then rejects with the first failure.
    *
-   * @param send sends one transaction, with at most one operation per item in each branch
+   * @param send sends one transaction, whose number of operations is proportional to the batch
    */
   async run<T>(items: readonly T[], send: (batch: readonly T[]) => Promise<void>): Promise<void> {
     const calls: Promise<void>[] = [];
