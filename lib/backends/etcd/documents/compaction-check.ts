@@ -19,11 +19,12 @@ export class CompactionCheck {
   constructor(
     private readonly client: EtcdClient,
     private readonly context: Pick<BackendContext, 'clock' | 'warn'>,
+    private readonly minRevision = MIN_REVISION,
   ) {}
 
   /** Starts a check in the background if one is due. */
   onWrite(key: string, revision: string): void {
-    if (Number(revision) >= MIN_REVISION && this.context.clock.now() >= this.dueAtMs)
+    if (Number(revision) >= this.minRevision && this.context.clock.now() >= this.dueAtMs)
       void this.check(key, revision);
   }
 
