@@ -1,0 +1,158 @@
+import type { Clock } from '../../../common/clock.js';
+import { settledWithin, within } from '../../../common/timeouts.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import { closedClient } from '../../shared/connection/closed-client.js';
+import type { MongodbSettings } from '../mongodb-settings.js';
+import { isClosed, serversOf, type ChangeStream, type Database, type DriverClient } from './driver.js';
+import { failureOf, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
+
+export type ReadConcern = 'local' | 'majority' | 'linearizable';
+
+/** Overrides the client defaults that change where a request goes or how it is encoded. */
+const FIXED_OPTIONS = {
+  readPreference: 'primary',
+  raw: false,
+  fieldsAsRaw: {},
+  useBigInt64: false,
+  promoteLongs: true,
+  promoteValues: true,
+  promoteBuffers: false,
+  ignoreUndefined: false,
+  checkKeys: false,
+};
+/** Below the default `callTimeout`, so that the caller learns that nothing was sent. */
+const PRIMARY_WAIT_MS = 750;
+
+/** Sends requests to the primary with a time limit. Rejects only with a `BackendError`. */
+export class CommandRunner {
+  readonly collection: string;
+  /** `database.collection` */
+  readonly namespace: string;
+  private readonly options: object;
+  private readonly databases = new WeakMap<DriverClient, Database>();
+  private discovery: Promise<unknown> | undefined;
+
+  constructor(
+    private readonly settings: MongodbSettings,
+    private readonly clock: Clock,
+    readonly client: () => DriverClient,
+    readonly database: string,
+  ) {
+    this.collection = settings.collection;
+    this.namespace = `${database}.${this.collection}`;
+    const limitMs = settings.requestTimeoutMs;
+    // Driver 5 reads `socketTimeoutMS`, and 6.11 or newer `timeoutMS`. Our own client has its limits already.
+    this.options = {
+      ...FIXED_OPTIONS,
+      ...(settings.source.isSupplied && { timeoutMS: limitMs, socketTimeoutMS: limitMs }),
+    };
+  }
+
+  /** Runs a command that changes nothing. */
+  read<T>(what: string, command: object): Promise<T> {
+    return this.send(what, 'none', (db) => db.command<T>(command, { ...this.options }));
+  }
+
+  /** The driver does not resend a raw command that may have run, and adds no write concern to it. */
+  write<T>(what: string, command: object): Promise<T> {
+    const maxTimeMS = this.settings.requestTimeoutMs;
+    const writeConcern = { w: 'majority', j: true, wtimeout: Math.ceil(maxTimeMS * 0.8) };
+    return this.send(what, effectOf(command), async (db) => {
+      const reply = await db.command<T & WriteReply>(
+        { ...command, writeConcern, maxTimeMS },
+        { ...this.options },
+      );
+      const { writeConcernError, writeErrors } = reply;
+      const failure = writeConcernError ?? writeErrors?.[0];
+      if (failure) throw Object.assign(new Error(failure.errmsg), { code: failure.code, writeConcernError });
+      return reply;
+    });
+  }
+
+  aggregate<T>(what: string, pipeline: object[], level: ReadConcern): Promise<T[]> {
+    const options = {
+      ...this.options,
+      readConcern: { level },
+      maxTimeMS: this.settings.requestTimeoutMs,
+      batchSize: 10_000,
+    };
+    return this.send(what, 'none', (db) =>
+      db.collection(this.collection).aggregate<T>(pipeline, options).toArray(),
+    );
+  }
+
+  watch<T>(pipeline: object[], options?: object): ChangeStream<T> {
+    return this.databaseOf(this.client())
+      .collection(this.collection)
+      .watch<T>(pipeline, { ...FIXED_OPTIONS, ...options });
+  }
+
+  /** Opens and closes a change stream, without waiting for a change. */
+  probeChangeStream(): Promise<unknown> {
+    return this.send(`watch ${this.namespace}`, 'none', () => {
+      const stream = this.watch([], { maxAwaitTimeMS: 1 });
+      return stream.tryNext().finally(() => stream.close());
+    });
+  }
+
+  private async send<T>(what: string, effect: Effect, request: (db: Database) => Promise<T>): Promise<T> {
+    const { settings } = this;
+    try {
+      const client = this.client();
+      if (isClosed(client)) throw closedClient(`MongoDB at ${settings.node}`, what, undefined);
+      if (lacksPrimary(client)) await this.waitForPrimary(what, client);
+      return await within(this.clock, settings.requestTimeoutMs, request(this.databaseOf(client)));
+    } catch (error) {
+      throw error instanceof BackendError
+        ? error
+        : requestError(settings.node, this.namespace, what, failureOf(error), effect);
+    }
+  }
+
+  /**
+   * Keeps requests out of the driver, which would queue them for up to 30 s and send them long after their callers
+   * gave up. One ping waits there instead, which makes the driver look for a primary twice per second.
+   */
+  private async waitForPrimary(what: string, client: DriverClient): Promise<void> {
+    this.discovery ??= this.databaseOf(client)
+      .command({ ping: 1 }, { ...this.options })
+      .finally(() => (this.discovery = undefined));
+    await settledWithin(this.clock, PRIMARY_WAIT_MS, this.discovery);
+    if (!lacksPrimary(client)) return;
+    const { node } = this.settings;
+    const cause = serversOf(client).find(({ error }) => error)?.error;
+    throw new BackendError(
+      `MongoDB at ${node} did not ${what}: no primary is reachable${cause ? ` (${textOf(cause)})` : ''}.`,
+      'denied',
+      { code: 'BACKEND_UNREACHABLE', node },
+    );
+  }
+
+  private databaseOf(client: DriverClient): Database {
+    let db = this.databases.get(client);
+    if (!db) {
+      db = client.db(this.database, {
+        ...FIXED_OPTIONS,
+        readConcern: { level: 'majority' },
+        writeConcern: { w: 'majority' },
+      });
+      this.databases.set(client, db);
+    }
+    return db;
+  }
+}
+
+function lacksPrimary(client: DriverClient): boolean {
+  return client.topology !== undefined && !serversOf(client).some(({ isWritable }) => isWritable);
+}
+
+function effectOf(command: object): Effect {
+  const { updates, deletes, documents } = command as Record<
+    string,
+    { multi?: boolean; limit?: number }[] | undefined
+  >;
+  const statements = updates ?? deletes ?? documents ?? [];
+  return statements.length > 1 || statements.some(({ multi, limit }) => multi === true || limit === 0)
+    ? 'many'
+    : 'one';
+}

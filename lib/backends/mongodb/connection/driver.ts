@@ -1,0 +1,88 @@
+/** The parts of the driver that the backend uses. Structural, because Mongoose brings its own copy of the driver. */
+
+export interface ServerDescription {
+  readonly address: string;
+  /** Such as `RSPrimary`, `Standalone`, `Mongos` or `Unknown`. */
+  readonly type: string;
+  readonly isWritable: boolean;
+  readonly roundTripTime: number;
+  readonly hosts: readonly string[];
+  readonly passives: readonly string[];
+  readonly arbiters: readonly string[];
+  readonly primary?: string | null;
+  readonly setName?: string | null;
+  readonly electionId?: { toString(): string } | null;
+  readonly topologyVersion?: { readonly processId: { toString(): string } } | null;
+  readonly error?: Error | null;
+}
+
+export type ServerListener = (event: {
+  readonly previousDescription: ServerDescription;
+  readonly newDescription: ServerDescription;
+}) => void;
+
+export interface ChangeStream<T = unknown> extends AsyncIterable<T> {
+  readonly closed: boolean;
+  next(): Promise<T>;
+  tryNext(): Promise<T | null>;
+  on(event: 'change', listener: (change: T) => void): unknown;
+  on(event: 'error', listener: (error: Error) => void): unknown;
+  on(event: 'init' | 'close' | 'end' | 'resumeTokenChanged', listener: () => void): unknown;
+  close(): Promise<void>;
+}
+
+export interface Database {
+  readonly databaseName: string;
+  command<T>(command: object, options: object): Promise<T>;
+  collection(name: string): {
+    aggregate<T>(pipeline: object[], options: object): { toArray(): Promise<T[]> };
+    watch<T>(pipeline: object[], options: object): ChangeStream<T>;
+  };
+}
+
+export interface DriverClient {
+  readonly options: {
+    readonly hosts: readonly { toString(): string }[];
+    readonly srvHost?: string;
+    readonly replicaSet?: string;
+    readonly maxPoolSize: number;
+    readonly credentials?: { readonly source: string };
+  };
+  /** Internal, but Mongoose depends on it too. Absent before `connect()` and after `close()`. */
+  readonly topology?: { readonly description: { readonly servers: ReadonlyMap<string, ServerDescription> } };
+  /** Internal. */
+  readonly s?: { readonly hasBeenClosed?: boolean };
+  connect(): Promise<unknown>;
+  close(): Promise<void>;
+  db(name?: string, options?: object): Database;
+  on(event: 'serverDescriptionChanged', listener: ServerListener): unknown;
+  off(event: 'serverDescriptionChanged', listener: ServerListener): unknown;
+}
+
+/** One connection's access to a client. */
+export interface ClientHandle {
+  /** The client to use now. Mongoose replaces it when a connection is reopened. */
+  current(): DriverClient;
+  /** Resolves with the default database. */
+  connect(): Promise<string>;
+  /** Leaves a user-supplied client open. */
+  close(): Promise<void>;
+}
+
+/** A URL, client or Mongoose connection. */
+export interface ClientSource {
+  readonly isSupplied: boolean;
+  readonly maxPoolSize: unknown;
+  /** The configured hosts, without credentials. */
+  address(): string;
+  open(): Promise<ClientHandle>;
+}
+
+/** The servers as the driver's monitors last saw them. */
+export function serversOf(client: DriverClient): ServerDescription[] {
+  return [...(client.topology?.description.servers.values() ?? [])];
+}
+
+export function isClosed(client: DriverClient): boolean {
+  return !client.topology && client.s?.hasBeenClosed === true;
+}

@@ -1,0 +1,109 @@
+import { settledWithin, within } from '../../../common/timeouts.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
+import type { MongodbSettings } from '../mongodb-settings.js';
+import { CommandRunner, type ReadConcern } from './command-runner.js';
+import type { ChangeStream, ClientHandle } from './driver.js';
+import { membersOf } from './member-health.js';
+import { connectError } from './mongodb-error.js';
+import { checkServer, type Capabilities } from './startup-checks.js';
+import { TopologyMonitor } from './topology-monitor.js';
+
+export type { ChangeStream } from './driver.js';
+
+/** The driver ends its sessions on the server when it closes, which hangs during a partition. */
+const CLOSE_WAIT_MS = 1_000;
+
+/**
+ * A verified connection to the backend's collection. Integers arrive as numbers. The parameter `what` names the
+ * operation in error messages, such as `acquire "app:a"`.
+ */
+export class MongodbConnection {
+  readonly collection: string;
+  readonly isReplicated: boolean;
+  /** True if the topology, the user's privileges and the pool size allow a change stream. */
+  readonly canWatch: boolean;
+
+  private constructor(
+    private readonly settings: MongodbSettings,
+    private readonly context: BackendContext,
+    private readonly runner: CommandRunner,
+    capabilities: Capabilities,
+    /** Never rejects. A user-supplied client stays open. */
+    readonly close: () => Promise<void>,
+  ) {
+    this.collection = settings.collection;
+    this.isReplicated = capabilities.isReplicated;
+    this.canWatch = capabilities.canWatch;
+  }
+
+  /** Connects, runs the startup checks and creates the TTL index. */
+  static open(settings: MongodbSettings, context: BackendContext): Promise<MongodbConnection> {
+    return settings.diagnostics.connect(context, async () =>
+      this.connect(await settings.source.open(), settings, context),
+    );
+  }
+
+  private static async connect(
+    handle: ClientHandle,
+    settings: MongodbSettings,
+    context: BackendContext,
+  ): Promise<MongodbConnection> {
+    const { clock } = context;
+    const monitor = new TopologyMonitor(handle);
+    const close = async (): Promise<void> => {
+      monitor.stop();
+      await settledWithin(clock, CLOSE_WAIT_MS, handle.close());
+    };
+    try {
+      const connecting = handle.connect();
+      const database = await (settings.source.isSupplied
+        ? within(clock, settings.requestTimeoutMs, connecting)
+        : connecting);
+      const runner = new CommandRunner(
+        settings,
+        clock,
+        () => monitor.client(),
+        settings.database ?? database,
+      );
+      const capabilities = await checkServer(runner, (message) => {
+        const warning = new BackendError(message, 'denied', { code: 'MONGODB_SETUP_RISK' });
+        if (context.warn) context.warn(warning);
+        else context.report(warning);
+      });
+      monitor.onFailover = () => context.doubt();
+      return new MongodbConnection(settings, context, runner, capabilities, close);
+    } catch (error) {
+      const explained = connectError(settings.node, handle.current(), monitor.seen, error);
+      await close();
+      throw explained;
+    }
+  }
+
+  /**
+   * Sends a write command once, and waits until a majority has journaled it.
+   *
+   * @throws BackendError also for errors inside the reply; a duplicate key is `denied`, with `cause.code` 11000
+   */
+  write<T>(what: string, command: object): Promise<T> {
+    return this.runner.write(what, command);
+  }
+
+  /** Reads from the primary. A standalone server has only the read concern `local`. */
+  aggregate<T>(what: string, pipeline: object[], readConcern: ReadConcern = 'local'): Promise<T[]> {
+    return this.runner.aggregate(what, pipeline, this.isReplicated ? readConcern : 'local');
+  }
+
+  async serverTimeMs(): Promise<number> {
+    return (await this.runner.read<{ localTime: Date }>('report its time', { hello: 1 })).localTime.getTime();
+  }
+
+  /** The caller closes the stream and handles its errors, which are the driver's. */
+  watch<T>(pipeline: object[], options?: object): ChangeStream<T> {
+    return this.runner.watch(pipeline, options);
+  }
+
+  nodes(limitMs: number): Promise<NodeHealth[]> {
+    return membersOf(this.runner, this.settings.node, this.context.clock, limitMs);
+  }
+}

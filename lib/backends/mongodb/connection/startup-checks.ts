@@ -1,0 +1,187 @@
+/** Verifies that the server, the collection and the user's privileges can support locks. */
+import { randomUUID } from 'node:crypto';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { CommandRunner } from './command-runner.js';
+import { serversOf } from './driver.js';
+import { failureOf, isRejection, isUnauthorized, textOf } from './mongodb-error.js';
+
+export interface Capabilities {
+  readonly isReplicated: boolean;
+  readonly canWatch: boolean;
+}
+
+type Warn = (message: string) => void;
+
+interface Listing<T> {
+  readonly cursor: { readonly firstBatch: readonly T[] };
+}
+
+interface CollectionInfo {
+  readonly type: string;
+  readonly options: { readonly capped?: boolean; readonly collation?: object };
+}
+
+interface IndexInfo {
+  readonly name: string;
+  readonly key: object;
+  readonly unique?: boolean;
+  readonly expireAfterSeconds?: number;
+}
+
+const NAMESPACE_NOT_FOUND = 26;
+const COLLATED = 'has a collation, under which different keys can be equal';
+/** Strings that are equal if a collation ignores case, leading zeros or punctuation. */
+const LOOKALIKES = [
+  ['a', 'A'],
+  ['1', '01'],
+  ['a-b', 'ab'],
+];
+
+/** @throws BackendError `denied` if only a change of configuration helps, otherwise `unknown`, which is retried */
+export async function checkServer(runner: CommandRunner, warn: Warn): Promise<Capabilities> {
+  try {
+    const isReplicated = await checkTopology(runner, warn);
+    const hasTtlIndex = await checkCollection(runner);
+    await checkWrites(runner);
+    if (!hasTtlIndex) await createTtlIndex(runner, warn);
+    return { isReplicated, canWatch: isReplicated && (await checkChangeStream(runner, warn)) };
+  } catch (error) {
+    if (!(error instanceof BackendError) || error.isFinal) throw error;
+    if (error.code.startsWith('MONGODB_') || isRejection(failureOf(error))) throw error;
+    throw new BackendError(error.message, 'unknown', { cause: error.cause, code: 'BACKEND_UNREACHABLE' });
+  }
+}
+
+async function checkTopology(runner: CommandRunner, warn: Warn): Promise<boolean> {
+  const [only, ...others] = serversOf(runner.client());
+  // The only member of a set is a secondary just until it has elected itself.
+  if (only && others.length === 0 && !only.isWritable && only.primary)
+    throw unsupported(
+      `MongoDB at ${only.address} is not the primary, which is ${only.primary}: remove directConnection, and list the members in the URL.`,
+    );
+  if (only?.type === 'RSGhost' && others.length === 0)
+    throw new BackendError(
+      `MongoDB at ${only.address} belongs to a replica set that is not initiated: run rs.initiate().`,
+      'unknown',
+    );
+  if (['local', 'config'].includes(runner.database))
+    throw unsupported(
+      `MongoDB reserves the database "${runner.database}" for itself: select another with \`database\`.`,
+    );
+  await runner.read('respond', { ping: 1 });
+  const servers = serversOf(runner.client());
+  const primary = servers.find(({ isWritable }) => isWritable);
+  if (primary && primary.arbiters.length > 0)
+    warn(
+      'The MongoDB replica set has an arbiter, which cannot confirm writes, so the loss of one data-bearing member can stop all locks. Replace the arbiter with a secondary.',
+    );
+  else if (primary?.hosts.length === 2 && primary.passives.length === 0)
+    warn(
+      'The MongoDB replica set lists only two members, so the loss of either can stop all locks. Add a third member.',
+    );
+  if (primary && primary.hosts.length > 1 && servers.length === 1)
+    warn(
+      'mongodb() is connected directly to one member of a replica set, so locks stop working after a failover. Remove directConnection, and list the members in the URL.',
+    );
+  return primary?.type !== 'Standalone';
+}
+
+/** Checks as much as the user may list. Returns true if the TTL index is known to exist. */
+async function checkCollection(runner: CommandRunner): Promise<boolean> {
+  const [info] = await list<CollectionInfo>(runner, {
+    listCollections: 1,
+    filter: { name: runner.collection },
+  });
+  if (info && info.type !== 'collection') throw unsuitable(runner, `is a ${info.type}`);
+  if (info?.options.capped) throw unsuitable(runner, 'is capped, so held locks could be overwritten');
+  if (info?.options.collation) throw unsuitable(runner, COLLATED);
+  let hasTtlIndex = false;
+  for (const { name, key, unique, expireAfterSeconds } of await list<IndexInfo>(runner, {
+    listIndexes: runner.collection,
+  })) {
+    if (unique && !('_id' in key))
+      throw unsuitable(runner, `has the unique index "${name}", which would reject locks`);
+    if (expireAfterSeconds === undefined) continue;
+    if (!('deleteAt' in key))
+      throw unsuitable(runner, `has the TTL index "${name}", so it seems to belong to other software`);
+    hasTtlIndex = true;
+  }
+  return hasTtlIndex;
+}
+
+async function list<T>(runner: CommandRunner, command: object): Promise<readonly T[]> {
+  try {
+    return (await runner.read<Listing<T>>(`describe ${runner.namespace}`, command)).cursor.firstBatch;
+  } catch (error) {
+    const failure = failureOf(error);
+    if (isUnauthorized(failure) || failure.code === NAMESPACE_NOT_FOUND) return [];
+    throw error;
+  }
+}
+
+/** Uses every required action once: an upsert needs find, insert and update. */
+async function checkWrites(runner: CommandRunner): Promise<void> {
+  const { collection, namespace } = runner;
+  const query = { _id: `#startup/${randomUUID()}` };
+  const update = [{ $set: { deleteAt: '$$NOW', isCollated: { $or: LOOKALIKES.map(($eq) => ({ $eq })) } } }];
+  const { value } = await runner
+    .write<{ value: { isCollated: boolean } }>(`write to ${namespace}`, {
+      findAndModify: collection,
+      query,
+      update,
+      upsert: true,
+      new: true,
+    })
+    .catch((error: unknown) => {
+      const failure = failureOf(error);
+      // FailedToParse, TypeMismatch, CommandNotSupported, InvalidPipelineOperator, and DocumentDB's "not supported"
+      if (![9, 14, 115, 168, 303].includes(Number(failure.code))) throw error;
+      throw unsupported(
+        `The server does not support update pipelines (${textOf(failure)}): use MongoDB 4.2 or newer.`,
+      );
+    });
+  await runner.write(`delete from ${namespace}`, { delete: collection, deletes: [{ q: query, limit: 1 }] });
+  if (value.isCollated) throw unsuitable(runner, COLLATED);
+}
+
+async function createTtlIndex(runner: CommandRunner, warn: Warn): Promise<void> {
+  const { collection, namespace } = runner;
+  const indexes = [{ key: { deleteAt: 1 }, name: 'deleteAt_1', expireAfterSeconds: 0 }];
+  try {
+    await runner.write(`create the TTL index of ${namespace}`, { createIndexes: collection, indexes });
+  } catch (error) {
+    warn(
+      `Cannot create the TTL index of ${namespace} (${textOf(failureOf(error))}). Without it, the documents of unused keys are never deleted. Grant createIndex, or run db.getCollection('${collection}').createIndex({ deleteAt: 1 }, { expireAfterSeconds: 0 }) and grant listIndexes.`,
+    );
+  }
+}
+
+async function checkChangeStream(runner: CommandRunner, warn: Warn): Promise<boolean> {
+  const consequence = `Cannot watch ${runner.namespace}, so waiters poll and handoff is slower`;
+  if (runner.client().options.maxPoolSize === 1) {
+    warn(`${consequence}: a change stream would occupy the only connection. Increase maxPoolSize.`);
+    return false;
+  }
+  try {
+    await runner.probeChangeStream();
+    return true;
+  } catch (error) {
+    const failure = failureOf(error);
+    // ReadConcernMajorityNotEnabled, and two codes for an unsupported stage
+    if (!isRejection(failure) && ![148, 40_324, 40_573].includes(Number(failure.code))) throw error;
+    warn(
+      `${consequence}: ${textOf(failure)}. ${isUnauthorized(failure) ? 'Grant the action changeStream' : 'Enable change streams'}.`,
+    );
+    return false;
+  }
+}
+
+function unsupported(message: string): BackendError {
+  return new BackendError(message, 'denied', { code: 'MONGODB_UNSUPPORTED' });
+}
+
+function unsuitable({ namespace }: CommandRunner, problem: string): BackendError {
+  return unsupported(
+    `The MongoDB collection ${namespace} ${problem}: select an unused name with \`collection\`.`,
+  );
+}
