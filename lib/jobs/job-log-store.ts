@@ -1,3 +1,5 @@
+import type { Clock } from '../common/clock.js';
+
 /**
  * Stores job records as append-only logs, for each job and for replica heartbeats.
  *
@@ -12,6 +14,23 @@ export interface JobLogStore {
    * @throws BackendError; the outcome may be unknown, so entries must be idempotent
    */
   exchange(append: LogAppend | undefined, wanted: readonly LogPosition[] | 'all'): Promise<ExchangeResult>;
+
+  /** Ends background cleanup. Never rejects. */
+  close?(): Promise<void>;
+}
+
+/** The settings of a store whose exchanges take several requests. */
+export interface JobStoreContext {
+  readonly clock: Clock;
+  readonly callTimeoutMs: number;
+  warn(message: string): void;
+}
+
+/** Computes the snapshots of one kind of log. */
+export interface LogReducer {
+  reduce(base: string | undefined, tail: string): string;
+  /** Returns a snapshot without the older data; the same one if nothing can be discarded. */
+  shrink(base: string | undefined): string;
 }
 
 /** A client's read position: the number of compactions of the log, and the length of its tail. */
@@ -29,6 +48,10 @@ export interface LogAppend {
   readonly position: LogPosition;
   /** A snapshot that replaces the log up to `position`, unless another writer has compacted it first. */
   readonly base?: string;
+  /** Lets a store that rewrites the whole log compact it on every append, and skip entries without effect. */
+  readonly reducer?: LogReducer;
+  /** Whether the log may be deleted after {@link LOG_RETENTION_MS}, even while other logs are in use. */
+  readonly expires?: boolean;
 }
 
 /** The current content of a log. */
@@ -47,6 +70,9 @@ export interface ExchangeResult {
   readonly pages: readonly LogPage[];
 }
 
+/** The heartbeat log. Cannot collide with a job's log, whose name is escaped like a lock key. */
+export const REPLICA_LOG = '~replicas';
+
 /** Logs whose names start with this are not part of `all`. No job's log does. */
 export const UNLISTED = '~~';
 
@@ -62,7 +88,7 @@ export function hasChanged(
 }
 
 /** The server kinds that have a store. */
-export const JOB_STORE_KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
+export const JOB_STORE_KINDS = ['memory', 'redis', 'postgres', 'mysql', 'documents'] as const;
 
 export function hasJobStore(kind: string | undefined): boolean {
   return JOB_STORE_KINDS.some((supported) => supported === kind);

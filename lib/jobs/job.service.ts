@@ -232,7 +232,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   /** Undefined if records are kept. */
   private get whyNoRecords(): string | undefined {
     if (!hasJobStore(this.runner.server.kind))
-      return `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
+      return `the backend "${this.runner.traits.name}" does not store them (every built-in backend except Redlock does)`;
     return this.recordsEnabled ? undefined : 'LockModule has records: false';
   }
 

@@ -1,4 +1,5 @@
 /** Reads and appends to the job logs, and caches their state. */
+import { Logger } from '@nestjs/common';
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockError, quote } from '../../common/errors.js';
 import { canonicalKey } from '../../common/key.js';
@@ -9,6 +10,7 @@ import { createJobLogStore } from '../stores/create-store.js';
 import {
   JOB_STORE_KINDS,
   asciiJson,
+  REPLICA_LOG,
   UNLISTED,
   type ExchangeResult,
   type LogPosition,
@@ -17,10 +19,15 @@ import {
 } from '../job-log-store.js';
 import { OutputState, type OutputEntry } from '../state/output-state.js';
 import { ReplicaState, type ReplicaEntry } from '../state/replica-state.js';
+import {
+  applyLines,
+  reducerOf,
+  type LogEntry,
+  type LogState,
+  type StateClass,
+} from '../state/log-reducer.js';
 import { Lazy } from '../../common/lazy.js';
 
-/** Cannot collide with a job's log, whose name is escaped like a lock key. */
-const REPLICAS = '~replicas';
 /** A longer tail is compacted into the base. */
 const MAX_TAIL_LENGTH = 4_000;
 /** The base of an output log is large, so it is rewritten less often. */
@@ -28,15 +35,6 @@ const MAX_OUTPUT_TAIL_LENGTH = 24_000;
 const OUTPUT = `${UNLISTED}output:`;
 const CONTROL = `${UNLISTED}control:`;
 const MAX_CLEAR_ATTEMPTS = 5;
-
-type Entry = JobEntry | ReplicaEntry | OutputEntry | ControlEntry;
-
-interface State {
-  apply(atMs: number, entry: Entry): void;
-  readonly snapshot: string;
-}
-
-type StateClass<S> = new (base: string | undefined) => S;
 
 /** The local copy of one log. */
 interface CachedLog<S> {
@@ -55,11 +53,14 @@ export class JobLogClient {
   private readonly jobs = new Map<string, CachedLog<JobState>>();
   private readonly outputs = new Map<string, CachedLog<OutputState>>();
   private readonly controls = new Map<string, CachedLog<ControlState>>();
-  private readonly replicaLog = emptyLog(REPLICAS, new ReplicaState(undefined));
+  private readonly replicaLog = emptyLog(REPLICA_LOG, new ReplicaState(undefined));
   private sent = 0;
-  private readonly store = new Lazy(async () =>
-    createJobLogStore(await this.access.link('Job records', JOB_STORE_KINDS), this.access.settings.prefix),
-  );
+  private readonly store = new Lazy(async () => {
+    const link = await this.access.link('Job records', JOB_STORE_KINDS);
+    const { prefix, clock, callTimeoutMs } = this.access.settings;
+    const logger = new Logger('JobService');
+    return createJobLogStore(link, prefix, { clock, callTimeoutMs, warn: (message) => logger.warn(message) });
+  });
   /** The server and local times of the last response. */
   private lastResponse = { serverMs: 0, clockMs: 0 };
 
@@ -90,10 +91,8 @@ export class JobLogClient {
 
   /** @throws LockUnavailableError; the outcome may be unknown, and a retry is safe */
   async add(job: string, entry: JobEntry): Promise<JobState> {
-    const cached = this.jobLogOf(job);
-    await this.exchange(`record ${entry.type} of the job ${job}`, appendOf(cached, entry), [
-      this.controlOf(job).position,
-    ]);
+    const append = { ...appendOf(this.jobLogOf(job), entry), reducer: reducerOf(JobState) };
+    await this.exchange(`record ${entry.type} of the job ${job}`, append, [this.controlOf(job).position]);
     return this.job(job);
   }
 
@@ -102,17 +101,21 @@ export class JobLogClient {
   }
 
   async addControl(job: string, entry: ControlEntry): Promise<void> {
-    await this.exchange(`${entry.type} the job ${job}`, appendOf(this.controlOf(job), entry), [
-      this.jobLogOf(job).position,
-    ]);
+    const append = {
+      ...appendOf(this.controlOf(job), entry),
+      reducer: reducerOf(ControlState),
+      expires: entry.type === 'remove',
+    };
+    await this.exchange(`${entry.type} the job ${job}`, append, [this.jobLogOf(job).position]);
   }
 
   async addOutput(job: string, entry: OutputEntry): Promise<void> {
-    await this.exchange(
-      `record the output of the job ${job}`,
-      appendOf(this.outputOf(job), entry, MAX_OUTPUT_TAIL_LENGTH),
-      [],
-    );
+    const append = {
+      ...appendOf(this.outputOf(job), entry, MAX_OUTPUT_TAIL_LENGTH),
+      reducer: reducerOf(OutputState),
+      expires: true,
+    };
+    await this.exchange(`record the output of the job ${job}`, append, []);
   }
 
   async readOutput(job: string): Promise<OutputState> {
@@ -132,6 +135,7 @@ export class JobLogClient {
           entry: asciiJson({ type: 'cleared' }),
           position,
           base: '{}',
+          expires: true,
         };
         const { pages } = await this.exchange(`delete the records of the job ${job}`, append, []);
         if (pages[0]?.base === append.base) break;
@@ -178,6 +182,12 @@ export class JobLogClient {
     return state;
   }
 
+  /** Ends the store's background cleanup. Never rejects. */
+  async close(): Promise<void> {
+    const store = await this.store.current?.catch(() => undefined);
+    await store?.close?.();
+  }
+
   private async exchange(
     operation: string,
     append: LogAppend | undefined,
@@ -194,7 +204,7 @@ export class JobLogClient {
     this.lastResponse = { serverMs: nowMs, clockMs: this.access.settings.clock.now() };
     for (const page of pages) {
       const { log } = page;
-      if (log === REPLICAS) this.applyPage(sequence, this.replicaLog, page, ReplicaState);
+      if (log === REPLICA_LOG) this.applyPage(sequence, this.replicaLog, page, ReplicaState);
       else if (log.startsWith(OUTPUT))
         this.applyPage(sequence, logIn(this.outputs, log, OutputState), page, OutputState);
       else if (log.startsWith(CONTROL))
@@ -204,7 +214,7 @@ export class JobLogClient {
   }
 
   /** Applies a page, unless a newer response has overtaken it. */
-  private applyPage<S extends State>(
+  private applyPage<S extends LogState>(
     sequence: number,
     cached: CachedLog<S>,
     { log, generation: no, base, tail }: LogPage,
@@ -224,10 +234,7 @@ export class JobLogClient {
       }
       cached.state = new type(base);
     }
-    for (const line of (isNext ? tail.slice(position.length) : tail).split('\n')) {
-      const at = line.indexOf(' ');
-      if (at > 0) cached.state.apply(Number(line.slice(0, at)), JSON.parse(line.slice(at + 1)) as JobEntry);
-    }
+    applyLines(cached.state, isNext ? tail.slice(position.length) : tail);
     cached.position = { log, generation: no, length: tail.length };
     cached.head = tail.slice(0, HEAD_LENGTH);
   }
@@ -255,7 +262,11 @@ function logIn<S>(logs: Map<string, CachedLog<S>>, log: string, type: StateClass
   return cached;
 }
 
-function appendOf({ position, state }: CachedLog<State>, entry: Entry, maxTail = MAX_TAIL_LENGTH): LogAppend {
+function appendOf(
+  { position, state }: CachedLog<LogState>,
+  entry: LogEntry,
+  maxTail = MAX_TAIL_LENGTH,
+): LogAppend {
   const append = { log: position.log, entry: asciiJson(entry), position };
   return position.length > maxTail ? { ...append, base: state.snapshot } : append;
 }

@@ -141,6 +141,7 @@ export class JobRegistry {
   async close(): Promise<void> {
     await this.recorder?.flush(CLOSE_LIMIT_MS);
     await this.supervisor?.close();
+    await this.recorder?.logs.close();
   }
 
   /** Returns the request of the job's enclosing run, such as a retry or a manual run. */

@@ -154,6 +154,13 @@ export class JobState {
     }
   }
 
+  /** Discards the older half of the runs or of the pending runs, whichever takes more space. */
+  shrink(): void {
+    const { runs, orders } = this.state;
+    const larger = asciiJson(orders).length > asciiJson(runs).length ? orders : runs;
+    larger.splice(0, Math.floor(larger.length / 2));
+  }
+
   /** A new or changed schedule starts without missed ticks. */
   private plan(atMs: number, { plan, nextMs }: Entry<'plan'>): void {
     const { state } = this;

@@ -41,6 +41,11 @@ export class OutputState {
       this.evict();
   }
 
+  /** Discards the older half of the outputs. */
+  shrink(): void {
+    this.outputs.splice(0, Math.ceil(this.outputs.length / 2));
+  }
+
   /** Removes the oldest output, sparing recent failures for as long as possible. */
   private evict(): void {
     const older = this.outputs.slice(0, -1);

@@ -4,7 +4,7 @@ import { asciiJson } from '../job-log-store.js';
 /** A replica counts as dead after this long without a heartbeat. */
 export const REPLICA_TTL_MS = 10_000;
 /** How long a dead replica stays listed. */
-const RETENTION_MS = 60_000;
+export const REPLICA_RETENTION_MS = 60_000;
 
 /** A JSON entry in the heartbeat log. Readers ignore unknown types. */
 export type ReplicaEntry =
@@ -40,6 +40,27 @@ export interface ReplicaInfo {
 interface ReplicaData {
   replicas: Record<string, Replica>;
   sets: (readonly string[])[];
+}
+
+/** A replica with its jobs. */
+export interface AnnouncedReplica extends ReplicaInfo {
+  readonly jobs: readonly string[];
+}
+
+/** Builds a snapshot of the heartbeat log from replicas that are stored separately. */
+export function replicaSnapshotOf(replicas: readonly AnnouncedReplica[]): string {
+  const data: ReplicaData = { replicas: {}, sets: [] };
+  for (const { replica, jobs, ...info } of replicas)
+    data.replicas[replica] = { ...info, set: internSet(data, jobs) };
+  return asciiJson(data);
+}
+
+/** Returns the index of a job list, adding it if it is new. */
+function internSet({ sets }: ReplicaData, jobs: readonly string[]): number {
+  const at = sets.findIndex(
+    (set) => set.length === jobs.length && set.every((job, index) => job === jobs[index]),
+  );
+  return at < 0 ? sets.push(jobs) - 1 : at;
 }
 
 /** Applies the heartbeat log. Liveness depends only on server timestamps. */
@@ -86,7 +107,7 @@ export class ReplicaState {
     if (entry.type === 'gone') delete state.replicas[replica];
     if (entry.type !== 'alive') return;
     const known = state.replicas[replica];
-    const set = entry.jobs ? this.setOf(entry.jobs) : known?.set;
+    const set = entry.jobs ? internSet(state, entry.jobs) : known?.set;
     // the replica was pruned, and will announce its jobs again
     if (set === undefined) return;
     const { version = known?.version } = entry;
@@ -105,18 +126,11 @@ export class ReplicaState {
     return index;
   }
 
-  private setOf(jobs: readonly string[]): number {
-    const { sets } = this.state;
-    const text = jobs.join('\n');
-    const at = sets.findIndex((set) => set.join('\n') === text);
-    return at < 0 ? sets.push(jobs) - 1 : at;
-  }
-
   /** Removes long-dead replicas and unused job lists. */
   private prune(nowMs: number): void {
     const { state } = this;
     const retained = Object.entries(state.replicas).filter(
-      ([, { seenMs }]) => nowMs - seenMs <= RETENTION_MS,
+      ([, { seenMs }]) => nowMs - seenMs <= REPLICA_RETENTION_MS,
     );
     const used = [...new Set(retained.map(([, { set }]) => set))];
     state.sets = used.map((set) => state.sets[set] ?? []);
