@@ -6,7 +6,6 @@ import {
   multi,
   OPEN_ACL,
   setData,
-  type Request,
 } from '../../../lib/backends/zookeeper/client/requests.js';
 import { bucketPath, documentPath } from '../../../lib/backends/zookeeper/documents/document-format.js';
 import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
@@ -14,7 +13,7 @@ import { LockAdmin } from '../../../lib/backends/zookeeper/lock-admin.js';
 import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { granted } from '../../support/backends/claim-results.js';
-import { endSession, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
+import { endSession, Permissions, setAcl, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
 import { ticketOn, ticketsOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperData } from '../../support/servers/zookeeper-data.js';
@@ -46,14 +45,6 @@ async function connect(fixture: ZookeeperFixture) {
   };
 }
 
-function setReadOnly(path: string): Request<void> {
-  return {
-    type: 7,
-    write: (to) => void to.text(path).int(1).int(1).text('world').text('anyone').int(-1),
-    read: () => undefined,
-  };
-}
-
 function untilWatches(count: number): Promise<void> {
   return until(async () => (await server.figure('watch_count')) === count, `${count} watches`, undefined, 50);
 }
@@ -66,7 +57,7 @@ describe('document nodes', () => {
     await using owner = await ZookeeperAdmin.connect(server.port, 'app:secret');
     await using anonymous = await ZookeeperAdmin.connect(server.port);
     await createPath(owner.session, '/private/interlock', OPEN_ACL);
-    await owner.call(setReadOnly('/private'));
+    await owner.call(setAcl('/private', OPEN_ACL, Permissions.read));
     const { backend } = await fixture.start(zookeeper(`${server.url}/private`, { ...LOGIN, create: false }));
     const version = await collectionOf(backend, 'jobs-1').compareAndSet('a', undefined, 'text');
     const path = '/private/interlock/.documents-1/jobs-1/ca/_a';
@@ -83,7 +74,8 @@ describe('document nodes', () => {
       collectionOf((await fixture.start(zookeeper(`${server.url}/frozen`))).backend, 'c');
     const [writer, reader] = [await start(), await start()];
     const version = await writer.compareAndSet('a', undefined, 'text');
-    for (const path of await admin.paths('/frozen')) await admin.call(setReadOnly(path));
+    for (const path of await admin.paths('/frozen'))
+      await admin.call(setAcl(path, OPEN_ACL, Permissions.read));
     expect(await readOne(reader, 'a')).toMatchObject({ text: 'text' });
     expect(await listAll(reader)).toEqual(['a']);
     await expect(reader.compareAndSet('a', version, '')).rejects.toThrow('permission denied');

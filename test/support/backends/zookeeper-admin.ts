@@ -1,8 +1,24 @@
 import { Connection, type SessionTicket } from '../../../lib/backends/zookeeper/client/connection.js';
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
-import { closeSession, getChildren, type Request } from '../../../lib/backends/zookeeper/client/requests.js';
+import {
+  closeSession,
+  getChildren,
+  type Acl,
+  type Request,
+} from '../../../lib/backends/zookeeper/client/requests.js';
 import { Code, isRejection } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import { systemClock } from '../../../lib/common/clock.js';
+
+const OP_SET_ACL = 7;
+export const Permissions = { read: 1, allButAdmin: 15 } as const;
+
+export function setAcl(path: string, { scheme, id }: Acl, permissions: number): Request<void> {
+  return {
+    type: OP_SET_ACL,
+    write: (to) => void to.text(path).int(1).int(permissions).text(scheme).text(id).int(-1),
+    read: () => undefined,
+  };
+}
 
 /** Closes another client's session, as an administrator or a duplicate connection would. */
 export async function endSession(port: number, ticket: SessionTicket): Promise<void> {
