@@ -1,7 +1,7 @@
 /** Emulates notifications on MySQL: a dedicated connection blocks on the server until a releaser interrupts it. */
 import type { Clock, Timer } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/sql/wakeup-source.js';
+import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/polling/wakeup-source.js';
 import { setImmediate } from '../../common/native-scheduling.js';
 import { within } from '../../common/timeouts.js';
 import {

@@ -1,4 +1,4 @@
-/** The lifecycle, error handling and admin operations that the etcd and ZooKeeper backends share. */
+/** The lifecycle, error handling and admin operations that the etcd, ZooKeeper and MongoDB backends share. */
 import { Lazy } from '../../common/lazy.js';
 import { quote } from '../../common/errors.js';
 import { BackendError } from '../../spi/backend-error.js';
@@ -20,7 +20,7 @@ export abstract class ConsensusBackend<Runtime> {
   private connection: Lazy<Runtime> | undefined;
 
   constructor(
-    private readonly product: 'etcd' | 'ZooKeeper',
+    private readonly product: 'etcd' | 'ZooKeeper' | 'MongoDB',
     private readonly diagnostics: ConnectionDiagnostics,
   ) {
     this.users = new BackendUsers(product.toLowerCase());
@@ -70,13 +70,16 @@ export abstract class ConsensusBackend<Runtime> {
     return owners.length > 0;
   }
 
+  protected get running(): Runtime {
+    if (this.runtime) return this.runtime;
+    throw new BackendError(
+      `The ${this.product} backend is not running: call start() before using it.`,
+      'denied',
+    );
+  }
+
   protected async execute<T>(what: string, work: (runtime: Runtime) => Promise<T>): Promise<T> {
-    const { runtime, product } = this;
-    if (!runtime)
-      throw new BackendError(
-        `The ${product} backend is not running: call start() before using it.`,
-        'denied',
-      );
+    const runtime = this.running;
     try {
       return await work(runtime);
     } catch (error) {

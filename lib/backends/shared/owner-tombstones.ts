@@ -3,7 +3,7 @@ import type { Claim } from '../../spi/lock-backend.js';
 import { ExpiringSet } from '../../common/expiring-set.js';
 
 /** No request stays in flight for longer. */
-const TOMBSTONE_TTL_MS = 60_000;
+export const TOMBSTONE_TTL_MS = 60_000;
 const MAX_ABANDONED = 50_000;
 const MAX_RELEASED = 1_000;
 

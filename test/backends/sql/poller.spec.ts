@@ -1,9 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { Claim } from '../../../lib/spi/lock-backend.js';
-import { Poller } from '../../../lib/backends/shared/sql/poller.js';
-import type { WakeupSource } from '../../../lib/backends/shared/sql/wakeup-source.js';
-import type { SqlSession } from '../../../lib/backends/shared/sql/sql-session.js';
+import { Poller } from '../../../lib/backends/shared/polling/poller.js';
+import type { WakeupSource } from '../../../lib/backends/shared/polling/wakeup-source.js';
 
 describe('polls for waiters without notifications', () => {
   let sleep: WakeupSource;
@@ -25,12 +24,12 @@ describe('polls for waiters without notifications', () => {
     digits = new Map();
     notified = [];
     replyGate = Promise.resolve();
-    const execute = async ({ claims }: { claims: readonly Claim[] }): Promise<string[]> => {
+    const positions = async (claims: readonly Claim[]): Promise<string> => {
       const owners = claims.map(({ owner }) => owner);
       polls.push([...owners]);
       const answer = owners.map((owner) => digits.get(owner) ?? '0').join('');
       await replyGate;
-      return [answer];
+      return answer;
     };
     isAwake = false;
     const resume = (): boolean => {
@@ -39,7 +38,7 @@ describe('polls for waiters without notifications', () => {
       return wasUp;
     };
     sleep = { listener: undefined, isConnected: true, subscribe: () => undefined, resume };
-    poller = new Poller({ clock, execute, wakeups: sleep } as unknown as SqlSession);
+    poller = new Poller({ clock, positions, wakeups: sleep });
   });
 
   afterEach(() => {

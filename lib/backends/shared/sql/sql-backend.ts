@@ -1,4 +1,5 @@
 /** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
+import { chunksOf } from '../../../common/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
@@ -19,7 +20,7 @@ import type {
   BatchResult,
 } from '../../../spi/lock-backend.js';
 import { QueueEntry } from '../queue-entry.js';
-import { Poller } from './poller.js';
+import { Poller } from '../polling/poller.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { keyOf, readClaim, readKeyEntry, readSnapshot, readBatch } from './sql-reply.js';
 import type { OpenSqlSession, SqlSession } from './sql-session.js';
@@ -87,7 +88,7 @@ export class SqlBackend implements LockBackend {
       this.sweeper ??= new Sweeper(this.session);
       if (this.session.link.creates)
         this.recovery ??= new SchemaRecovery(this.session, this.users.combinedContext(context));
-      if (this.session.channel === '') this.poller ??= new Poller(this.session);
+      if (this.session.channel === '') this.poller ??= pollerOf(this.session);
     } catch (error) {
       this.opening = undefined;
       this.users.remove();
@@ -113,7 +114,7 @@ export class SqlBackend implements LockBackend {
 
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     const outcomes: RenewOutcome[] = [];
-    for (const batch of batchesOf(grants)) {
+    for (const batch of chunksOf(grants, BATCH)) {
       const claims = batch.map(({ claim }) => claim);
       const [digits = ''] = await this.execute({ verb: 'renew', claims });
       outcomes.push(...batch.map((_, nth) => RENEWALS[digits[nth] ?? ''] ?? 'unknown'));
@@ -123,7 +124,7 @@ export class SqlBackend implements LockBackend {
 
   async stay(claims: readonly Claim[], nextMs: number = POLL_MS): Promise<readonly boolean[]> {
     const ask: boolean[] = [];
-    for (const batch of batchesOf(claims)) ask.push(...(await this.stayBatch(batch, nextMs - POLL_MS)));
+    for (const batch of chunksOf(claims, BATCH)) ask.push(...(await this.stayBatch(batch, nextMs - POLL_MS)));
     return ask;
   }
 
@@ -351,6 +352,10 @@ function claimOf(entry: BatchEntry): Claim {
   return entry.type === 'claim' ? entry.claim : entry.grant.claim;
 }
 
-function* batchesOf<T>(all: readonly T[]): Generator<readonly T[]> {
-  for (let at = 0; at < all.length; at += BATCH) yield all.slice(at, at + BATCH);
+function pollerOf(session: SqlSession): Poller {
+  return new Poller({
+    clock: session.clock,
+    wakeups: session.wakeups,
+    positions: async (claims) => (await session.execute({ verb: 'turn', claims }))[0] ?? '',
+  });
 }

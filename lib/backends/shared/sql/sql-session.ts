@@ -2,7 +2,7 @@ import type { Clock } from '../../../common/clock.js';
 import type { NotificationRouter } from '../notification-router.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import type { WakeupSource } from './wakeup-source.js';
+import type { WakeupSource } from '../polling/wakeup-source.js';
 import type { SqlRequest } from './sql-request.js';
 import type { FastPath } from './fast-path.js';
 

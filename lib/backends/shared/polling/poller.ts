@@ -1,19 +1,25 @@
 /** Polls the database on behalf of waiters that receive no notifications. */
-import type { Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 import type { Handoff } from '../notification-router.js';
 import { setImmediate } from '../../../common/native-scheduling.js';
 import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
-import type { WakeupListener, CurrentHolder } from './wakeup-source.js';
-import type { SqlSession } from './sql-session.js';
+import type { WakeupListener, CurrentHolder, WakeupSource } from './wakeup-source.js';
 
 /** The reply must fit into GROUP_CONCAT's 4,096 characters. Further waiters go in the next poll. */
 const MAX_ENTRIES = 1_000;
 /** Queues due within this time join the current poll. */
 const SOON_MS = 2;
 
+export interface PolledServer {
+  readonly clock: Clock;
+  readonly wakeups?: WakeupSource | undefined;
+  /** Returns a digit per claim: 1 if it should retry, 0 if it is first, otherwise the number ahead plus one, up to 9. */
+  positions(claims: readonly Claim[]): Promise<string>;
+}
+
 /**
- * Polls for all local waiters in one read-only statement, with at most one in flight. Short, moving queues are polled
+ * Polls for all local waiters in one read-only request, with at most one in flight. Short, moving queues are polled
  * most often, and jitter keeps processes out of step.
  */
 export class Poller implements PollerState, WakeupListener {
@@ -27,8 +33,8 @@ export class Poller implements PollerState, WakeupListener {
   /** The last available lock was announced by a wake-up. */
   private wasWoken = false;
 
-  constructor(private readonly session: SqlSession) {
-    if (session.wakeups) session.wakeups.listener = this;
+  constructor(private readonly server: PolledServer) {
+    if (server.wakeups) server.wakeups.listener = this;
   }
 
   get size(): number {
@@ -36,7 +42,7 @@ export class Poller implements PollerState, WakeupListener {
   }
 
   get isWoken(): boolean {
-    return this.wasWoken && this.session.wakeups?.isConnected === true;
+    return this.wasWoken && this.server.wakeups?.isConnected === true;
   }
 
   /** Notifies a sole waiter directly, which saves a round trip. Sleeping resumes when a claim next has to wait. */
@@ -44,7 +50,7 @@ export class Poller implements PollerState, WakeupListener {
     if (this.closed) return;
     this.wasWoken = true;
     this.hasWakeup = true;
-    const nowMs = this.session.clock.now();
+    const nowMs = this.server.clock.now();
     const [queue, another] = this.queues.values();
     const [entry, second] = queue?.candidates() ?? [];
     const isAlone = queue && entry && !another && !second;
@@ -60,11 +66,11 @@ export class Poller implements PollerState, WakeupListener {
 
   /** Notifies the waiter when its claim may succeed. */
   listen(claim: Claim, waiter: Waiter): void {
-    const nowMs = this.session.clock.now();
+    const nowMs = this.server.clock.now();
     let queue = this.queues.get(claim.key);
     if (!queue) this.queues.set(claim.key, (queue = new PolledQueue(nowMs, this)));
     queue.enter(claim, waiter, nowMs);
-    this.session.wakeups?.subscribe(claim);
+    this.server.wakeups?.subscribe(claim);
     this.resumeFor(queue);
     this.arm(queue.dueAtMs);
   }
@@ -73,7 +79,7 @@ export class Poller implements PollerState, WakeupListener {
   refused({ key, owner }: Claim): void {
     const queue = this.queues.get(key);
     if (!queue) return;
-    queue.refused(owner, this.session.clock.now());
+    queue.refused(owner, this.server.clock.now());
     this.resumeFor(queue);
     this.arm(queue.dueAtMs);
   }
@@ -90,7 +96,7 @@ export class Poller implements PollerState, WakeupListener {
   freed(key: string): void {
     const queue = this.queues.get(key);
     if (!queue) return;
-    queue.dueAtMs = this.session.clock.now();
+    queue.dueAtMs = this.server.clock.now();
     queue.moved(queue.dueAtMs);
     this.arm(queue.dueAtMs);
   }
@@ -108,16 +114,16 @@ export class Poller implements PollerState, WakeupListener {
     if (queue && successor) applyPosition(successor, queue, 1, nowMs, { fence });
   }
 
-  private readonly resume = (): boolean => this.session.wakeups?.resume() === true;
+  private readonly resume = (): boolean => this.server.wakeups?.resume() === true;
 
   /** Polls at once if wake-ups were paused, since a release may have been missed. */
   private resumeFor(queue: PolledQueue): void {
-    if (this.resume()) queue.dueAtMs = this.session.clock.now();
+    if (this.resume()) queue.dueAtMs = this.server.clock.now();
   }
 
   private arm(dueAtMs: number): void {
     if (this.isPolling || this.closed || dueAtMs >= this.armedForMs) return;
-    const { clock } = this.session;
+    const { clock } = this.server;
     this.timer?.clear();
     this.timer = clock.setTimer(() => void this.poll(), Math.max(1, dueAtMs - clock.now()), true);
     this.armedForMs = dueAtMs;
@@ -130,7 +136,7 @@ export class Poller implements PollerState, WakeupListener {
   }
 
   private async poll(): Promise<void> {
-    const { clock } = this.session;
+    const { clock } = this.server;
     this.armedForMs = Infinity;
     const soonMs = clock.now() + SOON_MS;
     const due = new Map<PolledEntry, PolledQueue>();
@@ -162,15 +168,14 @@ export class Poller implements PollerState, WakeupListener {
   /** Returns '' on failure; waiters then learn their state from heartbeats. */
   private async fetchPositions(claims: readonly Claim[]): Promise<string> {
     try {
-      const [reply = ''] = await this.session.execute({ verb: 'turn', claims });
-      return reply;
+      return await this.server.positions(claims);
     } catch {
       return '';
     }
   }
 }
 
-/** @param digit 1 if the waiter can acquire, 0 if it is first, otherwise the number ahead plus one */
+/** @param digit from {@link PolledServer.positions} */
 function applyPosition(
   entry: PolledEntry,
   queue: PolledQueue,
