@@ -1,0 +1,137 @@
+/** The one change stream of a process, which wakes its waiters and document watchers. */
+import { randomBytes } from 'node:crypto';
+import { pause, settledWithin, within } from '../../common/timeouts.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { BackendContext } from '../../spi/lock-backend.js';
+import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
+import { NotificationRouter } from '../shared/notification-router.js';
+import type { ChangeStream, MongodbConnection } from './connection/mongodb-connection.js';
+import { failureOf, textOf } from './connection/mongodb-error.js';
+
+/** Starts the `_id` of a versioned document. No lock key contains it. */
+export const DOCUMENT_MARK = '#';
+
+/** The server responds every second even without events, so a longer silence means a broken connection. */
+const SILENCE_LIMIT_MS = 5_000;
+/** How long startup and shutdown wait for the stream. */
+const WAIT_LIMIT_MS = 1_000;
+/** Fewer consecutive failures are normal in an election. */
+const REPORTED_FAILURE = 5;
+
+interface Change {
+  readonly documentKey?: { readonly _id: string };
+  /** Space-separated: a channel followed by the owner to wake, or `!` followed by an evicted owner. */
+  readonly notice?: string;
+}
+
+/** Reopens the stream after any failure instead of resuming it, and then tells all listeners of the gap. */
+export class ChangeFeed extends NotificationRouter {
+  /** Stored in this process's queue entries, so that the server sends it only its own wake-ups. */
+  readonly channel = `${randomBytes(6).toString('hex')}=`;
+  private readonly watchers = new Map<string, Set<() => void>>();
+  private readonly stopping = new AbortController();
+  private stream: ChangeStream<Change> | undefined;
+
+  constructor(
+    private readonly connection: MongodbConnection,
+    context: BackendContext,
+  ) {
+    super(context);
+  }
+
+  /** Never rejects: without a stream, waiters learn of releases from their heartbeats. */
+  async start(): Promise<void> {
+    await settledWithin(
+      this.context.clock,
+      WAIT_LIMIT_MS,
+      new Promise<void>((opened) => void this.run(opened)),
+    );
+  }
+
+  async stop(): Promise<void> {
+    this.stopping.abort();
+    this.forgetAll();
+    this.watchers.clear();
+    await this.closeStream();
+  }
+
+  watch(id: string, onChange: () => void): () => void {
+    const watchers = this.watchers.get(id) ?? new Set();
+    const watcher = (): void => onChange();
+    this.watchers.set(id, watchers.add(watcher));
+    return () => {
+      if (watchers.delete(watcher) && watchers.size === 0) this.watchers.delete(id);
+    };
+  }
+
+  private async run(opened: () => void): Promise<void> {
+    const { clock } = this.context;
+    const { signal } = this.stopping;
+    let failures = 0;
+    while (!signal.aborted) {
+      try {
+        const stream = (this.stream = this.connection.watch<Change>(this.pipeline()));
+        let isOpen = false;
+        stream.on('resumeTokenChanged', () => {
+          if (isOpen) return;
+          isOpen = true;
+          opened();
+          this.announceGap(failures > 0);
+        });
+        // The stream ends when the collection is dropped or renamed, and then `tryNext` rejects.
+        while (!signal.aborted) {
+          const change = await within(clock, SILENCE_LIMIT_MS, stream.tryNext());
+          failures = 0;
+          if (change) this.dispatch(change);
+          else if (stream.closed) throw new Error('the server closed it');
+        }
+      } catch (cause) {
+        if (signal.aborted) return;
+        if (++failures === REPORTED_FAILURE) this.reportFailure(cause);
+        void this.closeStream();
+        await pause(clock, reconnectDelayMs(failures), signal);
+      }
+    }
+  }
+
+  private pipeline(): object[] {
+    // The server logs a pipeline update as a delta or as a replacement, whichever is smaller.
+    const [updated, replaced] = ['updateDescription.updatedFields.notice', 'fullDocument.notice'] as const;
+    const isOurs = { $regex: ` (!|${this.channel})` };
+    const isDocument = { $regex: `^${DOCUMENT_MARK}` };
+    return [
+      { $match: { $or: [{ [updated]: isOurs }, { [replaced]: isOurs }, { 'documentKey._id': isDocument }] } },
+      { $project: { documentKey: 1, notice: { $ifNull: [`$${updated}`, `$${replaced}`] } } },
+    ];
+  }
+
+  private dispatch({ documentKey, notice }: Change): void {
+    if (documentKey) this.notifyWatchers(documentKey._id);
+    for (const message of notice?.split(' ') ?? []) {
+      if (message.startsWith('!')) this.receive(message);
+      else if (message.startsWith(this.channel)) this.receive(message.slice(this.channel.length));
+    }
+  }
+
+  private announceGap(hasFailed: boolean): void {
+    if (hasFailed) this.context.doubt();
+    this.wakeAll();
+    for (const id of Array.from(this.watchers.keys())) this.notifyWatchers(id);
+  }
+
+  private notifyWatchers(id: string): void {
+    for (const watcher of Array.from(this.watchers.get(id) ?? [])) watcher();
+  }
+
+  private reportFailure(cause: unknown): void {
+    const said = textOf(failureOf(cause));
+    const message = `The MongoDB change stream cannot be opened (${said}). Waiters poll until it is back; check the replica set and the changeStream privilege.`;
+    this.context.report(new BackendError(message, 'denied', { code: 'MONGODB_STREAM_FAILED', said }));
+  }
+
+  private async closeStream(): Promise<void> {
+    const { stream } = this;
+    this.stream = undefined;
+    if (stream) await settledWithin(this.context.clock, WAIT_LIMIT_MS, stream.close());
+  }
+}

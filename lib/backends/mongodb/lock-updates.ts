@@ -1,0 +1,214 @@
+/**
+ * The lock operations, each an update pipeline that the server applies atomically to a key's document.
+ *
+ * Beside the fields of `LockDocument`, a document stores `fence` (the last token), `abandoned` (tombstones), `notice`
+ * (the notifications of the last update, see `ChangeFeed`) and `deleteAt` (for the TTL index).
+ */
+import type { Claim } from '../../spi/lock-backend.js';
+import { TOMBSTONE_TTL_MS } from '../shared/owner-tombstones.js';
+import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
+import {
+  append,
+  areCompatible,
+  changeWhere,
+  filter,
+  fromNow,
+  hasOwner,
+  indexIn,
+  isLeased,
+  isOwner,
+  NOW,
+  some,
+  unexpired,
+  type Expression,
+} from './expressions.js';
+
+export interface LockUpdate {
+  /** With `upsert`, only `_id`: the server refuses `$expr` there, and another filter would fail on a busy key. */
+  readonly query: object;
+  readonly update: readonly object[];
+  readonly upsert?: true;
+}
+
+/** An unused document keeps its token for at least this long, so the server's clock may step back as far. */
+const RETENTION_MS = 300_000;
+/** Bounds the document of a hot key. A late claim without its tombstone blocks the key for one TTL at worst. */
+const MAX_TOMBSTONES = 200;
+
+/** The fields of `LockDocument`, for reads and for the first stage of an update. */
+export const CURRENT = { now: NOW, holders: unexpired('$holders', 'freeAt'), queue: unexpired('$queue') };
+
+const PURGE = { $set: { ...CURRENT, abandoned: unexpired('$abandoned'), notice: '' } };
+
+/** At least the time in microseconds, so that tokens increase after a deletion or restore. Below 2^53 until 2255. */
+const NEXT_FENCE = { $max: [{ $add: ['$fence', 1] }, { $multiply: [NOW, 1_000] }] };
+
+/** Rounded to 100 seconds, so that most updates leave the index alone. */
+const DELETE_AT = {
+  $toDate: {
+    $trunc: [
+      {
+        $add: [
+          { $max: [NOW, { $max: '$holders.freeAt' }, { $divide: ['$fence', 1_000] }] },
+          RETENTION_MS + 1e5,
+        ],
+      },
+      -5,
+    ],
+  },
+};
+
+const RETAIN = { $set: { deleteAt: DELETE_AT } };
+
+/** Adds the leading waiters that could now acquire to `notice`. */
+const WAKE = {
+  $set: {
+    notice: {
+      $let: {
+        vars: {
+          scan: {
+            $reduce: {
+              input: '$queue',
+              initialValue: { group: '$holders', notice: '$notice' },
+              in: {
+                $cond: [
+                  {
+                    $and: ['$$value.group', areCompatible(append('$$value.group', '$$this'), '$$this.mode')],
+                  },
+                  {
+                    group: append('$$value.group', '$$this'),
+                    notice: { $concat: ['$$value.notice', ' ', '$$this.channel', '$$this.owner'] },
+                  },
+                  // Without a group, the remaining waiters are skipped.
+                  { notice: '$$value.notice' },
+                ],
+              },
+            },
+          },
+        },
+        in: '$$scan.notice',
+      },
+    },
+    deleteAt: DELETE_AT,
+  },
+};
+
+/** Restarts a holder's lease. A request that was overtaken by a later one must not move its start back. */
+function restartedLease(ttlMs: Expression): object {
+  const renewedAt = { $max: [NOW, '$$this.renewedAt'] };
+  const delayMs = { $subtract: ['$$this.freeAt', '$$this.expiresAt'] };
+  return {
+    renewedAt,
+    expiresAt: { $add: [renewedAt, ttlMs] },
+    freeAt: { $add: [renewedAt, ttlMs, delayMs] },
+  };
+}
+
+const heldBy = ({ key, owner }: Claim): object => ({
+  _id: key,
+  $expr: some('$holders', isLeased(isOwner(owner))),
+});
+
+const keysOf = (claims: readonly Claim[]): object => ({ $in: claims.map(({ key }) => key) });
+
+/** Grants a claim that is compatible with the holders and all earlier waiters, restarts its lease, or queues it. */
+export function acquire(claim: Claim, lockDelayMs: number, channel: string): LockUpdate {
+  const { key, owner, mode, take, of, ttlMs } = claim;
+  const share = { owner: { $literal: owner }, mode, take, of };
+  const isOwn = isOwner(owner);
+  const isQueued = hasOwner('$queue', owner);
+  const ahead = {
+    $cond: [isQueued, { $slice: ['$queue', { $indexOfArray: ['$queue.owner', share.owner] }] }, '$queue'],
+  };
+  const fits = areCompatible({ $concatArrays: ['$holders', ahead, [share]] }, mode);
+  const lease = {
+    fence: NEXT_FENCE,
+    renewedAt: NOW,
+    expiresAt: fromNow(ttlMs),
+    freeAt: fromNow(ttlMs + lockDelayMs),
+  };
+  const entry = { channel, expiresAt: fromNow(WAITER_TIMEOUT_MS) };
+
+  const renewed = { holders: changeWhere('$holders', isOwn, restartedLease(ttlMs)) };
+  const granted = {
+    fence: NEXT_FENCE,
+    holders: append('$holders', { ...share, ...lease }),
+    queue: filter('$queue', { $not: isOwn }),
+  };
+  const queued = {
+    queue: {
+      $cond: [isQueued, changeWhere('$queue', isOwn, entry), append('$queue', { ...share, ...entry })],
+    },
+  };
+  const branches = [
+    { case: hasOwner('$abandoned', owner), then: {} },
+    { case: some('$holders', isLeased(isOwn)), then: renewed },
+    // `lockDelay` also applies to the owner whose lease expired.
+    { case: { $and: [{ $not: hasOwner('$holders', owner) }, fits] }, then: granted },
+  ];
+  const change = { $switch: { branches, default: claim.queue ? queued : {} } };
+  return {
+    query: { _id: key },
+    update: [PURGE, { $replaceWith: { $mergeObjects: ['$$ROOT', change] } }, RETAIN],
+    upsert: true,
+  };
+}
+
+/** Matches if the owner holds the key. */
+export function release(claim: Claim, lingerMs: number): LockUpdate {
+  const isOwn = isOwner(claim.owner);
+  const lingering = { lingering: true, expiresAt: fromNow(lingerMs), freeAt: fromNow(lingerMs) };
+  const holders =
+    lingerMs > 0 ? changeWhere('$holders', isOwn, lingering) : filter('$holders', { $not: isOwn });
+  return { query: heldBy(claim), update: [PURGE, { $set: { holders } }, WAKE] };
+}
+
+export function abandon({ key, owner }: Claim): LockUpdate {
+  const isOther = { $not: isOwner(owner) };
+  const tombstone = { owner: { $literal: owner }, expiresAt: fromNow(TOMBSTONE_TTL_MS) };
+  const $set = {
+    holders: filter('$holders', { $not: isLeased(isOwner(owner)) }),
+    queue: filter('$queue', isOther),
+    abandoned: { $slice: [append(filter('$abandoned', isOther), tombstone), -MAX_TOMBSTONES] },
+  };
+  return { query: { _id: key }, update: [PURGE, { $set }, WAKE], upsert: true };
+}
+
+/** Matches the keys with at least one lease to renew, and marks those leases with the request's ID. */
+export function renew(claims: readonly Claim[], renewal: string): LockUpdate {
+  const index = indexIn(claims);
+  const isDue = isLeased({ $gte: [index, 0] });
+  const vars = { ttl: { $arrayElemAt: [{ $literal: claims.map(({ ttlMs }) => ttlMs) }, index] } };
+  const holders = changeWhere('$holders', isDue, {
+    $let: { vars, in: { ...restartedLease('$$ttl'), renewal } },
+  });
+  return {
+    query: { _id: keysOf(claims), $expr: some('$holders', isDue) },
+    update: [{ $set: { holders, notice: '' } }, RETAIN],
+  };
+}
+
+/** Extends the queue entries that still exist. */
+export function heartbeat(claims: readonly Claim[], timeoutMs: number): LockUpdate {
+  const queue = changeWhere(CURRENT.queue, { $gte: [indexIn(claims), 0] }, { expiresAt: fromNow(timeoutMs) });
+  return { query: { _id: keysOf(claims) }, update: [{ $set: { queue, notice: '', deleteAt: DELETE_AT } }] };
+}
+
+/** Matches if the owner holds the key, and sets `fence` to the last reserved token. */
+export function reserve(claim: Claim, count: number): LockUpdate {
+  return {
+    query: heldBy(claim),
+    update: [{ $set: { fence: { $add: [NEXT_FENCE, count - 1] }, notice: '' } }, RETAIN],
+  };
+}
+
+/** Matches if the key has holders. */
+export function evict(key: string): LockUpdate {
+  const notice = {
+    $reduce: { input: '$holders', initialValue: '', in: { $concat: ['$$value', ' !', '$$this.owner'] } },
+  };
+  return {
+    query: { _id: key, $expr: { $gt: [CURRENT.holders, []] } },
+    update: [PURGE, { $set: { holders: [], notice } }, WAKE],
+  };
+}

@@ -1,0 +1,116 @@
+/** The `LockBackend` for MongoDB: one document per key, changed by one atomic update per operation. */
+import { BackendError } from '../../spi/backend-error.js';
+import type { DocumentLink } from '../../spi/document-link.js';
+import type {
+  BackendContext,
+  BackendTraits,
+  Claim,
+  Grant,
+  LockBackend,
+  LockSnapshot,
+  NodeHealth,
+  Place,
+  RenewOutcome,
+} from '../../spi/lock-backend.js';
+import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
+import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
+import { MongodbConnection } from './connection/mongodb-connection.js';
+import { MongodbDocuments } from './mongodb-documents.js';
+import { MongodbRuntime } from './mongodb-runtime.js';
+import type { MongodbSettings } from './mongodb-settings.js';
+
+const POLL_MS = 300;
+const MAX_POLL_MS = 1_200;
+const HEALTH_LIMIT_MS = 1_000;
+
+export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements LockBackend {
+  readonly traits: BackendTraits;
+
+  constructor(private readonly settings: MongodbSettings) {
+    super('MongoDB', settings.diagnostics);
+    this.traits = {
+      name: 'mongodb',
+      modes: ['exclusive', 'shared', 'permits'],
+      fence: 'clocked',
+      wakeUp: 'queue',
+      pollMs: POLL_MS,
+      longestPollMs: MAX_POLL_MS,
+      remote: true,
+      sideBySide: settings.sideBySide,
+      lockDelayMs: settings.lockDelayMs,
+    };
+  }
+
+  claim(claim: Claim): Promise<Grant | Place> {
+    return this.execute('acquire a lock', (runtime) => runtime.ask(claim));
+  }
+
+  abandon(claim: Claim): Promise<void> {
+    return this.execute('abandon a claim', (runtime) => runtime.abandon(claim));
+  }
+
+  renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
+    return this.execute('renew leases', ({ store }) => store.renew(grants.map(({ claim }) => claim)));
+  }
+
+  stay(claims: readonly Claim[], nextMs: number = POLL_MS): Promise<readonly boolean[]> {
+    const timeoutMs = Math.ceil((nextMs / POLL_MS) * WAITER_TIMEOUT_MS);
+    return this.execute('send heartbeats', ({ store }) => store.heartbeat(claims, timeoutMs));
+  }
+
+  release({ claim }: Grant, lingerMs = 0): Promise<'released' | 'gone'> {
+    return this.execute('release a lock', (runtime) => runtime.release(claim, lingerMs));
+  }
+
+  reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
+    return this.execute('reserve fencing tokens', ({ store }) => store.reserve(claim, count));
+  }
+
+  inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
+    return this.execute('inspect locks', ({ store }) => store.inspectAll(keys));
+  }
+
+  async nodes(limitMs = HEALTH_LIMIT_MS): Promise<readonly NodeHealth[]> {
+    if (this.runtime) return this.runtime.connection.nodes(limitMs);
+    return [
+      {
+        node: this.settings.node,
+        role: 'unknown',
+        state: 'down',
+        error: 'The MongoDB backend is not running.',
+      },
+    ];
+  }
+
+  link(): DocumentLink {
+    return {
+      kind: 'documents',
+      collection: (name) => new MongodbDocuments(name, this.running.connection, this.running.feed),
+    };
+  }
+
+  protected async connect(context: BackendContext): Promise<MongodbRuntime> {
+    const connection = await MongodbConnection.open(this.settings, context);
+    const runtime = new MongodbRuntime(connection, context, this.settings.lockDelayMs);
+    await runtime.feed?.start();
+    return runtime;
+  }
+
+  protected disconnect(runtime: MongodbRuntime): Promise<void> {
+    return runtime.close();
+  }
+
+  protected async admin({ store }: MongodbRuntime): Promise<AdminOperations> {
+    return store;
+  }
+
+  protected errorOf(what: string, cause: unknown): BackendError {
+    if (cause instanceof BackendError) return cause;
+    const { node, collection } = this.settings;
+    return new BackendError(
+      `Could not ${what}: MongoDB at ${node} sent an unexpected response. Check that only this library writes to the collection "${collection}".`,
+      'unknown',
+      { cause },
+    );
+  }
+}
