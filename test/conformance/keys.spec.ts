@@ -1,10 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { Locks } from '../../lib/core/locks.js';
 import { MARIADB } from '../support/servers/mysql-by-url.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisServer } from '../support/servers/redis-server.js';
@@ -23,6 +25,10 @@ const TOPOLOGIES: Readonly<Record<string, () => Promise<Running>>> = {
   Redis: async () => {
     const server = await RedisServer.start();
     return { connect: () => redis(server.url), stop: () => server.stop() };
+  },
+  MongoDB: async () => {
+    const server = await MongodbServer.startReplicated();
+    return { connect: () => mongodb(server.url), stop: () => server.stop() };
   },
   'a Redis cluster': async () => {
     const topology = await RedisClusterTopology.start();

@@ -9,16 +9,19 @@ import {
   type OnModuleDestroy,
 } from '@nestjs/common';
 import { Redis } from 'ioredis';
+import { MongoClient } from 'mongodb';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { createClient } from 'redis';
 import { Locked, LockModule, LockService, type LockBackend } from 'nestjs-interlock';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { Gate } from '../support/gate.js';
 import { serve } from '../support/apps/http-app.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
@@ -48,9 +51,13 @@ const clients = {
     const pool = createPool(urlOf('mysql'));
     return { backend: mysql(pool), close: () => pool.end() };
   },
+  mongodb: () => {
+    const client = new MongoClient(urlOf('mongodb'));
+    return { backend: mongodb(client), close: () => client.close() };
+  },
 } satisfies Record<string, () => SuppliedClient>;
 type Name = keyof typeof clients;
-const names: readonly Name[] = ['redis', 'node-redis', 'postgres', 'mysql'];
+const names: readonly Name[] = ['redis', 'node-redis', 'postgres', 'mysql', 'mongodb'];
 
 let inside = new Gate();
 let gate = new Gate();
@@ -70,6 +77,7 @@ class Seats {
 beforeAll(async () => {
   const starts = { redis: RedisServer, postgres: PostgresServer, mysql: MariadbServer };
   for (const [name, server] of Object.entries(starts)) started.set(name, await server.start());
+  started.set('mongodb', await MongodbServer.startReplicated());
 });
 
 afterAll(async () => {

@@ -12,6 +12,9 @@ import {
   type ServerCondition,
   type HealthTopology,
 } from '../support/servers/health-scenarios.js';
+import { MONGODB_HEALTH_TOPOLOGIES } from '../support/servers/mongodb-health-scenarios.js';
+
+const TOPOLOGIES = [...MONGODB_HEALTH_TOPOLOGIES, ...HEALTH_TOPOLOGIES];
 
 /** The time to detect a change, generous for a loaded machine. */
 const LIMIT_MS = 60_000;
@@ -120,7 +123,7 @@ beforeAll(async () => {
   await first.get('/health');
   await first.app.close();
   let ready: Promise<unknown> = Promise.resolve();
-  for (const servers of HEALTH_TOPOLOGIES) {
+  for (const servers of TOPOLOGIES) {
     const next = new ScenarioRunner(servers, ready);
     ready = next.started.catch(() => undefined);
     runners.set(servers.title, next);
@@ -130,7 +133,7 @@ afterAll(async () => {
   await Promise.all([...runners.values()].map((one) => one.end()));
 });
 
-describe.each(HEALTH_TOPOLOGIES)('the health of an application on $title', ({ title, scenarios }) => {
+describe.each(TOPOLOGIES)('the health of an application on $title', ({ title, scenarios }) => {
   const possible = SERVER_CONDITIONS.flatMap((trouble) => {
     const scene = scenarios[trouble];
     return typeof scene === 'string' ? [] : [{ is: scene.is, trouble }];
@@ -150,12 +153,12 @@ describe('the health fault matrix', () => {
     const backends = readdirSync(folder, { recursive: true, encoding: 'utf8' })
       .filter((file) => basename(file) === 'index.ts')
       .map(dirname);
-    const tried = new Set(HEALTH_TOPOLOGIES.map((servers) => servers.backend().traits.name));
+    const tried = new Set(TOPOLOGIES.map((servers) => servers.backend().traits.name));
     expect([...tried].sort()).toEqual(backends.sort());
   });
 
   it('covers every applicable fault', () => {
-    const left = HEALTH_TOPOLOGIES.flatMap(({ title, scenarios }) =>
+    const left = TOPOLOGIES.flatMap(({ title, scenarios }) =>
       SERVER_CONDITIONS.flatMap((trouble) => {
         const why = scenarios[trouble];
         return typeof why === 'string' ? [`${title}: ${trouble}. But ${why}`] : [];
@@ -167,6 +170,12 @@ describe('the health fault matrix', () => {
     const readOnly = 'the server takes no writes';
     const failsOver = `${readOnly}. But what turns a primary into a replica makes another one primary`;
     expect(left).toEqual([
+      `a standalone MongoDB: ${alone}`,
+      'a standalone MongoDB: the data is being loaded. But a server that loads does not listen yet',
+      'a MongoDB replica set: a server that the locks need is frozen. But any majority will do',
+      'a MongoDB replica set: the password is not right any more. But the standalone server covers it',
+      'a MongoDB replica set: the data is being loaded. But a server that loads does not listen yet',
+      `a MongoDB replica set: ${failsOver}`,
       `MariaDB: ${alone}`,
       'a ZooKeeper ensemble: a server that the locks need is frozen. But any majority will do',
       'a ZooKeeper ensemble: the password is not right any more. But digest authentication stores no passwords',

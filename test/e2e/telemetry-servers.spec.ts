@@ -6,12 +6,14 @@ import {
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace-base';
 import { LockService, type LockBackend } from 'nestjs-interlock';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { serverAttributes } from '../../lib/opentelemetry/server-attributes.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Reader } from '../support/apps/telemetry-ledger.js';
@@ -37,7 +39,7 @@ async function telemetryOf(backend: LockBackend) {
 }
 
 interface World {
-  readonly server: RedisServer | PostgresServer | MariadbServer;
+  readonly server: RedisServer | PostgresServer | MariadbServer | MongodbServer;
   backend(credentials: string): LockBackend;
   /** Grants access to the user `ann` with the password `s3cret`. */
   admit(): Promise<unknown>;
@@ -79,6 +81,18 @@ const worlds: [string, () => Promise<World>][] = [
         backend: (credentials) => mysql(server.urlOf(credentials)),
         admit: () => server.query(`GRANT ALL ON *.* TO ann IDENTIFIED BY 's3cret'`),
         refusal: /the user name or the password is wrong \(…\)/,
+      };
+    },
+  ],
+  [
+    'mongodb',
+    async () => {
+      const server = await MongodbServer.start();
+      return {
+        server,
+        backend: (credentials) => mongodb(server.url.replace('//', `//${credentials}@`)),
+        admit: () => server.db.command({ createUser: 'ann', pwd: 's3cret', roles: ['readWrite'] }),
+        refusal: /password/,
       };
     },
   ],

@@ -20,6 +20,7 @@ import {
   replyLost,
   slowBytes,
 } from './scenarios/network-faults.js';
+import { primaryIsolated, primaryKilled } from './scenarios/primary-faults.js';
 import type { FaultScenario } from './scenarios/scenario.js';
 import {
   burst,
@@ -80,6 +81,8 @@ const SCENARIOS: Readonly<Record<number, FaultScenario>> = {
   34: serversWiped,
   35: backupRestored,
   36: batchInterrupted,
+  37: primaryKilled,
+  38: primaryIsolated,
 };
 
 /** Consensus clusters have different guarantees from Redlock, so they need their own scenarios. */
@@ -97,7 +100,7 @@ export interface Cell {
 export const CELLS: readonly Cell[] = FAULTS.flatMap((fault) => {
   const letters = fault.on.filter((letter) => letter in TOPOLOGIES);
   return letters.flatMap((letter) => {
-    const scenario = ('ZE'.includes(letter) && ENSEMBLE_SCENARIOS[fault.number]) || SCENARIOS[fault.number];
+    const scenario = ('ZEG'.includes(letter) && ENSEMBLE_SCENARIOS[fault.number]) || SCENARIOS[fault.number];
     return scenario ? { name: `${fault.number}${letter}`, fault, letter, scenario } : [];
   });
 });

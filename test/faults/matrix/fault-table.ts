@@ -13,13 +13,16 @@ export const INVARIANTS = {
 
 export type Invariant = keyof typeof INVARIANTS;
 
-/** M memory, R redis, S Sentinel, C cluster, L redlock, Z zookeeper, P postgres, Y mariadb, E etcd. */
-export type Letter = 'M' | 'R' | 'S' | 'C' | 'L' | 'Z' | 'P' | 'Y' | 'E';
+/**
+ * M memory, R redis, S Sentinel, C cluster, L redlock, Z zookeeper, P postgres, Y mariadb, E etcd,
+ * G MongoDB replica set, D standalone MongoDB.
+ */
+export type Letter = 'M' | 'R' | 'S' | 'C' | 'L' | 'Z' | 'P' | 'Y' | 'E' | 'G' | 'D';
 
 /** In the order of the tables. */
-export const LETTERS = 'MRSCLZPYE';
+export const LETTERS = 'MRSCLZPYEGD';
 const ALL = LETTERS;
-const ALL_BUT_M = 'RSCLZPYE';
+const ALL_BUT_M = 'RSCLZPYEGD';
 
 /** One row of the fault matrix. */
 export interface Fault {
@@ -41,20 +44,20 @@ export const FAULTS: readonly Fault[] = [
   fault(3, 'event loop blocked past the ttl', ALL, 'I1 I3 I6 I7'),
   fault(4, 'waiter killed, or aborting at the instant of the grant', ALL, 'I4 I5 I6 I8'),
   fault(5, 'holder partitioned', ALL_BUT_M, 'I1 I2 I3 I6'),
-  fault(6, 'server frozen for three ttl', 'RLZPYE', 'I3 I6 I7 I8 I9'),
+  fault(6, 'server frozen for three ttl', 'RLZPYEGD', 'I3 I6 I7 I8 I9'),
   fault(7, 'server killed, durable restart', ALL_BUT_M, 'I1 I2 I3 I4 I6 I9'),
   fault(8, 'state wiped', ALL_BUT_M, 'I1 I3 I6'),
   fault(9, 'reply lost: of claim, renewal, release', ALL_BUT_M, 'I4 I5 I6 I8'),
   fault(10, 'connection cut', ALL_BUT_M, 'I3 I6 I7'),
-  fault(11, 'notifications dead', 'RSCLZPE', 'I4 I6'),
+  fault(11, 'notifications dead', 'RSCLZPEG', 'I4 I6'),
   fault(12, 'slow or sliced bytes', ALL_BUT_M, 'I1 I2 I8'),
-  fault(13, 'busy server', 'RSCLPYE', 'I3 I6 I7 I8'),
+  fault(13, 'busy server', 'RSCLPYEGD', 'I3 I6 I7 I8'),
   fault(14, 'the server refuses', ALL_BUT_M, 'I6 I7 I8 I9'),
   fault(15, 'eviction', 'R', 'I1 I3'),
   fault(16, 'failover, clean and losing a write', 'S', 'I1 I6'),
   fault(17, 'cluster failover, slot move, CLUSTERDOWN', 'C', 'I1 I3 I6 I7 I8'),
-  fault(18, 'quorum minority dead or frozen', 'LZE', 'I6 I8'),
-  fault(19, 'quorum majority dead or frozen', 'LZE', 'I3 I6 I7 I8'),
+  fault(18, 'quorum minority dead or frozen', 'LZEG', 'I6 I8'),
+  fault(19, 'quorum majority dead or frozen', 'LZEG', 'I3 I6 I7 I8'),
   fault(20, 'one quorum node restarts empty', 'L', 'I2 I6'),
   fault(21, 'clock jump of a minute, of the server and of a client', 'RL', 'I1 I6'),
   fault(22, 'session expired', 'ZE', 'I1 I3 I6'),
@@ -64,13 +67,15 @@ export const FAULTS: readonly Fault[] = [
   fault(27, 'a grant that arrives after its lease has ended', ALL_BUT_M, 'I1 I2 I3 I6 I7 I8'),
   fault(28, 'leader resigned, then killed or partitioned, at the default TTL', ALL_BUT_M, 'I1 I2 I3 I6 I7'),
   fault(29, "burst of 10,000 calls in the holder's process", ALL, 'I1 I2 I3 I5 I6 I7 I8'),
-  fault(30, 'leader transfer in a healthy cluster', 'E', 'I1 I2 I3 I6'),
+  fault(30, 'leader transfer in a healthy cluster', 'EG', 'I1 I2 I3 I6'),
   fault(31, 'history compacted during a wait', 'E', 'I1 I2 I4 I6'),
-  fault(32, 'process killed or paused during local handoff', 'RSCPY', 'I1 I2 I3 I6 I8'),
+  fault(32, 'process killed or paused during local handoff', 'RSCPYGD', 'I1 I2 I3 I6 I8'),
   fault(33, 'a bystander pauses between read and write', ALL_BUT_M, 'I1 I2 I7'),
   fault(34, 'servers wiped, with their schema and sessions', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
   fault(35, 'servers restored from a backup', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
   fault(36, 'batch interrupted: response lost, delivered late, connection killed', 'PY', 'I1 I2 I5 I6 I7 I8'),
+  fault(37, 'primary killed under contention', 'G', 'I1 I2 I3 I5 I6 I7 I8'),
+  fault(38, 'primary partitioned from its majority, then rolled back', 'G', 'I1 I2 I3 I5 I6 I7 I8'),
 ];
 
 /** There is no fault 26: the soak test repeats all the others. */

@@ -29,6 +29,7 @@ const BACKENDS: Readonly<Record<string, (target: never) => Promise<LockBackend>>
   redlock: async (target) => (await import('../../../lib/backends/redis/index.js')).redlock(target),
   postgres: async (target) => (await import('../../../lib/backends/postgres/index.js')).postgres(target),
   mysql: async (target) => (await import('../../../lib/backends/mysql/index.js')).mysql(target),
+  mongodb: async (target) => (await import('../../../lib/backends/mongodb/index.js')).mongodb(target),
   etcd: async (target) => (await import('../../../lib/backends/etcd/index.js')).etcd(target),
   zookeeper: async (target) => (await import('../../../lib/backends/zookeeper/index.js')).zookeeper(target),
 };

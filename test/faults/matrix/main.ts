@@ -44,10 +44,12 @@ await ensure();
 process.exitCode = await (values.incumbents ? runIncumbents() : runOurs());
 
 async function runOurs(): Promise<number> {
+  const cells = cellsOf(values.cells);
+  if (cells.some(({ letter }) => 'GD'.includes(letter))) await ensure(['mongodb']);
   const startMs = performance.now();
   const { mutant } = values;
   const finished = await runAll({
-    cells: cellsOf(values.cells),
+    cells,
     ...(mutant !== undefined && { mutant, isEnough: ({ violations }: Run) => violations.length > 0 }),
   });
   const rows = rowsOf(finished);

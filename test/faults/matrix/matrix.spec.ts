@@ -17,6 +17,7 @@ const LETTERS: Readonly<Record<string, readonly Letter[]>> = {
   mysql: ['Y'],
   zookeeper: ['Z'],
   etcd: ['E'],
+  mongodb: ['G', 'D'],
   shared: [],
 };
 /** Selects a different variant of each scenario every day. `npm run faults -- --runs N` covers the others. */

@@ -67,6 +67,8 @@ const BACKENDS: Readonly<Record<Letter, string>> = {
   P: 'PostgreSQL',
   Y: 'MariaDB',
   E: 'etcd',
+  G: 'MongoDB replica set',
+  D: 'Standalone MongoDB',
 };
 
 export function caseResultOf({ cell, runs, violations, figures }: Row, date: string): CaseResult {

@@ -53,11 +53,13 @@ export interface Servers {
   pooledNetwork?(): Promise<Network>;
   /** A network on which notifications use dedicated connections. */
   resp2Network?(): Promise<Network>;
-  /** A network to the consensus cluster that `ensemble` returns. */
+  /** A network to the consensus cluster that `ensemble` returns. Default: the topology's network. */
   ensembleNetwork?(): Promise<Network>;
   ensemble?(): Promise<Ensemble>;
   /** Transfers the cluster's leadership while all members are up. */
   moveLeader?(): Promise<void>;
+  /** Partitions the primary from its peers. Returns a function that reconnects it and awaits its rollback. */
+  isolatePrimary?(): Promise<() => Promise<void>>;
   /** Compacts the event history up to the current revision. */
   compact?(): Promise<void>;
   /** The number of lock requests executed since the start. */

@@ -11,6 +11,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { etcd } from '../../../lib/backends/etcd/index.js';
+import { mongodb } from '../../../lib/backends/mongodb/index.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis, redlock } from '../../../lib/backends/redis/index.js';
@@ -27,6 +28,7 @@ export interface HoldInterval {
 
 const BACKENDS: Readonly<Record<string, (target: string) => LockBackend>> = {
   etcd: (url) => etcd(url),
+  mongodb: (url) => mongodb(url),
   mysql: (url) => mysql(url),
   'mysql-1': (url) => mysql(url, { connectionLimit: 1 }),
   postgres: (url) => postgres(url),

@@ -56,13 +56,13 @@ const REDIS_SETTINGS = ['--enable-debug-command', 'yes'];
 /** The errors for a wrong and a missing password, and the library's message for the latter. */
 const AUTH_ERROR = /WRONGPASS|NOAUTH|it requires a password/;
 
-const ALONE = 'there is one server, and the locks need it';
+export const ALONE = 'there is one server, and the locks need it';
 const NO_SERVER = 'the locks are in the process, and there is no server';
 const TRIED_ALONE = 'test/backends/etcd has a server of its own for it';
-const FAILS_OVER = 'what turns a primary into a replica makes another one primary';
+export const FAILS_OVER = 'what turns a primary into a replica makes another one primary';
 
 const nothing = async (): Promise<void> => undefined;
-const HEALTHY: HealthScenario = { is: 'up', begin: nothing, end: nothing };
+export const HEALTHY: HealthScenario = { is: 'up', begin: nothing, end: nothing };
 
 function inMemory(): HealthTopology {
   const scenarios = Object.fromEntries(SERVER_CONDITIONS.map((condition) => [condition, NO_SERVER]));

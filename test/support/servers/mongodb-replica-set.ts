@@ -17,6 +17,7 @@ export class MongodbReplicaSet implements AsyncDisposable {
   private constructor(
     readonly servers: readonly MongodbServer[],
     private readonly proxies: readonly PeerProxy[],
+    private readonly electionTimeoutMs: number,
   ) {}
 
   static async start({
@@ -27,9 +28,9 @@ export class MongodbReplicaSet implements AsyncDisposable {
     const proxies = await Promise.all(
       partitionable ? servers.map(({ port }) => PeerProxy.to(port, SENDER_PORT)) : [],
     );
-    const set = new MongodbReplicaSet(servers, proxies);
+    const set = new MongodbReplicaSet(servers, proxies, electionTimeoutMs);
     try {
-      await set.initiate(electionTimeoutMs);
+      await set.initiate();
     } catch (error) {
       await set.stop();
       throw error;
@@ -94,6 +95,27 @@ export class MongodbReplicaSet implements AsyncDisposable {
     for (const proxy of this.proxies) proxy.block(() => false);
   }
 
+  /** Restarts all members, and resolves when they accept writes. */
+  async restart(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.restart()));
+    await this.untilUp();
+  }
+
+  /** Replaces the replica set with an empty one at the same addresses. */
+  async restartEmpty(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.restartEmpty()));
+    await this.initiate();
+  }
+
+  /** Copies the data directories. Returns a function that restarts all members from the copies, once. */
+  async backUp(): Promise<() => Promise<void>> {
+    const restores = await Promise.all(this.servers.map((server) => server.backUp()));
+    return async () => {
+      await Promise.all(restores.map((restore) => restore()));
+      await this.untilUp();
+    };
+  }
+
   /** Resolves when there is a primary and all members replicate its writes. */
   async untilUp(): Promise<void> {
     const isReplicating = async (): Promise<boolean> => {
@@ -114,10 +136,10 @@ export class MongodbReplicaSet implements AsyncDisposable {
     return this.stop();
   }
 
-  private async initiate(electionTimeoutMillis: number): Promise<void> {
+  private async initiate(): Promise<void> {
     const first = this.servers[0]!;
     const members = this.advertisedPorts.map((port, index) => ({ _id: index, host: `127.0.0.1:${port}` }));
-    const settings = { electionTimeoutMillis, heartbeatIntervalMillis: 250 };
+    const settings = { electionTimeoutMillis: this.electionTimeoutMs, heartbeatIntervalMillis: 250 };
     await first.admin({ replSetInitiate: { _id: REPLICA_SET, members, settings } });
     await this.elect(first);
     await this.untilUp();

@@ -138,7 +138,7 @@ export class MongodbServer extends DatabaseServer {
     return { username, password: 'secret' };
   }
 
-  /** Restarts a standalone server without its data. */
+  /** Restarts without its data, which includes any replica set configuration. */
   restartEmpty(): Promise<void> {
     this.requiresAuth = false;
     return this.replaceData((data) => mkdir(data));

@@ -6,7 +6,7 @@ export interface Peer {
   restart(): Promise<void>;
 }
 
-/** A consensus cluster with an elected leader: ZooKeeper or etcd. */
+/** A consensus cluster with an elected leader: ZooKeeper, etcd or MongoDB. */
 export interface Ensemble {
   readonly servers: readonly Peer[];
   /** Rejects while there is no leader. */

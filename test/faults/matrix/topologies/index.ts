@@ -2,6 +2,7 @@ import { EtcdTopology } from './etcd.js';
 import type { Letter } from '../fault-table.js';
 import { MariadbTopology } from './mariadb.js';
 import { MemoryTopology } from './memory.js';
+import { ReplicaSetTopology, StandaloneMongodbTopology } from './mongodb.js';
 import { PostgresTopology } from './postgres.js';
 import { ClusterTopology, SentinelTopology, SingleRedisTopology } from './redis.js';
 import { RedlockTopology } from './redlock.js';
@@ -19,4 +20,6 @@ export const TOPOLOGIES: Readonly<Partial<Record<Letter, () => Promise<Topology>
   Y: () => MariadbTopology.start(),
   Z: () => ZookeeperTopology.start(),
   E: () => EtcdTopology.start(),
+  G: () => ReplicaSetTopology.start(),
+  D: () => StandaloneMongodbTopology.start(),
 };
