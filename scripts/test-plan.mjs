@@ -94,6 +94,10 @@ const PREREQUISITES = [
   [/connection\/mysql\.spec/, 'mysql'],
   // these start their servers in child processes
   [
+    /^test\/(bench\/all-scenarios|sample\/(ticket-shop|nightly-report)|faults\/matrix\/mutants\.spec)/,
+    'mongodb',
+  ],
+  [
     /^test\/(bench\/|sample\/|faults\/matrix\/mutants\.spec)/,
     'redis',
     'postgres',

@@ -259,6 +259,17 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'writes acknowledged by the primary alone',
+    cells: ['38G'],
+    patches: [
+      {
+        file: 'backends/mongodb/connection/command-runner.ts',
+        find: "w: 'majority', j: true",
+        replace: 'w: 1, j: true',
+      },
+    ],
+  },
 ];
 
 export function patchesOf(name: string): readonly Patch[] {

@@ -81,8 +81,6 @@ function standalone(): HealthTopology {
       'the data is being loaded': NOT_LISTENING,
       'the server takes no writes': {
         is: 'down',
-        // The server still reports itself as writable.
-        probes: ['lock'],
         begin: () => server.admin({ fsync: 1, lock: true }),
         end: () => server.admin({ fsyncUnlock: 1 }),
       },

@@ -17,6 +17,7 @@ export const OBSERVER = 'test-observer';
 
 /** mongod can run as root. */
 const USER = 'root';
+const MEMBER_SETTINGS = [`--replSet=${REPLICA_SET}`, '--oplogSize=64'];
 const CLOSE_TIMEOUT_MS = 200;
 const RAM_DISK = '/dev/shm';
 const MIN_FREE_BYTES = 2 ** 31;
@@ -45,8 +46,12 @@ export class MongodbServer extends DatabaseServer {
    * Starts a standalone server.
    * @param settings additional flags, such as `--setParameter=ttlMonitorSleepSecs=1`
    */
-  static async start(...settings: string[]): Promise<MongodbServer> {
-    const folder = await scratchFolder('mongodb', USER, scratchParent());
+  static start(...settings: string[]): Promise<MongodbServer> {
+    return MongodbServer.startIn(scratchParent(), settings);
+  }
+
+  private static async startIn(parent: string, settings: readonly string[]): Promise<MongodbServer> {
+    const folder = await scratchFolder('mongodb', USER, parent);
     await mkdir(join(folder, 'data'));
     const server = new MongodbServer(await freePort(), folder, settings);
     await server.boot();
@@ -55,7 +60,15 @@ export class MongodbServer extends DatabaseServer {
 
   /** Starts a one-member replica set, which has change streams and transactions. */
   static async startReplicated(...settings: string[]): Promise<MongodbServer> {
-    const server = await MongodbServer.startMember(...settings);
+    return MongodbServer.initiate(await MongodbServer.startMember(...settings));
+  }
+
+  /** The same with its journal on a real disk, for benchmarks. */
+  static async startReplicatedOnDisk(): Promise<MongodbServer> {
+    return MongodbServer.initiate(await MongodbServer.startIn(tmpdir(), MEMBER_SETTINGS));
+  }
+
+  private static async initiate(server: MongodbServer): Promise<MongodbServer> {
     await server.admin({
       replSetInitiate: { _id: REPLICA_SET, members: [{ _id: 0, host: server.address }] },
     });
@@ -65,7 +78,7 @@ export class MongodbServer extends DatabaseServer {
 
   /** Starts a member of a replica set that is not initiated yet. */
   static startMember(...settings: string[]): Promise<MongodbServer> {
-    return MongodbServer.start(`--replSet=${REPLICA_SET}`, '--oplogSize=64', ...settings);
+    return MongodbServer.start(...MEMBER_SETTINGS, ...settings);
   }
 
   /** The URL to pass to `mongodb()`. It has no query string. */

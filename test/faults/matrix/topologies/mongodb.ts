@@ -91,7 +91,7 @@ abstract class MongodbTopology implements Topology, Servers {
         begin: () => validate({ tenant: { $exists: true } }),
         end: () => validate({}),
       },
-      this.failingWrites('no privilege', /privilege/, { errorCode: 13 }),
+      this.failingWrites('no privilege', /grant the user the role/, { errorCode: 13 }),
       this.failingWrites('write concern error', /majority/, {
         writeConcernError: { code: 100, errmsg: 'Not enough data-bearing nodes' },
       }),
