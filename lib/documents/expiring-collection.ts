@@ -12,6 +12,11 @@ import { ExpirySweeper } from './expiry-sweeper.js';
 
 const CLOSE_TIMEOUT_MS = 1_000;
 
+export interface DocumentContent extends ExpiringText {
+  /** Room for later growth, which counts toward the size limit. */
+  readonly reservedBytes?: number;
+}
+
 /** Adds expiry and a size check to a {@link DocumentCollection}. An expired document is readable until it is swept. */
 export class ExpiringCollection {
   private readonly sweeper: ExpirySweeper;
@@ -46,9 +51,9 @@ export class ExpiringCollection {
     what: string,
     name: string,
     expected: string | undefined,
-    content: ExpiringText | null,
+    content: DocumentContent | null,
   ): Promise<string | undefined> {
-    const bytes = content ? Buffer.byteLength(content.text) : 0;
+    const bytes = content ? Buffer.byteLength(content.text) + (content.reservedBytes ?? 0) : 0;
     if (bytes > this.maxBytes) throw documentTooLarge(what, bytes, this.maxBytes);
     const version = await this.collection.compareAndSet(name, expected, content && wrap(content));
     const isCreated = expected === undefined && version !== undefined;

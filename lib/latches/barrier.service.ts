@@ -20,8 +20,8 @@ import { checkInteger, type WaitOptions } from './options.js';
 /** Options of `BarrierService.wait`. */
 export interface BarrierOptions extends WaitOptions {
   /**
-   * The number of parties that must arrive before all are released. 1 to 1,000; every party must pass the same
-   * value.
+   * The number of parties that must arrive before all are released. 1 to 1,000, or to 100 on MongoDB, ZooKeeper
+   * and etcd; every party must pass the same value.
    */
   readonly parties: number;
   /**
@@ -90,26 +90,27 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
     const limits = runtime.waitLimits(options);
     const ttlMs =
       options.ttl === undefined ? Math.max(runtime.ttlMs, TTL.minMs) : durationMs('ttl', options.ttl, TTL);
-    const parties = checkInteger('parties', options.parties, 1, MAX_PARTIES);
     const startedAtMs = runtime.clock.now();
+    const store = await runtime.start();
+    const parties = checkInteger('parties', options.parties, 1, store.maxParties ?? MAX_PARTIES);
     const endedRound = this.endedRounds.get(key)?.round ?? 0;
     let arrival: Arrival = { id: runtime.nextId(), parties, ttlMs, round: 0, endedRound };
-    const { pollMs } = await runtime.start();
     const topic = `barrier:${key}`;
     const poll = async (): Promise<BarrierStatus> => {
       const what = `arrive at the barrier ${quote(name)}`;
-      const status = await runtime.request(what, (store) => store.arrive(key, arrival, topic));
+      const status = await runtime.request(what, () => store.arrive(key, arrival, topic));
       if (status.kind === 'waiting') arrival = { ...arrival, round: status.round };
       return status;
     };
     const leave = (breaksMs: number): Promise<BarrierStatus> =>
-      runtime.request(`leave the barrier ${quote(name)}`, (store) => store.leave(key, arrival, breaksMs));
-    const leaveInBackground = (): void => void leave(0).catch(() => undefined);
+      runtime.request(`leave the barrier ${quote(name)}`, () => store.leave(key, arrival, breaksMs));
+    const acknowledge = (): void => store.acknowledge?.(key, arrival.id);
+    const leaveInBackground = (): void => void leave(0).then(acknowledge, () => undefined);
 
     const poller = new StatePoller(runtime.clock, runtime.topics, {
       topic,
       poll,
-      pollMs: Math.min(pollMs, ttlMs / 3),
+      pollMs: Math.min(store.pollMs, ttlMs / 3),
     });
     let result: PollResult<BarrierStatus>;
     try {
@@ -125,6 +126,7 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
     const { state } = result;
     // the last party may have arrived just now
     const end = state.kind === 'waiting' ? await leave(limits.timeoutMs) : state;
+    acknowledge();
     if (end.kind === 'passed' || end.kind === 'broken') this.recordEndedRound(key, end.round, ttlMs);
     if (end.kind === 'passed') return { round: end.round };
     throw errorOf(name, parties, end, runtime.clock.now() - startedAtMs);

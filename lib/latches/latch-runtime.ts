@@ -5,6 +5,7 @@ import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
 import type { ServerAccess } from '../core/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { Clock } from '../common/clock.js';
 import { durationMs } from '../common/duration.js';
@@ -14,12 +15,14 @@ import { TopicEmitter } from './topic-emitter.js';
 import type { LatchStore } from './latch-store.js';
 import type { WaitOptions } from './options.js';
 import type { WaitLimits } from './state-poller.js';
+import { CollectionDocumentStore } from './stores/collection/collection-document-store.js';
+import { CompactLatchStore } from './stores/collection/compact-latch-store.js';
 import { DocumentLatchStore } from './stores/documents/document-latch-store.js';
 import { MemoryDocumentStore } from './stores/memory/memory-document-store.js';
 import { RedisLatchStore } from './stores/redis/redis-latch-store.js';
 import { SqlDocumentStore } from './stores/sql/sql-document-store.js';
 
-export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
+export const KINDS = ['memory', 'redis', 'postgres', 'mysql', 'documents'] as const;
 
 /** An idempotent request is retried for this many `callTimeout`s, which covers a failover. */
 const RETRY_TIMEOUTS = 10;
@@ -32,20 +35,22 @@ const runtimes = new WeakMap<LockService, LatchRuntime>();
 
 /** Returns the runtime shared by the latch, barrier and counter services of one lock service. */
 export function runtimeOf(locks: LockService): LatchRuntime {
-  const runtime = runtimes.get(locks) ?? new LatchRuntime(runnerOf(locks).server);
+  const runtime = runtimes.get(locks) ?? new LatchRuntime(runnerOf(locks));
   runtimes.set(locks, runtime);
   return runtime;
 }
 
 export class LatchRuntime {
   readonly topics = new TopicEmitter();
+  private readonly server: ServerAccess;
   private readonly ids: OwnerIds;
   private end = new AbortController();
   private maxWaitMs = Infinity;
-  private readonly store = new Lazy(() => openStore(this.server, this.topics));
+  private readonly store = new Lazy(() => openStore(this.runner, this.topics));
 
-  constructor(private readonly server: ServerAccess) {
-    this.ids = new OwnerIds(server.settings.identity);
+  constructor(private readonly runner: GuardRunner) {
+    this.server = runner.server;
+    this.ids = new OwnerIds(this.server.settings.identity);
   }
 
   get clock(): Clock {
@@ -132,7 +137,8 @@ function shutdownError(): LockUnavailableError {
 }
 
 /** @throws LockConfigurationError if the backend does not support latches */
-async function openStore(server: ServerAccess, topics: TopicEmitter): Promise<LatchStore> {
+async function openStore(runner: GuardRunner, topics: TopicEmitter): Promise<LatchStore> {
+  const { server } = runner;
   const link = await server.link('Latches, barriers and counters', KINDS);
   switch (link.kind) {
     case 'memory': {
@@ -144,5 +150,12 @@ async function openStore(server: ServerAccess, topics: TopicEmitter): Promise<La
     case 'postgres':
     case 'mysql':
       return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings.clock, topics));
+    case 'documents': {
+      const documents = new CollectionDocumentStore(link, server.settings.clock, topics, (error) =>
+        runner.warn('Could not delete expired latches and barriers; a later sweep will try again.', error),
+      );
+      runner.features.closers.add(() => documents.drain());
+      return new CompactLatchStore(documents);
+    }
   }
 }

@@ -18,6 +18,8 @@ export interface Arrival {
   readonly round: number;
   /** A round that this process knows to have ended, even if the server has lost that; 0 for none. */
   readonly endedRound: number;
+  /** Earlier parties whose results may be deleted; see {@link LatchStore.acknowledge}. */
+  readonly acknowledged?: readonly string[] | undefined;
 }
 
 /**
@@ -48,6 +50,8 @@ export interface LatchStore {
   readonly pollMs: number;
   /** The highest count of a latch. */
   readonly maxCount: number;
+  /** The most parties at a barrier, if the store has a limit of its own. */
+  readonly maxParties?: number;
   openLatch(key: string, id: string, count: number, ttlMs: number): Promise<LatchState & { isNew: boolean }>;
   /**
    * Returns the remaining count, or undefined if the latch is not open. A `part` other than '' counts once per latch.
@@ -58,6 +62,8 @@ export interface LatchStore {
   arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus>;
   /** @param breaksMs how long leaving breaks the barrier; may be 0 */
   leave(key: string, arrival: Arrival, breaksMs: number): Promise<BarrierStatus>;
+  /** Records that a party has its result and sends no more requests. Sends nothing. */
+  acknowledge?(key: string, id: string): void;
   /** Returns false unless the barrier is broken in that round. */
   reset(key: string, round: number): Promise<boolean>;
   /** @param fence '' for none */

@@ -20,7 +20,10 @@ import { checkInteger, type WaitOptions } from './options.js';
 
 /** Options of `LatchService.open`. */
 export interface LatchOptions {
-  /** The number of `countDown` calls that releases the waiters. 0 to 1,000,000; at most 10,000 on SQL backends. */
+  /**
+   * The number of `countDown` calls that releases the waiters. 0 to 1,000,000; at most 10,000 on SQL backends, and
+   * 1,000 on MongoDB, ZooKeeper and etcd.
+   */
   readonly count: number;
   /**
    * The lifetime of the latch from now, whether or not it reaches 0. Afterwards the name can be reused. 1 s to

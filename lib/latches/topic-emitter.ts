@@ -1,25 +1,42 @@
 import type { MessageListener } from '../spi/server-link.js';
 
+interface Subscription {
+  readonly listeners: Set<() => void>;
+  readonly endWatch: (() => void) | undefined;
+}
+
 /** Routes server notifications to local listeners by topic. */
 export class TopicEmitter implements MessageListener {
-  private readonly listeners = new Map<string, Set<() => void>>();
+  /** Set by a store whose server is watched per topic. A topic has one watch, for as long as it has listeners. */
+  watch: ((topic: string, onChange: () => void) => () => void) | undefined;
+  private readonly subscriptions = new Map<string, Subscription>();
 
   /** Calls `listener` whenever the state may have changed. Returns a function that unsubscribes. */
   on(topic: string, listener: () => void): () => void {
-    const listeners = this.listeners.get(topic) ?? new Set();
-    this.listeners.set(topic, listeners.add(listener));
-    return () => {
-      listeners.delete(listener);
-      if (listeners.size === 0 && this.listeners.get(topic) === listeners) this.listeners.delete(topic);
+    const subscription = this.subscriptions.get(topic) ?? {
+      listeners: new Set(),
+      endWatch: this.watch?.(topic, () => this.emit(topic)),
     };
+    const { listeners, endWatch } = subscription;
+    this.subscriptions.set(topic, subscription);
+    listeners.add(listener);
+    return () => {
+      if (!listeners.delete(listener) || listeners.size > 0) return;
+      this.subscriptions.delete(topic);
+      endWatch?.();
+    };
+  }
+
+  emit(topic: string): void {
+    for (const listener of this.subscriptions.get(topic)?.listeners ?? []) listener();
   }
 
   /** @param message the topic, a space, and a suffix that makes the message unique */
   receive(message: string): void {
-    for (const listener of this.listeners.get(message.slice(0, message.lastIndexOf(' '))) ?? []) listener();
+    this.emit(message.slice(0, message.lastIndexOf(' ')));
   }
 
   missed(): void {
-    for (const listeners of this.listeners.values()) for (const listener of listeners) listener();
+    for (const topic of this.subscriptions.keys()) this.emit(topic);
   }
 }

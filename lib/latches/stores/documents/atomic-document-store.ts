@@ -1,11 +1,19 @@
 /** The interface for atomic read-modify-write of small JSON documents. */
 import type { ReserveResult } from '../../latch-store.js';
 
+export interface NewDocument {
+  readonly state: object;
+  /** The earliest expiry. */
+  readonly untilMs: number;
+  /** Room that a store with a size limit must have left for later updates. */
+  readonly reservedBytes?: number;
+}
+
 export interface Change<T> {
   readonly result: T;
-  /** The new state and its earliest expiry. `null` deletes the document; omitting it changes nothing. */
-  readonly document?: { readonly state: object; readonly untilMs: number } | null;
-  /** The subscribers to notify, from {@link AtomicDocumentStore.subscriberOf}. */
+  /** `null` deletes the document; omitting it changes nothing. */
+  readonly document?: NewDocument | null;
+  /** Set if the update releases waiters: their addresses from {@link AtomicDocumentStore.subscriberOf}. */
   readonly notify?: readonly string[];
 }
 

@@ -28,6 +28,7 @@ export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, Barr
     const barrier = found ?? { round: minRound, parties, here: {}, over: {}, ears: {} };
     const recorded = resultOf(barrier, id);
     if (recorded) return { result: recorded };
+    for (const other of arrival.acknowledged ?? []) delete barrier.over[other];
     purge(barrier, nowMs, ttlMs);
     if (minRound > barrier.round) Object.assign(barrier, { round: minRound, here: {} });
     else if (seen > 0 && seen < barrier.round) return { result: { kind: 'missed', round: seen, number: 0 } };

@@ -12,7 +12,14 @@ import type { AtomicDocumentStore } from './atomic-document-store.js';
 import { add, remove, value } from './counter-rules.js';
 import { countDown, readLatch, openLatch } from './latch-rules.js';
 
-/** Implements the latch store on atomic document updates, for the memory and SQL backends. */
+export const COUNTER_PREFIX = 'count:';
+
+/** Returns 96 bits of a hash, for IDs of which a document stores many. */
+export function shortId(id: string): string {
+  return createHash('sha256').update(id).digest('base64url').slice(0, 16);
+}
+
+/** Implements the latch store on atomic document updates, for every backend except Redis. */
 export class DocumentLatchStore implements LatchStore {
   readonly pollMs: number;
   readonly maxCount: number;
@@ -27,10 +34,7 @@ export class DocumentLatchStore implements LatchStore {
   }
 
   countDown(key: string, id: string, part: string): Promise<number | undefined> {
-    // 96 bits of a hash, because the document may store one per count
-    const call = this.documents.losesResponses
-      ? createHash('sha256').update(id).digest('base64url').slice(0, 16)
-      : '';
+    const call = this.documents.losesResponses ? shortId(id) : '';
     const members = { parts: part === '' ? [] : [part], calls: [call] };
     return this.documents.change('count down the latch', `latch:${key}`, countDown(call, part), members);
   }
@@ -61,15 +65,15 @@ export class DocumentLatchStore implements LatchStore {
   }
 
   add(key: string, _id: string, by: bigint, fence: string): Promise<AddResult> {
-    return this.documents.change('add to the counter', `count:${key}`, add(by, fence));
+    return this.documents.change('add to the counter', COUNTER_PREFIX + key, add(by, fence));
   }
 
   value(key: string): Promise<bigint> {
-    return this.documents.change('read the counter', `count:${key}`, value());
+    return this.documents.change('read the counter', COUNTER_PREFIX + key, value());
   }
 
   remove(key: string): Promise<boolean> {
-    return this.documents.change('remove the counter', `count:${key}`, remove());
+    return this.documents.change('remove the counter', COUNTER_PREFIX + key, remove());
   }
 
   reserve(key: string, count: number): Promise<ReserveResult> {

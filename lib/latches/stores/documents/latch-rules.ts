@@ -4,6 +4,8 @@ import type { Change, Rule } from './atomic-document-store.js';
 import { subscribe, activeSubscribers, type Subscribers } from './subscribers.js';
 
 const REQUEST_ID_TTL_MS = 60_000;
+/** An upper bound for one entry each in `parts` and `calls`, with hashed IDs. */
+const BYTES_PER_COUNT = 64;
 
 /** The stored format; mirrors `redis/prelude.lua`. */
 interface Latch {
@@ -37,7 +39,7 @@ export function openLatch(
       calls: Object.fromEntries(recent),
       ears,
     };
-    return save({ ...rest, ...opened }, { count, left: count, isNew: true });
+    return save({ ...rest, ...opened }, { count, left: count, isNew: true }, nowMs);
   };
 }
 
@@ -52,8 +54,7 @@ export function countDown(id: string, part: string): Rule<Latch, number | undefi
     const needsId = part === '' || latch.untilMs < nowMs + REQUEST_ID_TTL_MS;
     if (id !== '' && needsId) latch.calls[id] = Math.ceil(nowMs);
     latch.left--;
-    const notify = latch.left === 0 ? activeSubscribers(latch.ears, nowMs) : [];
-    return { ...save(latch, latch.left), notify };
+    return save(latch, latch.left, nowMs);
   };
 }
 
@@ -61,7 +62,7 @@ export function readLatch(subscriber: string): Rule<Latch, LatchState | undefine
   return (latch, nowMs) => {
     if (!isOpen(latch, nowMs)) return { result: undefined };
     const result = { count: latch.count, left: latch.left };
-    return latch.left > 0 && subscribe(latch, subscriber, nowMs) ? save(latch, result) : { result };
+    return latch.left > 0 && subscribe(latch, subscriber, nowMs) ? save(latch, result, nowMs) : { result };
   };
 }
 
@@ -69,6 +70,8 @@ function isOpen(latch: Latch | undefined, nowMs: number): latch is Latch {
   return latch !== undefined && latch.untilMs > nowMs;
 }
 
-function save<T>(latch: Latch, result: T): Change<T> {
-  return { result, document: { state: latch, untilMs: latch.untilMs + REQUEST_ID_TTL_MS } };
+function save<T>(latch: Latch, result: T, nowMs: number): Change<T> {
+  const untilMs = latch.untilMs + REQUEST_ID_TTL_MS;
+  const document = { state: latch, untilMs, reservedBytes: latch.left * BYTES_PER_COUNT };
+  return { result, document, ...(latch.left === 0 && { notify: activeSubscribers(latch.ears, nowMs) }) };
 }

@@ -1,13 +1,11 @@
 /** Updates latch, barrier and counter documents atomically in PostgreSQL or MySQL. */
 import { randomBytes } from 'node:crypto';
-import { Batcher } from '../../../common/batcher.js';
-import { pause } from '../../../common/timeouts.js';
-import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import type { TopicEmitter } from '../../topic-emitter.js';
 import type { AtomicDocumentStore, LatchMembers, Rule } from '../documents/atomic-document-store.js';
 import { reserve } from '../documents/counter-rules.js';
+import { OptimisticUpdater, type LoadedDocument, type Update } from '../documents/optimistic-updater.js';
 import type { ReserveResult } from '../../latch-store.js';
 import { DocumentTable } from './document-table.js';
 import { LatchProjection } from './latch-projection.js';
@@ -15,27 +13,14 @@ import { LatchProjection } from './latch-projection.js';
 /** With notifications, polling only covers lost ones. */
 const POLL_MS = 1_000;
 const POLL_WITHOUT_MESSAGES_MS = 250;
-/** Each conflict means that another process succeeded, so contention can take many attempts. */
-const MAX_ATTEMPTS = 100;
-const MAX_JITTER_MS = 10;
 /** For a larger batch, reading the whole latch once is cheaper than a search per member. */
 const MAX_PROJECTED_BATCH = 200;
 
-interface Update {
-  readonly rule: Rule<object, unknown>;
-  readonly members: LatchMembers | undefined;
-  readonly what: string;
-}
-
-/**
- * Uses optimistic concurrency: reads a row, changes it locally, and writes it if its version is unchanged. Local
- * updates that arrive meanwhile share the next write.
- */
 export class SqlDocumentStore implements AtomicDocumentStore {
   readonly pollMs: number;
   readonly losesResponses = true;
   readonly maxCount = 10_000;
-  private readonly batchers = new Map<string, Batcher<Update, unknown>>();
+  private readonly updater: OptimisticUpdater;
   private readonly subscription: ChannelSubscription;
   private readonly nonce = randomBytes(12).toString('base64url');
   private writes = 0;
@@ -43,9 +28,10 @@ export class SqlDocumentStore implements AtomicDocumentStore {
   private constructor(
     private readonly link: SqlLink,
     private readonly table: DocumentTable,
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly emitter: TopicEmitter,
   ) {
+    this.updater = new OptimisticUpdater(clock, (what, name, batch) => this.load(what, name, batch));
     this.subscription = link.listen(emitter);
     this.pollMs = this.subscription.channel === '' ? POLL_WITHOUT_MESSAGES_MS : POLL_MS;
   }
@@ -60,15 +46,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     rule: Rule<S, T>,
     members?: LatchMembers,
   ): Promise<T> {
-    let batcher = this.batchers.get(name);
-    if (!batcher) {
-      batcher = new Batcher({
-        send: (batch) => this.applyBatch(`${batch[0]!.what} ${name}`, name, batch),
-        onIdle: () => this.batchers.delete(name),
-      });
-      this.batchers.set(name, batcher);
-    }
-    return batcher.add({ rule, members, what } as Update) as Promise<T>;
+    return this.updater.change(what, name, rule, members);
   }
 
   reserve(what: string, name: string, count: number): Promise<ReserveResult> {
@@ -85,33 +63,22 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     this.subscription.close();
   }
 
-  private async applyBatch(what: string, name: string, batch: readonly Update[]): Promise<unknown[]> {
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const projection = this.projectionFor(batch);
-      const { nowMs, version: found, state: before } = await this.table.read(what, name, projection);
-      let document: { state: object | undefined; untilMs: number } | undefined;
-      const subscribers = new Set<string>();
-      const results = batch.map(({ rule }) => {
-        const change = rule(document ? document.state : before, nowMs);
-        if (change.document !== undefined) document = change.document ?? { state: undefined, untilMs: 0 };
-        for (const subscriber of change.notify ?? []) subscribers.add(subscriber);
-        return change.result;
-      });
-      if (!document) return results;
-      const version = `${this.nonce}${(++this.writes).toString(36)}`;
-      // BIGINT cannot store Infinity.
-      const untilMs = Math.ceil(Math.min(document.untilMs, Number.MAX_SAFE_INTEGER));
-      const write = { name, expectedVersion: found, version, state: document.state, untilMs };
-      if (await this.table.write(what, write, projection)) {
-        if (subscribers.size > 0) void this.notify([...subscribers], version);
-        return results;
-      }
-      await pause(this.clock, Math.random() * MAX_JITTER_MS);
-    }
-    throw new BackendError(
-      `could not ${what}: ${MAX_ATTEMPTS} attempts conflicted with concurrent updates; nothing was changed`,
-      'denied',
-    );
+  private async load(what: string, name: string, batch: readonly Update[]): Promise<LoadedDocument> {
+    const projection = this.projectionFor(batch);
+    const { nowMs, version: expectedVersion, state } = await this.table.read(what, name, projection);
+    return {
+      nowMs,
+      state,
+      commit: async (document, subscribers) => {
+        const version = `${this.nonce}${(++this.writes).toString(36)}`;
+        // BIGINT cannot store Infinity.
+        const untilMs = Math.ceil(Math.min(document?.untilMs ?? 0, Number.MAX_SAFE_INTEGER));
+        const write = { name, expectedVersion, version, state: document?.state, untilMs };
+        const isWritten = await this.table.write(what, write, projection);
+        if (isWritten && subscribers) void this.notify([...subscribers], version);
+        return isWritten;
+      },
+    };
   }
 
   private projectionFor(batch: readonly Update[]): LatchProjection | undefined {
@@ -125,7 +92,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
   private async notify(subscribers: readonly string[], version: string): Promise<void> {
     // A subscriber without a channel can still be notified if it is in this process.
     for (const subscriber of subscribers)
-      if (subscriber.startsWith('|')) this.emitter.receive(`${subscriber.slice(1)} `);
+      if (subscriber.startsWith('|')) this.emitter.emit(subscriber.slice(1));
     const others = subscribers.filter((subscriber) => !subscriber.startsWith('|'));
     if (others.length === 0) return;
     const text = `SELECT CASE WHEN pg_notify(split_part(ear, '|', 1), substr(ear, strpos(ear, '|') + 1) || $2) IS NULL THEN '' ELSE '' END

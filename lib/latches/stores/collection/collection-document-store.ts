@@ -1,0 +1,114 @@
+/** Updates latch, barrier and counter documents atomically in MongoDB, ZooKeeper or etcd. */
+import type { Clock } from '../../../common/clock.js';
+import { settledWithin } from '../../../common/timeouts.js';
+import { ExpiringCollection } from '../../../documents/expiring-collection.js';
+import type { DocumentLink } from '../../../spi/document-link.js';
+import type { ReserveResult } from '../../latch-store.js';
+import type { TopicEmitter } from '../../topic-emitter.js';
+import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';
+import { reserve } from '../documents/counter-rules.js';
+import { COUNTER_PREFIX } from '../documents/document-latch-store.js';
+import { OptimisticUpdater, type LoadedDocument } from '../documents/optimistic-updater.js';
+
+/** With notifications, polling only covers lost ones. */
+const POLL_MS = 1_000;
+const POLL_WITHOUT_WATCH_MS = 250;
+const WAKE_UP_TTL_MS = 60_000;
+const DRAIN_TIMEOUT_MS = 1_000;
+
+/**
+ * Waiters watch an empty wake-up document that is written only when they are released. If they watched the state
+ * itself, every count or arrival would make every waiting process read it.
+ */
+export class CollectionDocumentStore implements AtomicDocumentStore {
+  readonly pollMs: number;
+  readonly losesResponses = true;
+  /** Each count rewrites the document, and etcd keeps every version: up to 27 MB for a latch of this size. */
+  readonly maxCount = 1_000;
+  private readonly expiring: ExpiringCollection;
+  /** Counters never expire, so they are kept out of the collection that is swept. */
+  private readonly counters: ExpiringCollection;
+  private readonly updater: OptimisticUpdater;
+  private readonly canWatch: boolean;
+  private readonly inFlight = new Set<Promise<unknown>>();
+
+  constructor(
+    link: DocumentLink,
+    private readonly clock: Clock,
+    private readonly topics: TopicEmitter,
+    onSweepError: (error: unknown) => void,
+  ) {
+    const collection = link.collection('latches-1');
+    this.expiring = new ExpiringCollection(collection, clock, onSweepError);
+    this.counters = new ExpiringCollection(link.collection('counters-1'), clock, onSweepError);
+    this.updater = new OptimisticUpdater(clock, (what, name) => this.load(what, name));
+    const watch = collection.watch?.bind(collection);
+    this.canWatch = watch !== undefined;
+    this.pollMs = watch ? POLL_MS : POLL_WITHOUT_WATCH_MS;
+    // A topic is the name of its document.
+    if (watch) topics.watch = (topic, onChange) => watch(wakeUpName(topic), onChange);
+  }
+
+  change<S extends object, T>(what: string, name: string, rule: Rule<S, T>): Promise<T> {
+    return this.track(this.updater.change(what, name, rule));
+  }
+
+  reserve(what: string, name: string, count: number): Promise<ReserveResult> {
+    return this.change(what, name, reserve(count));
+  }
+
+  /** Waiters do not register in the document, so waiting writes nothing. */
+  subscriberOf(): string {
+    return '';
+  }
+
+  close(): void {
+    this.topics.watch = undefined;
+  }
+
+  /** Lets background departures, wake-ups and sweeps finish before the connection closes. Bounded; never rejects. */
+  async drain(): Promise<void> {
+    await Promise.all([
+      settledWithin(this.clock, DRAIN_TIMEOUT_MS, Promise.allSettled(this.inFlight)),
+      this.expiring.close(),
+    ]);
+  }
+
+  private track<T>(work: Promise<T>): Promise<T> {
+    this.inFlight.add(work);
+    return work.finally(() => this.inFlight.delete(work));
+  }
+
+  private async load(what: string, name: string): Promise<LoadedDocument> {
+    const collection = name.startsWith(COUNTER_PREFIX) ? this.counters : this.expiring;
+    const { nowMs, documents } = await collection.read([{ name }]);
+    const { text, version } = documents[0] ?? {};
+    return {
+      // Fractions would lengthen every stored time.
+      nowMs: Math.floor(nowMs),
+      state: text === undefined ? undefined : (JSON.parse(text) as object),
+      commit: async (document, notify) => {
+        if (!document && version === undefined) return true;
+        const content = document && { ...document, text: JSON.stringify(document.state) };
+        if ((await collection.compareAndSet(what, name, version, content)) === undefined) return false;
+        // Waiters also poll, so a failure only delays them.
+        if (notify) this.track(this.wakeWaiters(name)).catch(() => undefined);
+        return true;
+      },
+    };
+  }
+
+  private async wakeWaiters(topic: string): Promise<void> {
+    this.topics.emit(topic);
+    if (!this.canWatch) return;
+    const name = wakeUpName(topic);
+    const { nowMs, documents } = await this.expiring.read([{ name }]);
+    // A conflict needs no retry: the other write woke the waiters.
+    const content = { text: '', untilMs: nowMs + WAKE_UP_TTL_MS };
+    await this.expiring.compareAndSet('notify waiters', name, documents[0]?.version, content);
+  }
+}
+
+function wakeUpName(topic: string): string {
+  return `wake:${topic}`;
+}

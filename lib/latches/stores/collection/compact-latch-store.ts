@@ -1,0 +1,39 @@
+import { evictOldest } from '../../../common/evict-oldest.js';
+import type { Arrival, BarrierStatus } from '../../latch-store.js';
+import { DocumentLatchStore, shortId } from '../documents/document-latch-store.js';
+
+/** Forgetting an acknowledgement is harmless: the result then expires. */
+const MAX_ACKNOWLEDGED_BARRIERS = 1_000;
+
+/**
+ * Keeps documents small for servers that limit their size or store every version: hashes IDs to a fixed length, and
+ * deletes barrier results once their parties have received them.
+ */
+export class CompactLatchStore extends DocumentLatchStore {
+  /** Each party's heartbeat rewrites the list of all parties. */
+  readonly maxParties = 100;
+  /** Barrier key → parties whose results the next local arrival deletes. */
+  private readonly acknowledged = new Map<string, string[]>();
+
+  override countDown(key: string, id: string, part: string): Promise<number | undefined> {
+    return super.countDown(key, id, part === '' ? '' : shortId(part));
+  }
+
+  override arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus> {
+    // Later polls of a party usually write nothing.
+    const acknowledged = arrival.round === 0 ? this.acknowledged.get(key) : undefined;
+    if (acknowledged) this.acknowledged.delete(key);
+    return super.arrive(key, { ...arrival, id: shortId(arrival.id), acknowledged }, topic);
+  }
+
+  override leave(key: string, arrival: Arrival, breaksMs: number): Promise<BarrierStatus> {
+    return super.leave(key, { ...arrival, id: shortId(arrival.id) }, breaksMs);
+  }
+
+  acknowledge(key: string, id: string): void {
+    const ids = this.acknowledged.get(key) ?? [];
+    ids.push(shortId(id));
+    this.acknowledged.set(key, ids);
+    evictOldest(this.acknowledged, MAX_ACKNOWLEDGED_BARRIERS);
+  }
+}
