@@ -3,7 +3,9 @@ import { unwrap } from './envelope.js';
 
 /** With random checks at this rate, at most about a quarter of a collection is expired in the long run. */
 const CHECKS_PER_CREATION = 4;
-const CREATIONS_PER_SWEEP = 8;
+/** The creations between sweeps double within these bounds, because a listing can take hundreds of requests. */
+const MIN_INTERVAL = 8;
+const MAX_INTERVAL = 128;
 /** Small, because each document may have a megabyte. */
 const READ_BATCH = 16;
 /** Bounds both the backlog of checks and the names held in memory. */
@@ -16,6 +18,7 @@ const MAX_CANDIDATES = 10_000;
 export class ExpirySweeper {
   private candidates: string[] = [];
   private creations = 0;
+  private nextSweep = 0;
   private pendingChecks = 0;
   private isStopped = false;
   private running: Promise<void> | undefined;
@@ -32,8 +35,10 @@ export class ExpirySweeper {
 
   /** Sweeps in advance, starting with the first creation, because the process may not live to see a second. */
   onCreated(): void {
-    if (this.creations++ % CREATIONS_PER_SWEEP !== 0) return;
-    const checks = this.pendingChecks + CREATIONS_PER_SWEEP * CHECKS_PER_CREATION;
+    if (this.creations++ < this.nextSweep) return;
+    const interval = Math.min(Math.max(this.nextSweep, MIN_INTERVAL), MAX_INTERVAL);
+    this.nextSweep += interval;
+    const checks = this.pendingChecks + interval * CHECKS_PER_CREATION;
     this.pendingChecks = Math.min(checks, MAX_CANDIDATES);
     this.running ??= this.sweep()
       .catch((error: unknown) => {

@@ -9,7 +9,7 @@ import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { Clock } from '../common/clock.js';
 import { durationMs } from '../common/duration.js';
-import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';
+import { errorMessage, LockKeyError, LockUnavailableError, show } from '../common/errors.js';
 import { canonicalKey } from '../common/key.js';
 import { TopicEmitter } from './topic-emitter.js';
 import type { LatchStore } from './latch-store.js';
@@ -152,7 +152,9 @@ async function openStore(runner: GuardRunner, topics: TopicEmitter): Promise<Lat
       return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings.clock, topics));
     case 'documents': {
       const documents = new CollectionDocumentStore(link, server.settings.clock, topics, (error) =>
-        runner.warn('Could not delete expired latches and barriers; a later sweep will try again.', error),
+        runner.warn(
+          `Could not delete expired latches and barriers, so a later sweep will: ${errorMessage(error)}`,
+        ),
       );
       runner.features.closers.add(() => documents.drain());
       return new CompactLatchStore(documents);

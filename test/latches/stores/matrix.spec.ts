@@ -16,6 +16,12 @@ const SUITES = {
   ],
   postgres: [['postgres', "'PostgreSQL'", 'await PostgresServer.start()']],
   mysql: [['mysql', 'world.name', 'of MYSQL_FLAVORS)']],
+  documents: [
+    ['mongodb', "'a standalone MongoDB'", 'await MongodbServer.start()'],
+    ['mongodb-replica-set', "'a MongoDB replica set'", 'await MongodbServer.startReplicated()'],
+    ['zookeeper', "'ZooKeeper'", 'await ZookeeperServer.start()'],
+    ['etcd', "'etcd'", 'await EtcdServer.start()'],
+  ],
 } satisfies Record<(typeof KINDS)[number], readonly Suite[]>;
 
 it('every latch store has a suite', () => {

@@ -4,27 +4,31 @@
  *
  *     node --import ./scripts/ts.mjs test/latches/support/latch-child.ts redis <url> <prefix> work <times>
  *     node --import ./scripts/ts.mjs test/latches/support/latch-child.ts redis <url> <prefix> meet <parties>
+ *     node --import ./scripts/ts.mjs test/latches/support/latch-child.ts redis <url> <prefix> contend <processes>
  */
-import { mysql } from '../../../lib/backends/mysql/index.js';
-import { postgres } from '../../../lib/backends/postgres/index.js';
-import { redis, type RedisOptions } from '../../../lib/backends/redis/index.js';
+import type { RedisOptions } from '../../../lib/backends/redis/index.js';
 import { BarrierService } from '../../../lib/latches/barrier.service.js';
 import { CounterService } from '../../../lib/latches/counter.service.js';
 import { LatchService } from '../../../lib/latches/latch.service.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 
-const BACKENDS: Readonly<Record<string, (target: string) => LockBackend>> = {
-  mysql: (url) => mysql(url),
-  postgres: (url) => postgres(url),
-  redis: (url) => redis(url),
-  'redis-by': (options) => redis(JSON.parse(options) as RedisOptions),
+/** Imported on demand, because the drivers dominate the startup time. */
+const BACKENDS: Readonly<Record<string, (target: string) => Promise<LockBackend>>> = {
+  etcd: async (url) => (await import('../../../lib/backends/etcd/index.js')).etcd(url),
+  mongodb: async (url) => (await import('../../../lib/backends/mongodb/index.js')).mongodb(url),
+  mysql: async (url) => (await import('../../../lib/backends/mysql/index.js')).mysql(url),
+  postgres: async (url) => (await import('../../../lib/backends/postgres/index.js')).postgres(url),
+  zookeeper: async (url) => (await import('../../../lib/backends/zookeeper/index.js')).zookeeper(url),
+  redis: async (url) => (await import('../../../lib/backends/redis/index.js')).redis(url),
+  'redis-by': async (options) =>
+    (await import('../../../lib/backends/redis/index.js')).redis(JSON.parse(options) as RedisOptions),
 };
 
 const [kind = '', target = '', prefix = '', verb = '', number = ''] = process.argv.slice(2);
 const make = BACKENDS[kind];
 if (!make) throw new Error(`There is no backend ${kind}.`);
-const locks = new LockService(make(target), { prefix, callTimeout: '5s' });
+const locks = new LockService(await make(target), { prefix, callTimeout: '20s', startTimeout: '60s' });
 
 function report(line: string): void {
   process.stdout.write(`${line}\n`);
@@ -49,7 +53,15 @@ async function meet(): Promise<void> {
   report(String(round));
 }
 
+async function contend(): Promise<void> {
+  const [latches, counters] = [new LatchService(locks), new CounterService(locks)];
+  await new BarrierService(locks).wait('start', { parties: Number(number), timeout: '3m' });
+  for (let turn = 0; turn < 10; turn++) report(String(await counters.add('sum')));
+  for (let turn = 0; turn < 10; turn++) await latches.countDown('work');
+}
+
 await locks.start();
 if (verb === 'work') await work();
+else if (verb === 'contend') await contend();
 else await meet();
 await locks.stop();

@@ -1,14 +1,15 @@
 /** Updates latch, barrier and counter documents atomically in MongoDB, ZooKeeper or etcd. */
 import type { Clock } from '../../../common/clock.js';
-import { settledWithin } from '../../../common/timeouts.js';
+import { pause, settledWithin } from '../../../common/timeouts.js';
 import { ExpiringCollection } from '../../../documents/expiring-collection.js';
 import type { DocumentLink } from '../../../spi/document-link.js';
 import type { ReserveResult } from '../../latch-store.js';
 import type { TopicEmitter } from '../../topic-emitter.js';
 import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';
 import { reserve } from '../documents/counter-rules.js';
-import { COUNTER_PREFIX } from '../documents/document-latch-store.js';
+import { COUNTER_PREFIX, IDS_PREFIX } from '../documents/document-latch-store.js';
 import { OptimisticUpdater, type LoadedDocument } from '../documents/optimistic-updater.js';
+import { ContentionPacer } from './contention-pacer.js';
 
 /** With notifications, polling only covers lost ones. */
 const POLL_MS = 1_000;
@@ -29,6 +30,7 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
   /** Counters never expire, so they are kept out of the collection that is swept. */
   private readonly counters: ExpiringCollection;
   private readonly updater: OptimisticUpdater;
+  private readonly pacer: ContentionPacer;
   private readonly canWatch: boolean;
   private readonly inFlight = new Set<Promise<unknown>>();
 
@@ -41,7 +43,10 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
     const collection = link.collection('latches-1');
     this.expiring = new ExpiringCollection(collection, clock, onSweepError);
     this.counters = new ExpiringCollection(link.collection('counters-1'), clock, onSweepError);
-    this.updater = new OptimisticUpdater(clock, (what, name) => this.load(what, name));
+    this.updater = new OptimisticUpdater(clock, (what, name) =>
+      isPaced(name) ? this.loadPaced(what, name) : this.load(what, name),
+    );
+    this.pacer = new ContentionPacer(clock);
     const watch = collection.watch?.bind(collection);
     this.canWatch = watch !== undefined;
     this.pollMs = watch ? POLL_MS : POLL_WITHOUT_WATCH_MS;
@@ -79,6 +84,23 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
     return work.finally(() => this.inFlight.delete(work));
   }
 
+  private async loadPaced(what: string, name: string): Promise<LoadedDocument> {
+    const { clock, pacer } = this;
+    const delayMs = pacer.delayMs(name);
+    if (delayMs > 0) await pause(clock, delayMs);
+    const startedAtMs = clock.now();
+    const loaded = await this.load(what, name);
+    return {
+      ...loaded,
+      commit: async (document, notify) => {
+        const isWritten = await loaded.commit(document, notify);
+        if (isWritten) pacer.onWritten(name);
+        else pacer.onConflict(name, clock.now() - startedAtMs);
+        return isWritten;
+      },
+    };
+  }
+
   private async load(what: string, name: string): Promise<LoadedDocument> {
     const collection = name.startsWith(COUNTER_PREFIX) ? this.counters : this.expiring;
     const { nowMs, documents } = await collection.read([{ name }]);
@@ -107,6 +129,11 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
     const content = { text: '', untilMs: nowMs + WAKE_UP_TTL_MS };
     await this.expiring.compareAndSet('notify waiters', name, documents[0]?.version, content);
   }
+}
+
+/** Latches and barriers need no pacing: their contention ends by itself, and their requests are retried. */
+function isPaced(name: string): boolean {
+  return name.startsWith(COUNTER_PREFIX) || name.startsWith(IDS_PREFIX);
 }
 
 function wakeUpName(topic: string): string {

@@ -13,6 +13,7 @@ import { add, remove, value } from './counter-rules.js';
 import { countDown, readLatch, openLatch } from './latch-rules.js';
 
 export const COUNTER_PREFIX = 'count:';
+export const IDS_PREFIX = 'ids:';
 
 /** Returns 96 bits of a hash, for IDs of which a document stores many. */
 export function shortId(id: string): string {
@@ -77,7 +78,7 @@ export class DocumentLatchStore implements LatchStore {
   }
 
   reserve(key: string, count: number): Promise<ReserveResult> {
-    return this.documents.reserve('reserve ids', `ids:${key}`, count);
+    return this.documents.reserve('reserve ids', IDS_PREFIX + key, count);
   }
 
   close(): void {
