@@ -3,6 +3,7 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { checkTarget } from '../shared/connection/check-target.js';
 import { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
+import { coerceBoolean } from '../shared/connection/connection-options.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
 import { lockDelayMsOf, without } from '../shared/lock-settings.js';
 import { EXAMPLE, urlSource } from './connection/own-client.js';
@@ -13,8 +14,10 @@ import { suppliedSource } from './connection/supplied-client.js';
 export interface MongodbLockSettings {
   /** Default: the database of the URL, client or Mongoose connection, which is `test` if it names none. */
   readonly database?: string;
-  /** The collection for locks, job records and latches; created on first use. Default `interlock`. */
+  /** The collection for locks, job records and latches. Default `interlock`. */
   readonly collection?: string;
+  /** If false, startup creates no collection or index, and fails if the collection is missing. Default true. */
+  readonly create?: boolean;
   /** How long a key stays unavailable after a lease expires without a release. Default 0. */
   readonly lockDelay?: Duration;
   /** Time after which the driver and server give up on a request. Keep it above `callTimeout`. Default 5 s. */
@@ -31,6 +34,7 @@ export interface MongodbSettings {
   readonly diagnostics: ConnectionDiagnostics;
   readonly database: string | undefined;
   readonly collection: string;
+  readonly create: boolean;
   readonly lockDelayMs: number;
   readonly requestTimeoutMs: number;
   readonly sideBySide: number;
@@ -38,7 +42,13 @@ export interface MongodbSettings {
   readonly node: string;
 }
 
-const SETTINGS: ReadonlySet<string> = new Set(['database', 'collection', 'lockDelay', 'requestTimeout']);
+const SETTINGS: ReadonlySet<string> = new Set([
+  'database',
+  'collection',
+  'create',
+  'lockDelay',
+  'requestTimeout',
+]);
 const NAMES = { database: /^[^\s/\\."$\0]{1,63}$/, collection: /^(?!system\.)\w[\w.-]{0,99}$/ };
 /** Each concurrent request needs a connection, and each connection a server thread. */
 const MAX_CONCURRENCY = 32;
@@ -66,6 +76,7 @@ export function settingsOf(target: unknown, given: MongodbLockSettings = {}): Mo
     diagnostics,
     database: nameOf('database', given),
     collection: nameOf('collection', given) ?? 'interlock',
+    create: createOf(given),
     lockDelayMs: lockDelayMsOf(given),
     requestTimeoutMs,
     sideBySide: Math.max(1, Math.min(MAX_CONCURRENCY, poolSize - 1)),
@@ -73,6 +84,14 @@ export function settingsOf(target: unknown, given: MongodbLockSettings = {}): Mo
       return source.address();
     },
   };
+}
+
+function createOf({ create = true }: MongodbLockSettings): boolean {
+  const value = coerceBoolean(create);
+  if (typeof value === 'boolean') return value;
+  throw new LockConfigurationError(
+    `create is ${show(create)}; use true to create a missing collection, or false.`,
+  );
 }
 
 function nameOf(setting: keyof typeof NAMES, given: MongodbLockSettings): string | undefined {

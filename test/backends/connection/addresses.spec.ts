@@ -8,7 +8,7 @@ import type { Attempt, Result } from './offline-child.js';
 
 const CHILD = 'test/backends/connection/offline-child';
 const DRIVERS = ['redis', 'postgres', 'mysql'] as const;
-const BACKENDS = [...DRIVERS, 'etcd', 'zookeeper'] as const;
+const BACKENDS = [...DRIVERS, 'etcd', 'zookeeper', 'mongodb'] as const;
 const HOST = 'db.invalid:7001';
 type Row<T extends unknown[] = []> = [call: Attempt['call'], argument: unknown, ...T];
 
@@ -52,6 +52,15 @@ describe('a pasted address', () => {
   });
 
   it.each([
+    [`mongodb://${HOST},other.invalid/shop`, [HOST, 'other.invalid:27017']],
+    ['mongodb+srv://app:pw@cluster.db.invalid/shop', ['_mongodb._tcp.cluster.db.invalid']],
+  ])('leads mongodb(%j) to all of its servers', async (url, expected) => {
+    const { targets, output } = await attempt('mongodb', url);
+    expect([...targets]).toEqual(expect.arrayContaining(expected));
+    expect(output).toContain('cannot be reached');
+  });
+
+  it.each([
     ['redis', 'connectionString', 'redis://other.invalid/4'],
     ['postgres', 'url', 'undefined'],
     ['postgres', 'uri', 'postgres://$(HOST)/shop'],
@@ -82,6 +91,15 @@ describe('a pasted address', () => {
     ['redis', { host: HOST }, '`host` contains a URL, a port'],
     ['redis', { host: 'db.invalid', port: 70_000 }, '`port` is not between'],
     ['zookeeper', { url: HOST }, 'pass the address first'],
+    ['mongodb', { url: HOST }, 'not a MongoClient or Mongoose connection'],
+    ['mongodb', undefined, 'check that the setting is defined'],
+    ['mongodb', 'mongodb:///shop', 'it has no host'],
+    ['mongodb', `postgres://${HOST}`, 'the scheme "postgres:" is not supported'],
+    ['mongodb', `mongosh "mongodb://${HOST}"`, 'text before the scheme'],
+    ['mongodb', `mongodb://app:p@ss@${HOST}`, 'encodeURIComponent'],
+    ['mongodb', `mongodb://app:<db_password>@${HOST}`, 'still a <placeholder>'],
+    ['mongodb', `mongodb://${HOST}/?replicaSett=rs`, 'replicasett is not supported'],
+    ['mongodb', `mongodb+srv://${HOST}`, 'cannot have port number'],
   ])('makes %s(%j) fail with the cause, without connecting', async (call, target, cause) => {
     const { targets, output } = await attempt(call, target);
     expect(output).toContain(cause);
@@ -121,6 +139,7 @@ describe('a password', () => {
     (url) => url.replace('://', ':///'),
     (url) => url.replace('://', '+sentinel://'),
     (url) => url.replace('://', '+cluster://'),
+    (url) => url.replace('://', '+srv://').replace(':7001', ''),
     (url) => url.replace(/^\w+/, 'https'),
     (url) => url.replace(/^\w+:\/\//, ''),
     (url) => url.replace('7001', '7001x'),

@@ -10,6 +10,7 @@ import {
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace-base';
 import { etcd } from '../../../lib/backends/etcd/index.js';
+import { mongodb } from '../../../lib/backends/mongodb/index.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis, redlock } from '../../../lib/backends/redis/index.js';
@@ -19,7 +20,7 @@ import { LockModule, LockService, type LockBackend } from '../../../lib/index.js
 import { instrumentLocks } from '../../../lib/opentelemetry/index.js';
 import { systemClock } from '../../../lib/common/clock.js';
 
-const FACTORIES = { etcd, mysql, postgres, redis, redlock, zookeeper };
+const FACTORIES = { etcd, mongodb, mysql, postgres, redis, redlock, zookeeper };
 
 export interface Attempt {
   readonly call: keyof typeof FACTORIES | 'cli' | 'module';

@@ -1,5 +1,6 @@
 import { expect, it, jest } from '@jest/globals';
 import { etcd } from '../../../lib/backends/etcd/index.js';
+import { mongodb } from '../../../lib/backends/mongodb/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { startError } from './start-backend.js';
 
@@ -11,12 +12,19 @@ class Connection {
   }
 }
 jest.unstable_mockModule('pg', () => ({ default: { Connection } }));
+jest.unstable_mockModule('mongodb', () => ({ default: { MongoClient: Object } }));
 jest.unstable_mockModule('@grpc/grpc-js', () => ({}));
 jest.unstable_mockModule('@grpc/proto-loader', () => ({}));
 
 it('rejects a pg that would never connect', async () => {
   expect(await startError(postgres('postgres://db.invalid/shop'))).toMatch(
     /^denied: The installed pg is too old/,
+  );
+});
+
+it('rejects a MongoDB driver whose client has no parsed options', async () => {
+  expect(await startError(mongodb('mongodb://db.invalid/shop'))).toMatch(
+    /^denied: The installed mongodb is too old/,
   );
 });
 

@@ -41,7 +41,7 @@ export class CommandRunner {
     this.collection = settings.collection;
     this.namespace = `${database}.${this.collection}`;
     const limitMs = settings.requestTimeoutMs;
-    // Driver 5 reads `socketTimeoutMS`, and 6.11 or newer `timeoutMS`. Our own client has its limits already.
+    // Our own client has its limits already. Each driver release honours some of these two and `signal`.
     this.options = {
       ...FIXED_OPTIONS,
       ...(settings.source.isSupplied && { timeoutMS: limitMs, socketTimeoutMS: limitMs }),
@@ -50,18 +50,15 @@ export class CommandRunner {
 
   /** Runs a command that changes nothing. */
   read<T>(what: string, command: object): Promise<T> {
-    return this.send(what, 'none', (db) => db.command<T>(command, { ...this.options }));
+    return this.send(what, 'none', (db, options) => db.command<T>(command, options));
   }
 
   /** The driver does not resend a raw command that may have run, and adds no write concern to it. */
   write<T>(what: string, command: object): Promise<T> {
     const maxTimeMS = this.settings.requestTimeoutMs;
     const writeConcern = { w: 'majority', j: true, wtimeout: Math.ceil(maxTimeMS * 0.8) };
-    return this.send(what, effectOf(command), async (db) => {
-      const reply = await db.command<T & WriteReply>(
-        { ...command, writeConcern, maxTimeMS },
-        { ...this.options },
-      );
+    return this.send(what, effectOf(command), async (db, options) => {
+      const reply = await db.command<T & WriteReply>({ ...command, writeConcern, maxTimeMS }, options);
       const { writeConcernError, writeErrors } = reply;
       const failure = writeConcernError ?? writeErrors?.[0];
       if (failure) throw Object.assign(new Error(failure.errmsg), { code: failure.code, writeConcernError });
@@ -70,14 +67,16 @@ export class CommandRunner {
   }
 
   aggregate<T>(what: string, pipeline: object[], level: ReadConcern): Promise<T[]> {
-    const options = {
-      ...this.options,
+    const read = {
       readConcern: { level },
       maxTimeMS: this.settings.requestTimeoutMs,
       batchSize: 10_000,
     };
-    return this.send(what, 'none', (db) =>
-      db.collection(this.collection).aggregate<T>(pipeline, options).toArray(),
+    return this.send(what, 'none', (db, options) =>
+      db
+        .collection(this.collection)
+        .aggregate<T>(pipeline, { ...options, ...read })
+        .toArray(),
     );
   }
 
@@ -95,14 +94,22 @@ export class CommandRunner {
     });
   }
 
-  private async send<T>(what: string, effect: Effect, request: (db: Database) => Promise<T>): Promise<T> {
+  private async send<T>(
+    what: string,
+    effect: Effect,
+    request: (db: Database, options: object) => Promise<T>,
+  ): Promise<T> {
     const { settings } = this;
+    const abort = settings.source.isSupplied ? new AbortController() : undefined;
     try {
       const client = this.client();
       if (isClosed(client)) throw closedClient(`MongoDB at ${settings.node}`, what, undefined);
       if (lacksPrimary(client)) await this.waitForPrimary(what, client);
-      return await within(this.clock, settings.requestTimeoutMs, request(this.databaseOf(client)));
+      const response = request(this.databaseOf(client), { ...this.options, signal: abort?.signal });
+      return await within(this.clock, settings.requestTimeoutMs, response);
     } catch (error) {
+      // Frees the pooled connection of a request that timed out.
+      abort?.abort();
       throw error instanceof BackendError
         ? error
         : requestError(settings.node, this.namespace, what, failureOf(error), effect);

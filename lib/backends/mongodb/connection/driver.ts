@@ -1,5 +1,7 @@
 /** The parts of the driver that the backend uses. Structural, because Mongoose brings its own copy of the driver. */
 
+import { unusableDriver } from '../../shared/connection/driver-version.js';
+
 export interface ServerDescription {
   readonly address: string;
   /** Such as `RSPrimary`, `Standalone`, `Mongos` or `Unknown`. */
@@ -81,6 +83,11 @@ export interface ClientSource {
 /** The servers as the driver's monitors last saw them. */
 export function serversOf(client: DriverClient): ServerDescription[] {
   return [...(client.topology?.description.servers.values() ?? [])];
+}
+
+/** @throws BackendError for a client of driver 3 or older, which has no parsed options */
+export function checkDriver(client: Partial<DriverClient>, name: 'mongodb' | 'mongoose'): void {
+  if (!client.options?.hosts) throw unusableDriver(name, name === 'mongodb' ? '5' : '7');
 }
 
 export function isClosed(client: DriverClient): boolean {

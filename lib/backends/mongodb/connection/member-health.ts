@@ -27,7 +27,7 @@ export async function membersOf(
 ): Promise<NodeHealth[]> {
   const probe = await within(clock, limitMs, probePrimary(runner, clock)).catch((error: Error): Probe => ({
     state: 'down',
-    error: textOf(error).replace(/^MongoDB at \S+ did not respond:? /, ''),
+    error: `it cannot commit writes (${textOf(error.cause ?? error)})`,
   }));
   const servers = serversOf(runner.client());
   if (servers.length === 0) return [{ node, role: 'unknown', ...probe }];

@@ -56,7 +56,7 @@ export class MongodbConnection {
       await settledWithin(clock, CLOSE_WAIT_MS, handle.close());
     };
     try {
-      const connecting = handle.connect();
+      const connecting = Promise.race([handle.connect(), monitor.rejectWhenAllFail()]);
       const database = await (settings.source.isSupplied
         ? within(clock, settings.requestTimeoutMs, connecting)
         : connecting);
@@ -66,7 +66,7 @@ export class MongodbConnection {
         () => monitor.client(),
         settings.database ?? database,
       );
-      const capabilities = await checkServer(runner, (message) => {
+      const capabilities = await checkServer(runner, settings.create, (message) => {
         const warning = new BackendError(message, 'denied', { code: 'MONGODB_SETUP_RISK' });
         if (context.warn) context.warn(warning);
         else context.report(warning);

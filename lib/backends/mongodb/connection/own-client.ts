@@ -12,7 +12,7 @@ import {
 import { parametersOf, splitUrl, withoutParameters } from '../../shared/connection/connection-string.js';
 import { lazyDriver } from '../../shared/connection/lazy-driver.js';
 import { invalidUrl } from '../../shared/connection/unreadable-url.js';
-import type { ClientSource, DriverClient } from './driver.js';
+import { checkDriver, type ClientSource, type DriverClient } from './driver.js';
 
 export const EXAMPLE = 'mongodb://app:password@db1:27017,db2:27017/shop';
 
@@ -70,6 +70,7 @@ export function urlSource(
         withoutParameters(url, (name) => overridden.has(name.toLowerCase())),
         options,
       );
+      checkDriver(client, 'mongodb');
       return {
         current: () => client,
         connect: () => client.connect().then(() => client.db().databaseName),
@@ -80,7 +81,10 @@ export function urlSource(
 }
 
 async function createClient(url: string, options: DriverOptions): Promise<DriverClient> {
-  const { MongoClient } = await driver.get();
+  // Node cannot detect the named exports of every release.
+  const loaded = await driver.get();
+  const { MongoClient } =
+    'MongoClient' in loaded ? loaded : (loaded as { default: typeof import('mongodb') }).default;
   try {
     return new MongoClient(url, options) as unknown as DriverClient;
   } catch (error) {

@@ -38,12 +38,14 @@ const LOOKALIKES = [
 ];
 
 /** @throws BackendError `denied` if only a change of configuration helps, otherwise `unknown`, which is retried */
-export async function checkServer(runner: CommandRunner, warn: Warn): Promise<Capabilities> {
+export async function checkServer(runner: CommandRunner, create: boolean, warn: Warn): Promise<Capabilities> {
   try {
     const isReplicated = await checkTopology(runner, warn);
+    if (!create) await requireCollection(runner);
     const hasTtlIndex = await checkCollection(runner);
     await checkWrites(runner);
-    if (!hasTtlIndex) await createTtlIndex(runner, warn);
+    if (create && !hasTtlIndex) await createTtlIndex(runner, warn);
+    else if (hasTtlIndex === false) warn(missingIndex(runner, 'is missing'));
     return { isReplicated, canWatch: isReplicated && (await checkChangeStream(runner, warn)) };
   } catch (error) {
     if (!(error instanceof BackendError) || error.isFinal) throw error;
@@ -65,9 +67,7 @@ async function checkTopology(runner: CommandRunner, warn: Warn): Promise<boolean
       'unknown',
     );
   if (['local', 'config'].includes(runner.database))
-    throw unsupported(
-      `MongoDB reserves the database "${runner.database}" for itself: select another with \`database\`.`,
-    );
+    throw unsupported(`MongoDB reserves the database "${runner.database}" for itself: select another.`);
   await runner.read('respond', { ping: 1 });
   const servers = serversOf(runner.client());
   const primary = servers.find(({ isWritable }) => isWritable);
@@ -86,8 +86,25 @@ async function checkTopology(runner: CommandRunner, warn: Warn): Promise<boolean
   return primary?.type !== 'Standalone';
 }
 
-/** Checks as much as the user may list. Returns true if the TTL index is known to exist. */
-async function checkCollection(runner: CommandRunner): Promise<boolean> {
+async function requireCollection(runner: CommandRunner): Promise<void> {
+  // This form needs no listCollections privilege.
+  const command = {
+    listCollections: 1,
+    filter: { name: runner.collection },
+    nameOnly: true,
+    authorizedCollections: true,
+  };
+  const { cursor } = await runner.read<Listing<unknown>>(`find ${runner.namespace}`, command);
+  if (cursor.firstBatch.length > 0) return;
+  throw new BackendError(
+    `The MongoDB collection ${runner.namespace} does not exist, or the user has no access to it: check the database and collection names, or create it.`,
+    'denied',
+    { code: 'MONGODB_COLLECTION_MISSING' },
+  );
+}
+
+/** Checks as much as the user may list. Returns whether the TTL index exists, if that is known. */
+async function checkCollection(runner: CommandRunner): Promise<boolean | undefined> {
   const [info] = await list<CollectionInfo>(runner, {
     listCollections: 1,
     filter: { name: runner.collection },
@@ -95,10 +112,10 @@ async function checkCollection(runner: CommandRunner): Promise<boolean> {
   if (info && info.type !== 'collection') throw unsuitable(runner, `is a ${info.type}`);
   if (info?.options.capped) throw unsuitable(runner, 'is capped, so held locks could be overwritten');
   if (info?.options.collation) throw unsuitable(runner, COLLATED);
+  const indexes = await list<IndexInfo>(runner, { listIndexes: runner.collection });
+  if (indexes.length === 0) return undefined;
   let hasTtlIndex = false;
-  for (const { name, key, unique, expireAfterSeconds } of await list<IndexInfo>(runner, {
-    listIndexes: runner.collection,
-  })) {
+  for (const { name, key, unique, expireAfterSeconds } of indexes) {
     if (unique && !('_id' in key))
       throw unsuitable(runner, `has the unique index "${name}", which would reject locks`);
     if (expireAfterSeconds === undefined) continue;
@@ -150,10 +167,15 @@ async function createTtlIndex(runner: CommandRunner, warn: Warn): Promise<void> 
   try {
     await runner.write(`create the TTL index of ${namespace}`, { createIndexes: collection, indexes });
   } catch (error) {
-    warn(
-      `Cannot create the TTL index of ${namespace} (${textOf(failureOf(error))}). Without it, the documents of unused keys are never deleted. Grant createIndex, or run db.getCollection('${collection}').createIndex({ deleteAt: 1 }, { expireAfterSeconds: 0 }) and grant listIndexes.`,
-    );
+    const failure = failureOf(error);
+    // IndexOptionsConflict, IndexKeySpecsConflict
+    if (!isRejection(failure) && ![85, 86].includes(Number(failure.code))) throw error;
+    warn(missingIndex(runner, `cannot be created (${textOf(failure)})`));
   }
+}
+
+function missingIndex({ collection, namespace }: CommandRunner, problem: string): string {
+  return `The TTL index of ${namespace} ${problem}. Without it, the documents of unused keys are never deleted. Run db.getCollection('${collection}').createIndex({ deleteAt: 1 }, { expireAfterSeconds: 0 }) as an administrator.`;
 }
 
 async function checkChangeStream(runner: CommandRunner, warn: Warn): Promise<boolean> {
@@ -182,6 +204,6 @@ function unsupported(message: string): BackendError {
 
 function unsuitable({ namespace }: CommandRunner, problem: string): BackendError {
   return unsupported(
-    `The MongoDB collection ${namespace} ${problem}: select an unused name with \`collection\`.`,
+    `The MongoDB collection ${namespace} ${problem}: give the locks a collection of their own.`,
   );
 }

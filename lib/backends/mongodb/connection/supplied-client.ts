@@ -1,7 +1,7 @@
 /** Adapts an application's `MongoClient` or Mongoose connection. */
 import { LockConfigurationError } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import { isClosed, type ClientSource, type DriverClient } from './driver.js';
+import { checkDriver, isClosed, type ClientSource, type DriverClient } from './driver.js';
 
 /** A `MongoClient` of `mongodb` 5 or newer. */
 export interface MongodbClient {
@@ -27,6 +27,7 @@ export function suppliedSource(target: unknown): ClientSource {
   const connection = (given.connection ?? given) as MongooseConnection;
   if (typeof connection.getClient === 'function')
     return sourceOf(
+      'mongoose',
       () => connection.getClient() as DriverClient | undefined,
       async () => {
         await connection.asPromise();
@@ -37,6 +38,7 @@ export function suppliedSource(target: unknown): ClientSource {
   const client = target as DriverClient;
   if (typeof client.db === 'function' && typeof client.connect === 'function')
     return sourceOf(
+      'mongodb',
       () => client,
       async () => {
         // Reopening a closed client would keep the process alive.
@@ -51,7 +53,11 @@ export function suppliedSource(target: unknown): ClientSource {
   );
 }
 
-function sourceOf(clientOf: () => DriverClient | undefined, connect: () => Promise<string>): ClientSource {
+function sourceOf(
+  name: 'mongodb' | 'mongoose',
+  clientOf: () => DriverClient | undefined,
+  connect: () => Promise<string>,
+): ClientSource {
   return {
     isSupplied: true,
     maxPoolSize: clientOf()?.options?.maxPoolSize,
@@ -59,10 +65,11 @@ function sourceOf(clientOf: () => DriverClient | undefined, connect: () => Promi
       const options = clientOf()?.options;
       return options?.srvHost ?? options?.hosts.join(',') ?? 'the address of the Mongoose connection';
     },
-    open() {
+    async open() {
       const first = clientOf();
-      if (!first) return Promise.reject(notOpened());
-      return Promise.resolve({ current: () => clientOf() ?? first, connect, close: () => Promise.resolve() });
+      if (!first) throw notOpened();
+      checkDriver(first, name);
+      return { current: () => clientOf() ?? first, connect, close: () => Promise.resolve() };
     },
   };
 }

@@ -13,6 +13,7 @@ export class TopologyMonitor {
   private readonly lastSeen = new Map<string, ServerDescription>();
   private followed: DriverClient;
   private isStopped = false;
+  private checkFailure: (() => void) | undefined;
 
   constructor(private readonly handle: ClientHandle) {
     this.followed = handle.current();
@@ -38,6 +39,15 @@ export class TopologyMonitor {
     return client;
   }
 
+  /** Rejects once every server has failed or was discarded. The driver would keep trying until its timeout. */
+  rejectWhenAllFail(): Promise<never> {
+    return new Promise((_, reject) => {
+      this.checkFailure = () => {
+        if (serversOf(this.followed).every(({ error }) => error)) reject(new Error('no usable server'));
+      };
+    });
+  }
+
   stop(): void {
     this.isStopped = true;
     this.onFailover = undefined;
@@ -51,6 +61,7 @@ export class TopologyMonitor {
 
   private readonly onChange: ServerListener = ({ previousDescription: before, newDescription: after }) => {
     this.lastSeen.set(after.address, after);
+    void Promise.resolve().then(this.checkFailure);
     if (after.isWritable && (!before.isWritable || epochOf(before) !== epochOf(after))) this.notify();
   };
 }
