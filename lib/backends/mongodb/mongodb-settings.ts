@@ -97,7 +97,7 @@ function createOf({ create = true }: MongodbLockSettings): boolean {
 function nameOf(setting: keyof typeof NAMES, given: MongodbLockSettings): string | undefined {
   const name: unknown = given[setting];
   if (name === undefined || (typeof name === 'string' && NAMES[setting].test(name))) return name;
-  throw new LockConfigurationError(
-    `mongodb() received the invalid ${setting} name ${show(name)}; use letters, digits, _ and -.`,
-  );
+  throw new LockConfigurationError(`${setting} is ${show(name)}; use letters, digits, _ and -.`, {
+    code: 'MONGODB_NAME_INVALID',
+  });
 }

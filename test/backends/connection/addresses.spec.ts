@@ -98,7 +98,7 @@ describe('a pasted address', () => {
     ['mongodb', `mongosh "mongodb://${HOST}"`, 'text before the scheme'],
     ['mongodb', `mongodb://app:p@ss@${HOST}`, 'encodeURIComponent'],
     ['mongodb', `mongodb://app:<db_password>@${HOST}`, 'still a <placeholder>'],
-    ['mongodb', `mongodb://${HOST}/?replicaSett=rs`, 'replicasett is not supported'],
+    ['mongodb', `mongodb://${HOST}/?replicaSett=rs`, 'unsupported options'],
     ['mongodb', `mongodb+srv://${HOST}`, 'cannot have port number'],
   ])('makes %s(%j) fail with the cause, without connecting', async (call, target, cause) => {
     const { targets, output } = await attempt(call, target);

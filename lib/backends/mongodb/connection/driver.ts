@@ -12,15 +12,19 @@ export interface ServerDescription {
   readonly passives: readonly string[];
   readonly arbiters: readonly string[];
   readonly primary?: string | null;
-  readonly setName?: string | null;
   readonly electionId?: { toString(): string } | null;
   readonly topologyVersion?: { readonly processId: { toString(): string } } | null;
   readonly error?: Error | null;
 }
 
-export type ServerListener = (event: {
-  readonly previousDescription: ServerDescription;
-  readonly newDescription: ServerDescription;
+export interface TopologyDescription {
+  readonly type: string;
+  readonly servers: ReadonlyMap<string, ServerDescription>;
+}
+
+export type TopologyListener = (event: {
+  readonly previousDescription: TopologyDescription;
+  readonly newDescription: TopologyDescription;
 }) => void;
 
 export interface ChangeStream<T = unknown> extends AsyncIterable<T> {
@@ -51,14 +55,14 @@ export interface DriverClient {
     readonly credentials?: { readonly source: string };
   };
   /** Internal, but Mongoose depends on it too. Absent before `connect()` and after `close()`. */
-  readonly topology?: { readonly description: { readonly servers: ReadonlyMap<string, ServerDescription> } };
+  readonly topology?: { readonly description: TopologyDescription };
   /** Internal. */
   readonly s?: { readonly hasBeenClosed?: boolean };
   connect(): Promise<unknown>;
   close(): Promise<void>;
   db(name?: string, options?: object): Database;
-  on(event: 'serverDescriptionChanged', listener: ServerListener): unknown;
-  off(event: 'serverDescriptionChanged', listener: ServerListener): unknown;
+  on(event: 'topologyDescriptionChanged', listener: TopologyListener): unknown;
+  off(event: 'topologyDescriptionChanged', listener: TopologyListener): unknown;
 }
 
 /** One connection's access to a client. */

@@ -3,7 +3,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
 import { CommandRunner, type ReadConcern } from './command-runner.js';
-import type { ChangeStream, ClientHandle } from './driver.js';
+import type { ChangeStream } from './driver.js';
 import { membersOf } from './member-health.js';
 import { connectError } from './mongodb-error.js';
 import { checkServer, type Capabilities } from './startup-checks.js';
@@ -37,18 +37,9 @@ export class MongodbConnection {
     this.canWatch = capabilities.canWatch;
   }
 
-  /** Connects, runs the startup checks and creates the TTL index. */
-  static open(settings: MongodbSettings, context: BackendContext): Promise<MongodbConnection> {
-    return settings.diagnostics.connect(context, async () =>
-      this.connect(await settings.source.open(), settings, context),
-    );
-  }
-
-  private static async connect(
-    handle: ClientHandle,
-    settings: MongodbSettings,
-    context: BackendContext,
-  ): Promise<MongodbConnection> {
+  /** Connects, runs the startup checks and creates the TTL index. Call it inside `settings.diagnostics.connect`. */
+  static async open(settings: MongodbSettings, context: BackendContext): Promise<MongodbConnection> {
+    const handle = await settings.source.open();
     const { clock } = context;
     const monitor = new TopologyMonitor(handle);
     const close = async (): Promise<void> => {
@@ -74,7 +65,7 @@ export class MongodbConnection {
       monitor.onFailover = () => context.doubt();
       return new MongodbConnection(settings, context, runner, capabilities, close);
     } catch (error) {
-      const explained = connectError(settings.node, handle.current(), monitor.seen, error);
+      const explained = connectError(settings.node, handle.current(), monitor.lastSeen, error);
       await close();
       throw explained;
     }

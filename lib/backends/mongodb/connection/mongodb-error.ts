@@ -2,7 +2,7 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption } from '../../shared/connection/remedies.js';
 import { certificateProblemOf, UNTRUSTED_CERTIFICATE } from '../../shared/connection/tls-error.js';
-import type { DriverClient, ServerDescription } from './driver.js';
+import type { DriverClient, TopologyDescription } from './driver.js';
 
 /** A driver error, or an entry of a reply's `writeErrors`. */
 export interface Failure {
@@ -10,6 +10,7 @@ export interface Failure {
   readonly code?: unknown;
   readonly message?: string;
   readonly errmsg?: string;
+  readonly reason?: TopologyDescription;
   readonly writeConcernError?: Failure;
 }
 
@@ -99,15 +100,17 @@ export function requestError(
   return new BackendError(`${failed}: ${said}.`, isDenied ? 'denied' : 'unknown', { cause, said });
 }
 
-/** @param seen the last description of each server, including those that the driver has discarded */
+/** Explains a failed `connect()`. The driver's own error is usually just a timeout. */
 export function connectError(
   node: string,
   { options }: DriverClient,
-  seen: readonly ServerDescription[],
+  lastSeen: TopologyDescription | undefined,
   error: unknown,
 ): BackendError {
   if (error instanceof BackendError) return error;
   const failure = failureOf(error);
+  const topology = failure.reason?.servers ? failure.reason : lastSeen;
+  const seen = [...(topology?.servers.values() ?? [])];
   const said = textOf(
     isRejection(failure) ? failure : (seen.find((server) => server.error)?.error ?? failure),
   );
@@ -133,30 +136,28 @@ export function connectError(
   )
     return unusable(`${said}. Correct the connection options`);
 
-  const responding = seen.filter(({ type }) => type !== 'Unknown');
-  const silent = seen.filter(({ type }) => type === 'Unknown');
-  const [first] = responding;
-  if (!first) {
-    const remedy = /closed|ECONNRESET|TLS|SSL/.test(said)
-      ? 'check that `tls` and the client certificate match the settings of the server'
-      : `start it, or correct ${addressOption('mongodb')}`;
-    return unreachable(`cannot be reached (${said}): ${remedy}`);
-  }
-  if (responding.every(({ type }) => type === 'RSGhost'))
-    return unreachable('belongs to a replica set that is not initiated: run rs.initiate()');
-  if (options.replicaSet && responding.every(({ setName }) => setName !== options.replicaSet))
+  // The driver discards the servers that belong to no set or another one.
+  if (options.replicaSet && topology?.type === 'ReplicaSetNoPrimary' && seen.length === 0)
     return unusable(
-      first.setName
-        ? `its replica set is "${first.setName}", not "${options.replicaSet}": correct replicaSet`
-        : 'it is not a replica set member: remove replicaSet',
+      `it is not a member of the replica set "${options.replicaSet}": correct or remove replicaSet`,
     );
+  const responding = seen.filter(({ type }) => type !== 'Unknown');
+  if (responding.some(({ isWritable }) => isWritable))
+    return unreachable(
+      `did not accept the connection (${said}): check its load, and that a member matches readPreference`,
+    );
+  if (responding.some(({ type }) => type !== 'RSGhost'))
+    return unreachable(`has no reachable primary (${said}): start a majority of the members`);
+  if (responding.length > 0)
+    return unreachable('belongs to a replica set that is not initiated: run rs.initiate()');
   const seeds = options.hosts.map(String);
-  const advertised = silent.map(({ address }) => address).filter((address) => !seeds.includes(address));
+  const advertised = seen.map(({ address }) => address).filter((address) => !seeds.includes(address));
   if (advertised.length > 0)
     return unreachable(
       `names its members ${advertised.join(', ')}, which cannot be reached (${said}): make them reachable under these names or, for a single member behind Docker or a tunnel, add directConnection=true`,
     );
-  if (responding.some(({ isWritable }) => isWritable))
-    return unreachable(`did not accept the connection (${said}): check its load and log`);
-  return unreachable('has no primary: start a majority of the members');
+  const remedy = /closed|ECONNRESET|TLS|SSL/.test(said)
+    ? 'check that `tls` and the client certificate match the settings of the server'
+    : `start it, or correct ${addressOption('mongodb')}`;
+  return unreachable(`cannot be reached (${said}): ${remedy}`);
 }

@@ -11,6 +11,7 @@ import {
 } from '../../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, withoutParameters } from '../../shared/connection/connection-string.js';
 import { lazyDriver } from '../../shared/connection/lazy-driver.js';
+import { addressOption } from '../../shared/connection/remedies.js';
 import { invalidUrl } from '../../shared/connection/unreadable-url.js';
 import { checkDriver, type ClientSource, type DriverClient } from './driver.js';
 
@@ -96,7 +97,7 @@ async function createClient(url: string, options: DriverOptions): Promise<Driver
     )
       throw invalidUrl('mongodb', EXAMPLE);
     throw new BackendError(
-      `The driver rejects the URL or options given to mongodb(): ${message}.`,
+      `The driver rejects ${addressOption('mongodb')} or its options: ${message}.`,
       'denied',
       {
         code: 'BACKEND_URL_INVALID',

@@ -1,71 +1,73 @@
-import {
-  serversOf,
-  type ClientHandle,
-  type DriverClient,
-  type ServerDescription,
-  type ServerListener,
+import type {
+  ClientHandle,
+  DriverClient,
+  ServerDescription,
+  TopologyDescription,
+  TopologyListener,
 } from './driver.js';
+
+const EVENT = 'topologyDescriptionChanged';
 
 /** Follows the driver's view of the servers, and reports when the data may have changed under the holders. */
 export class TopologyMonitor {
   /** Called when a server accepts writes again: after an election, a restart or an outage. */
   onFailover: (() => void) | undefined;
-  private readonly lastSeen = new Map<string, ServerDescription>();
+  /** Outlasts a failed `connect()`, after which the driver forgets its servers. */
+  lastSeen: TopologyDescription | undefined;
   private followed: DriverClient;
   private isStopped = false;
-  private checkFailure: (() => void) | undefined;
+  private onAllFailed: ((error: Error) => void) | undefined;
 
   constructor(private readonly handle: ClientHandle) {
     this.followed = handle.current();
-    this.followed.on('serverDescriptionChanged', this.onChange);
-  }
-
-  /** Includes the servers that the driver has discarded, such as those of another replica set. */
-  get seen(): ServerDescription[] {
-    return [
-      ...this.lastSeen.values(),
-      ...serversOf(this.followed).filter(({ address }) => !this.lastSeen.has(address)),
-    ];
+    this.followed.on(EVENT, this.onChange);
+    this.lastSeen = this.followed.topology?.description;
   }
 
   /** Returns the current client, and follows it if Mongoose has replaced the previous one. */
   client(): DriverClient {
     const client = this.handle.current();
     if (client === this.followed || this.isStopped) return client;
-    this.followed.off('serverDescriptionChanged', this.onChange);
+    this.followed.off(EVENT, this.onChange);
     this.followed = client;
-    client.on('serverDescriptionChanged', this.onChange);
+    client.on(EVENT, this.onChange);
     this.notify();
     return client;
   }
 
   /** Rejects once every server has failed or was discarded. The driver would keep trying until its timeout. */
   rejectWhenAllFail(): Promise<never> {
-    return new Promise((_, reject) => {
-      this.checkFailure = () => {
-        if (serversOf(this.followed).every(({ error }) => error)) reject(new Error('no usable server'));
-      };
-    });
+    return new Promise((_, reject) => (this.onAllFailed = reject));
   }
 
   stop(): void {
     this.isStopped = true;
     this.onFailover = undefined;
-    this.followed.off('serverDescriptionChanged', this.onChange);
+    this.followed.off(EVENT, this.onChange);
   }
 
-  /** Deferred, because the driver emits events before it has finished updating its topology. */
+  /** Deferred, so that no request starts inside the driver's event or another request. */
   private notify(): void {
     void Promise.resolve().then(() => this.onFailover?.());
   }
 
-  private readonly onChange: ServerListener = ({ previousDescription: before, newDescription: after }) => {
-    this.lastSeen.set(after.address, after);
-    void Promise.resolve().then(this.checkFailure);
-    if (after.isWritable && (!before.isWritable || epochOf(before) !== epochOf(after))) this.notify();
+  private readonly onChange: TopologyListener = ({ previousDescription: before, newDescription: after }) => {
+    const servers = [...after.servers.values()];
+    const isClosing = after.type === 'Unknown' && servers.length === 0;
+    if (isClosing) return;
+    this.lastSeen = after;
+    if (servers.every(({ error }) => error)) this.onAllFailed?.(new Error('no usable server'));
+    if (
+      servers.some(
+        (server) => server.isWritable && epochOf(server) !== epochOf(before.servers.get(server.address)),
+      )
+    )
+      this.notify();
   };
 }
 
-function epochOf({ electionId, topologyVersion }: ServerDescription): string {
-  return `${electionId?.toString()}/${topologyVersion?.processId.toString()}`;
+function epochOf(server: ServerDescription | undefined): string {
+  return server?.isWritable
+    ? `${server.electionId?.toString()}/${server.topologyVersion?.processId.toString()}`
+    : '';
 }

@@ -19,6 +19,20 @@ it('rejects a direct connection to a secondary, and warns about one to the prima
   expect(connection.warnings).toEqual([expect.stringContaining('stop working after a failover')]);
 });
 
+it('uses the primary although the client reads from secondaries', async () => {
+  const client = new MongoClient(set.url, { readPreference: 'secondary', monitorCommands: true });
+  const addresses = new Set<string>();
+  client.on('commandStarted', ({ address }) => addresses.add(address));
+  try {
+    await using connection = await open(client);
+    await connection.aggregate('read', []);
+    await connection.serverTimeMs();
+    expect([...addresses]).toEqual([(await set.primary()).address]);
+  } finally {
+    await client.close();
+  }
+});
+
 it('follows an election while the old primary is unresponsive, and revalidates the leases', async () => {
   const proxies = await mongodbProxies(set.advertisedPorts);
   const client = new MongoClient(replicaSetUrl(proxies.map(({ port }) => port)));

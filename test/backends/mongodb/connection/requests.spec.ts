@@ -32,7 +32,7 @@ async function proxied(): Promise<[FaultProxy, string]> {
 
 describe('a user-supplied client', () => {
   it.each<MongoClientOptions>([
-    { writeConcern: { w: 0 }, readPreference: 'secondary', readConcernLevel: 'available' },
+    { writeConcern: { w: 0 }, readConcernLevel: 'available' },
     { writeConcern: { w: 1, journal: false }, readConcernLevel: 'linearizable', useBigInt64: true },
     { promoteLongs: false, promoteValues: false, ignoreUndefined: true, checkKeys: true },
     { raw: true },
@@ -64,7 +64,7 @@ describe('a user-supplied client', () => {
   it('stays open and keeps no listener', async () => {
     const client = clientOf(server.url);
     await (await open(client)).close();
-    expect(client.listenerCount('serverDescriptionChanged')).toBe(0);
+    expect(client.listenerCount('topologyDescriptionChanged')).toBe(0);
     expect(await client.db().command({ ping: 1 })).toMatchObject({ ok: 1 });
   });
 

@@ -19,8 +19,8 @@ afterAll(() => server.stop());
 
 describe('settings', () => {
   it.each([
-    [{ collection: 'system.locks' }, 'invalid collection name'],
-    [{ database: 'a.b' }, 'invalid database name'],
+    [{ collection: 'system.locks' }, 'collection is'],
+    [{ database: 'a.b' }, 'database is'],
     [{ requestTimeout: 0 }, 'requestTimeout'],
     [{ create: 'no' }, 'create is'],
     [{ maxPoolSize: 5 }, 'for an existing client'],
@@ -124,7 +124,7 @@ describe('the server', () => {
 
   it('is rejected if replicaSet names another set', async () => {
     expect(await openError(`${url}?replicaSet=other`)).toMatch(
-      /^denied: .*its replica set is "rs", not "other"/,
+      /^denied: .*not a member of the replica set "other"/,
     );
   });
 
