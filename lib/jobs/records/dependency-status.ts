@@ -5,12 +5,14 @@ import { isTriggered, latestTickOf, type JobState } from '../state/job-state.js'
  * It is `open` while that tick is pending or running.
  */
 export function dependencyStatus(state: JobState, tickMs: number): 'open' | 'done' | 'failed' {
-  const { plan, nextMs, runs, orders } = state.data;
+  const { plan, nextMs, runs, orders, unrecordedMs = -Infinity } = state.data;
   // the job is not registered yet, or its tick has not started
   if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
   const scheduled = orders.filter((order) => !isTriggered(order));
   if (scheduled.some((order) => order.tickMs <= tickMs)) return 'open';
   const lastMs = latestTickOf(runs, tickMs);
+  // a replica without records ran a later tick, whose outcome is unknown
+  if (lastMs < unrecordedMs && lastMs < tickMs) return 'done';
   const parts = runs.filter((run) => run.tickMs === lastMs && !isTriggered(run));
   // it was not due since it was deployed
   if (parts.length === 0) return 'done';

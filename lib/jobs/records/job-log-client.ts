@@ -26,6 +26,7 @@ import {
   type LogState,
   type StateClass,
 } from '../state/log-reducer.js';
+import { wallNowMs } from '../wall-clock.js';
 import { Lazy } from '../../common/lazy.js';
 
 /** A longer tail is compacted into the base. */
@@ -66,12 +67,13 @@ export class JobLogClient {
 
   constructor(private readonly access: ServerAccess) {}
 
-  /** The estimated server time. */
+  /** The estimated server time; the local time until the first response. */
   get nowMs(): number {
+    if (!this.hasServerTime) return wallNowMs();
     return this.lastResponse.serverMs + this.access.settings.clock.now() - this.lastResponse.clockMs;
   }
 
-  /** Whether any response has arrived, so that `nowMs` is valid. */
+  /** Whether any response has arrived, so that `nowMs` is the server's. */
   get hasServerTime(): boolean {
     return this.lastResponse.serverMs > 0;
   }

@@ -1,6 +1,5 @@
 /** The background loop that sends heartbeats, detects crashed runs and starts pending ones. */
 import type { Timer } from '../../common/clock.js';
-import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { errorMessage, LockError } from '../../common/errors.js';
 import type { PendingRun, StoredRun } from '../state/job-state.js';
@@ -11,6 +10,7 @@ import { HEARTBEAT_MS } from './membership.js';
 import { dependencyStatus } from './dependency-status.js';
 import { retryAfter, type RunRecorder } from './run-recorder.js';
 import { TickAuditor, type AuditorHost } from './tick-auditor.js';
+import { UnrecordedRuns, type UnrecordedRunsHost } from './unrecorded-runs.js';
 import { Backoff } from '../../common/backoff.js';
 
 /** Each rejected request adds an error to the server's log. Retries continue, because a failover may fix the cause. */
@@ -20,10 +20,7 @@ const MAX_LOGGED_WARNINGS = 100;
 /** A registration this soon after a removal was probably meant as an update. */
 const RECENT_REMOVAL_MS = 60_000;
 
-export interface SupervisorHost extends AuditorHost {
-  readonly runner: GuardRunner;
-  /** The jobs of this process, which change at run time. */
-  readonly jobs: ReadonlyMap<string, JobDefinition>;
+export interface SupervisorHost extends AuditorHost, UnrecordedRunsHost {
   unregister(job: string): void;
   /** Looks for timers that the scheduler has added. */
   observeTimers(): void;
@@ -35,6 +32,7 @@ export interface SupervisorHost extends AuditorHost {
  */
 export class JobSupervisor {
   private readonly auditor: TickAuditor;
+  private readonly unrecorded: UnrecordedRuns;
   /** The last configuration warning of each job. */
   private readonly warnings = new WeakMap<JobDefinition, string | undefined>();
   /** Warnings that were already logged. */
@@ -52,7 +50,8 @@ export class JobSupervisor {
     private readonly host: SupervisorHost,
     private readonly recorder: RunRecorder,
   ) {
-    this.auditor = new TickAuditor(host, recorder);
+    this.unrecorded = new UnrecordedRuns(host, recorder);
+    this.auditor = new TickAuditor(host, recorder, this.unrecorded);
   }
 
   /** Brings the next poll forward if a finished or queued run makes another one due. */
@@ -170,6 +169,8 @@ export class JobSupervisor {
         );
       await (own ? this.recorder.flushLog(own.scope) : this.detectCrash(job, run));
     }
+    for (const order of this.recorder.unconfirmedStarts(job))
+      void this.host.runner.work.run(() => this.recorder.runPending(job, order));
     await this.auditor.audit(job);
     for (const order of logs.job(job.name).data.orders)
       if (order.dueMs <= logs.nowMs) await this.startPending(job, order);
@@ -216,8 +217,11 @@ export class JobSupervisor {
     const { nowMs } = logs;
     if (run.replica === replica || logs.replicas.isLive(run.replica, nowMs)) return;
     if (!this.recorder.membership.isSettled) return;
+    // a replica may start a run before its first heartbeat is visible
+    if (nowMs - run.beganMs < HEARTBEAT_MS) return;
     if (nowMs - run.tickMs < (job.policy.repeatsForMs ?? 0)) return;
-    const retryInMs = run.cancelledBy === undefined ? retryAfter(job, run) : undefined;
+    const isTakenOver = await this.unrecorded.isTakenOver(job, run);
+    const retryInMs = run.cancelledBy === undefined && !isTakenOver ? retryAfter(job, run) : undefined;
     if (retryInMs !== undefined && (await this.isHeld(job.keyOf(run)))) return;
     const state = await logs.add(job.name, {
       type: 'died',
@@ -225,6 +229,7 @@ export class JobSupervisor {
       by: replica,
       ...(retryInMs !== undefined && { retryInMs }),
     });
+    if (isTakenOver) return;
     const crashed = state.run(run.id);
     if (retryInMs === undefined && crashed?.outcome === 'died' && crashed.foundBy === replica)
       this.host.reportFailure(job, crashed);
@@ -233,6 +238,11 @@ export class JobSupervisor {
   private async isHeld(key: string): Promise<boolean> {
     const holders = (await this.host.inspect(key))?.holders ?? [];
     return holders.some(({ state }) => state !== 'lingering');
+  }
+
+  private async dependencyStatus(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
+    const status = dependencyStatus(this.recorder.logs.job(job), tickMs);
+    return status === 'done' && (await this.unrecorded.isRunning(job, tickMs)) ? 'open' : status;
   }
 
   /** Starts a due pending run, or skips it if it can never run. */
@@ -245,7 +255,7 @@ export class JobSupervisor {
     const { after } = job.policy;
     const status =
       order.cause === 'after' && after !== undefined
-        ? dependencyStatus(logs.job(after), order.tickMs)
+        ? await this.dependencyStatus(after, order.tickMs)
         : 'done';
     if (status === 'open') return;
     if (status === 'done') return void runner.work.run(() => this.recorder.runPending(job, order));

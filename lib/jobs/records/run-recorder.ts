@@ -84,6 +84,8 @@ export class RunRecorder {
   isRejected = false;
   /** The ids of the pending runs that this process is starting or running. */
   private readonly activeRequests = new Set<string>();
+  /** Pending runs whose `begin` failed, with an unknown outcome; by job and run id. */
+  private readonly unconfirmed = new Map<string, Map<string, RunRequest>>();
   private readonly unsent: { readonly job: string; readonly entry: JobEntry | OutputEntry }[] = [];
   private readonly logger = new Logger('JobService');
   private readonly reports = new Set<Promise<void>>();
@@ -162,6 +164,21 @@ export class RunRecorder {
     } finally {
       this.activeRequests.delete(order.id);
     }
+  }
+
+  /** Returns the runs that the log assigned to this replica although their `begin` failed. No other replica starts them. */
+  unconfirmedStarts({ name }: JobDefinition): RunRequest[] {
+    const orders = this.unconfirmed.get(name);
+    if (!orders) return [];
+    const state = this.logs.job(name);
+    const assigned: RunRequest[] = [];
+    for (const order of orders.values()) {
+      const run = state.run(order.id);
+      if (run?.replica === this.replica && run.outcome === undefined) assigned.push(order);
+      else if (!state.order(order.id)) orders.delete(order.id);
+    }
+    if (orders.size === 0) this.unconfirmed.delete(name);
+    return assigned;
   }
 
   /** Skips a pending run. Returns its record if this replica was the first to do so. */
@@ -261,6 +278,12 @@ export class RunRecorder {
       },
       isClaimed,
     );
+    if (state) this.unconfirmed.get(job.name)?.delete(order.id);
+    else if (order.cause !== 'cron')
+      this.unconfirmed.set(
+        job.name,
+        (this.unconfirmed.get(job.name) ?? new Map<string, RunRequest>()).set(order.id, order),
+      );
     const own = state?.data.runs.findLast(
       ({ id, tickMs, replica, outcome }) =>
         outcome === undefined &&

@@ -1,5 +1,4 @@
 /** Detects missed ticks and applies the job's misfire policy. */
-import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { JobDefinition } from '../registry/job-definition.js';
 import { wallNowMs } from '../wall-clock.js';
 import {
@@ -13,12 +12,9 @@ import {
 } from '../state/job-state.js';
 import { accountOf, GRACE_MS, MAX_CATCH_UP, type TickAccount } from './missed-ticks.js';
 import type { RunRecorder } from './run-recorder.js';
-
-/** The number of most recent ticks whose lock is inspected. */
-const MAX_INSPECTIONS = 10;
+import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
 
 export interface AuditorHost {
-  inspect(key: string): Promise<LockSnapshot | null>;
   /** Reports a final failure, or a due tick without a run. */
   reportFailure(job: JobDefinition, run: StoredRun): void;
 }
@@ -31,6 +27,7 @@ export class TickAuditor {
   constructor(
     private readonly host: AuditorHost,
     private readonly recorder: RunRecorder,
+    private readonly unrecorded: UnrecordedRuns,
   ) {}
 
   async audit(job: JobDefinition): Promise<void> {
@@ -59,8 +56,13 @@ export class TickAuditor {
     const { accountedMs } = state.data;
     const account = this.accountOf(job, { afterMs: state.cursorMs, untilMs: this.nowMs });
     const nextMs = schedules.timeline(job)(account.toMs);
-    const missed = this.isGrowing(job, account) ? undefined : await this.withoutRun(job, account.missed);
-    if (!missed) return;
+    const isGrowing = this.isGrowing(job, account);
+    if (isGrowing && !this.unrecorded.mayHaveLegacy) return;
+    const checked = await this.withoutRun(job, account.missed);
+    // ticks that a legacy replica has run are no gap
+    if (!checked || (isGrowing && checked.missed.length > 0)) return;
+    this.gaps.delete(job);
+    const { missed, unrecordedMs } = checked;
     const { misfire } = job.policy;
     const runs = misfire === 'skip' ? [] : missed.slice(misfire === 'last' ? -1 : -MAX_CATCH_UP);
     const lost = missed.slice(0, missed.length - runs.length);
@@ -69,6 +71,7 @@ export class TickAuditor {
       ...this.cursorEntry(accountedMs, Math.max(account.toMs, accountedMs + 1), nextMs),
       ...summaryOf(lost, account),
       runs,
+      ...(unrecordedMs !== undefined && { unrecordedMs }),
     });
     const record = after.data.runs.find(
       ({ tickMs, outcome }) => outcome === 'missed' && tickMs === lost.at(-1),
@@ -82,7 +85,7 @@ export class TickAuditor {
     const later = logs.job(job.name).data.runs.filter(({ tickMs }) => tickMs > range.untilMs);
     const account = this.accountOf(job, range);
     // the runs of that time may have left the history
-    const missed = later.length >= RETAINED_RUNS ? [] : await this.withoutRun(job, account.missed);
+    const missed = later.length >= RETAINED_RUNS ? [] : (await this.withoutRun(job, account.missed))?.missed;
     if (!missed) return;
     const tickMs = missed.at(-1);
     if (tickMs !== undefined) {
@@ -129,19 +132,10 @@ export class TickAuditor {
    * Removes ticks whose lock shows that they ran unrecorded, and all ticks of a timer that the user has stopped.
    * Undefined while undecided: the timer is not set yet, or a run or a claim with a lost response holds a lock.
    */
-  private async withoutRun(
-    job: JobDefinition,
-    ticks: readonly number[],
-  ): Promise<readonly number[] | undefined> {
+  private async withoutRun(job: JobDefinition, ticks: readonly number[]): Promise<CheckedTicks | undefined> {
     const isStopped = job.isStopped();
-    if (isStopped !== false) return isStopped && [];
-    const missed = ticks.slice(0, -MAX_INSPECTIONS);
-    for (const tickMs of ticks.slice(-MAX_INSPECTIONS)) {
-      const lock = await this.host.inspect(job.keyOf({ tickMs, cause: 'cron', attempt: 1 }));
-      if (lock?.holders.some(({ state }) => state !== 'lingering')) return undefined;
-      if (!lock) missed.push(tickMs);
-    }
-    return missed;
+    if (isStopped !== false) return isStopped && { missed: [] };
+    return this.unrecorded.check(job, ticks);
   }
 }
 

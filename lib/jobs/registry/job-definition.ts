@@ -12,6 +12,8 @@ export interface JobPolicy {
   readonly place?: JobPlace;
   /** The job that must complete first. */
   readonly after?: string;
+  /** How long the lock of a tick is retained. */
+  readonly keepMs?: number;
   /** The time limit of a run. */
   readonly atMostMs?: number;
   /** With `onCrash: 'retry'`: how long after a tick another replica may take over its lock and repeat a crashed run. */

@@ -152,7 +152,7 @@ export class JobRegistry {
 
   /** Whether the server is unreachable, so that the tick audit will report the job's missed ticks later. */
   tellsLater(job: string): boolean {
-    return this.recorder?.isUnavailable === true && this.jobs.has(job);
+    return this.recorder?.isUnavailable === true && !this.recorder.isRejected && this.jobs.has(job);
   }
 
   /** Aborts when the enclosing run is cancelled. */

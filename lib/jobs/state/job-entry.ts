@@ -100,6 +100,8 @@ export type JobEntry =
       readonly latestMs: number;
       /** Whether `lost` is a lower bound. */
       readonly isPartial?: true;
+      /** The latest of the ticks that a replica without records has run. */
+      readonly unrecordedMs?: number;
       readonly by: string;
     }
   /** The unaudited range with this end has been checked. */

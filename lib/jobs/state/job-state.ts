@@ -63,6 +63,8 @@ interface JobData {
   parts: ShardProgress[];
   /** Ranges that `accountedMs` passes over without checking their ticks, such as the time just before a pause. */
   unaudited?: TimeRange[];
+  /** The latest tick that a replica without records has run. */
+  unrecordedMs?: number;
 }
 
 export type MissedTicks = Pick<Entry<'missed'>, 'lost' | 'firstMs' | 'latestMs' | 'isPartial'>;
@@ -258,6 +260,7 @@ export class JobState {
     if (fromMs !== state.accountedMs || state.paused || !state.plan) return;
     state.nextMs = undefined;
     this.advanceCursor(toMs, nextMs);
+    if (entry.unrecordedMs !== undefined) state.unrecordedMs = entry.unrecordedMs;
     const { job } = state.plan;
     for (const tickMs of runs) {
       const order: RunRequest = { id: runId(job, tickMs), tickMs, cause: 'misfire', attempt: 1 };

@@ -227,7 +227,9 @@ export class TickRunner {
       const begun = await this.registry.runTick(job, { tickMs, source: call.source, isClaimed: true }, run);
       if ('why' in begun) return this.skip(call, tickMs, begun.why);
       // no release is needed: the TTL equals `keep`, and the record shows that the run has ended
-      if (begun.isNoted && ttlMs === keepMs && !lease.leftWorkOut) lease.leaveBehind();
+      const isSettled = begun.isNoted && ttlMs === keepMs && !lease.leftWorkOut;
+      // ZooKeeper and etcd track a claim in this process until it is released
+      if (isSettled && this.runner.server.kind !== 'documents') lease.leaveBehind();
       return begun.result;
     } finally {
       this.running.delete(lease);

@@ -129,6 +129,7 @@ export function tickSettings(options: OncePerTickOptions, site: string): TickSet
   const latestMs = keepMs / 2;
   const policy = {
     ...policyOf(options, site),
+    keepMs,
     ...(atMostMs !== undefined && { atMostMs }),
     ...(retries && { repeatsForMs: latestMs }),
   };

@@ -5,6 +5,7 @@ import type { MemoryLink } from '../../../lib/spi/server-link.js';
 import { turns } from '../../support/apps/guarded-app.js';
 import { LeaderApps, type LeaderApp } from '../../support/apps/leader-app.js';
 import { WallClock } from '../../support/wall-clock.js';
+import { SimulatedDocuments } from './simulated-documents.js';
 
 /** The largest step of both clocks. A run may start this much late. */
 const STEP_MS = 1_000;
@@ -16,11 +17,17 @@ export class JobApps implements AsyncDisposable {
   private readonly offsetMs: number;
   /** Whether newly started replicas keep records. */
   records = true;
+  private documents: SimulatedDocuments | undefined;
   private readonly connections = new Map<LeaderApp, { isCut: boolean }>();
 
   constructor(date: string) {
     this.wall = new WallClock(Date.parse(date));
     this.offsetMs = this.wall.nowMs - this.apps.clock.now();
+  }
+
+  /** Makes newly started replicas keep their records as on etcd. */
+  useDocuments(): SimulatedDocuments {
+    return (this.documents ??= new SimulatedDocuments(() => this.offsetMs + this.apps.clock.now()));
   }
 
   start(...providers: Provider[]): Promise<LeaderApp> {
@@ -34,6 +41,10 @@ export class JobApps implements AsyncDisposable {
       const backend = Reflect.get(nest.get(LockService), 'backend') as LockBackend;
       const { link } = backend;
       Object.assign(backend, { link: () => partitionable(link?.call(backend) as MemoryLink, connection) });
+      const { documents } = this;
+      if (!documents) return;
+      Object.assign(backend, { link: () => documents.link(connection) });
+      Object.defineProperty(backend, 'traits', { value: { ...backend.traits, name: 'etcd' } });
     };
     const module = { imports: [ScheduleModule.forRoot()], providers };
     const app = await this.apps.start(module, {}, prepare, {

@@ -21,7 +21,7 @@ export class DocumentJobLogStore implements JobLogStore {
     prefix: string,
     private readonly context: JobStoreContext,
   ) {
-    const scope = `${encodeURIComponent(prefix)}:`;
+    const scope = `${prefix}:`;
     this.logs = new LogDocuments(link.collection('jobs-1'), scope, context);
     this.replicas = new ReplicaDocuments(link.collection('replicas-1'), scope, context);
   }

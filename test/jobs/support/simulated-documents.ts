@@ -1,0 +1,60 @@
+import { BackendError } from 'nestjs-interlock';
+import type { DocumentCollection, DocumentLink } from '../../../lib/spi/document-link.js';
+
+/** A document server on a manual clock, for scenarios that span minutes or months. */
+export class SimulatedDocuments {
+  /** By `<collection>/<name>`. */
+  readonly stored = new Map<string, { readonly version: string; readonly text: string }>();
+  readonly writes: { readonly name: string; readonly bytes: number }[] = [];
+  maxBytes = 1_000_000;
+  /** Decides the fate of each write. */
+  fault: (name: string) => 'refuse' | 'lose-response' | undefined = () => undefined;
+  private revision = 0;
+
+  constructor(private readonly nowMs: () => number) {}
+
+  link(connection: { readonly isCut: boolean }): DocumentLink {
+    const connect = (): void => {
+      if (connection.isCut) throw new BackendError('the connection is cut', 'unknown');
+    };
+    return { kind: 'documents', collection: (name) => this.collection(`${name}/`, connect) };
+  }
+
+  private collection(path: string, connect: () => void): DocumentCollection {
+    const { stored, maxBytes } = this;
+    return {
+      maxBytes,
+      read: async (requests) => {
+        connect();
+        const documents = requests.map(({ name, knownVersion }) => {
+          const found = stored.get(path + name);
+          return found && { name, ...found, text: found.version === knownVersion ? undefined : found.text };
+        });
+        return { nowMs: this.nowMs(), documents };
+      },
+      compareAndSet: async (name, expected, text) => {
+        connect();
+        return this.write(path + name, expected, text);
+      },
+      async *list(prefix) {
+        connect();
+        yield [...stored.keys()]
+          .filter((key) => key.startsWith(path + prefix))
+          .map((key) => key.slice(path.length));
+      },
+    };
+  }
+
+  private write(name: string, expected: string | undefined, text: string | null): string | undefined {
+    const fault = this.fault(name);
+    if (fault === 'refuse')
+      throw new BackendError('permission denied', 'denied', { said: 'permission denied' });
+    if (this.stored.get(name)?.version !== expected) return undefined;
+    const version = text === null ? '' : String(++this.revision);
+    if (text === null) this.stored.delete(name);
+    else this.stored.set(name, { version, text });
+    this.writes.push({ name, bytes: text?.length ?? 0 });
+    if (fault) throw new BackendError('the response was lost', 'unknown');
+    return version;
+  }
+}
