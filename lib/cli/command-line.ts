@@ -29,10 +29,12 @@ const SUBJECTS = {
 export type CommandName = keyof typeof SUBJECTS;
 const COMMAND_NAMES = Object.keys(SUBJECTS) as CommandName[];
 
-/** The location of the lock tables in a SQL database. */
-export interface Tables {
+/** The location of the locks: `schema` and `name` in a SQL database, `database` and `collection` in MongoDB. */
+export interface StorageOptions {
   readonly schema?: string;
   readonly name?: string;
+  readonly database?: string;
+  readonly collection?: string;
 }
 
 /** A parsed command line. */
@@ -46,7 +48,7 @@ export interface CommandCall {
   readonly cursor: string | undefined;
   readonly url: string | undefined;
   readonly prefix: string | undefined;
-  readonly tables: Tables;
+  readonly storage: StorageOptions;
   /** For `reschedule`; absent with `--reset`. */
   readonly schedule?: { readonly cron: string; readonly timeZone: string | undefined };
   readonly json: boolean;
@@ -96,9 +98,13 @@ export const USAGE = `nestjs-interlock <command> [options]
                           mysql://[user:password@]host[:port]/database, also for MariaDB
                           zookeeper://[user:password@]host:port,host:port[/path]
                           etcd://[user:password@]host:port,host:port[/folder]  etcds:// with TLS
+                          mongodb://[user:password@]host:port,host:port/database[?options]
+                          mongodb+srv://[user:password@]host/database[?options]
   --prefix PREFIX       Key prefix of the LockModule; default: interlock
   --schema SCHEMA       Schema of the tables, as passed to postgres() or mysql(); also for \`sql\`
   --name NAME           Prefix of the table names, also for \`sql\`; default: interlock
+  --database NAME       Database, as passed to mongodb(); default: the one in the URL
+  --collection NAME     Collection, as passed to mongodb(); default: interlock
   --json                Print JSON; \`watch\` prints one line per change
   --yes                 Skip the confirmation
   --cursor CURSOR       Continue \`dead\` after the previous page
@@ -121,6 +127,8 @@ const OPTIONS = {
   'time-zone': { type: 'string' },
   reset: { type: 'boolean', default: false },
   name: { type: 'string' },
+  database: { type: 'string' },
+  collection: { type: 'string' },
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
   cursor: { type: 'string' },
@@ -157,9 +165,11 @@ export function parseCommandLine(
     // `sql` prints the full migration unless --url is given explicitly
     url: values.url ?? (name === 'sql' ? undefined : environment['INTERLOCK_URL']),
     prefix: values.prefix,
-    tables: {
+    storage: {
       ...(values.schema !== undefined && { schema: values.schema }),
       ...(values.name !== undefined && { name: values.name }),
+      ...(values.database !== undefined && { database: values.database }),
+      ...(values.collection !== undefined && { collection: values.collection }),
     },
     json: values.json,
     yes: values.yes,

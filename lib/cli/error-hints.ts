@@ -21,7 +21,7 @@ const CLI_REMEDIES: Readonly<Record<RemedyCode, string>> = {
 };
 
 const urlHint: Hint = (message) =>
-  ['redis', 'postgres', 'mysql', 'etcd', 'zookeeper'].reduce(
+  ['redis', 'postgres', 'mysql', 'etcd', 'zookeeper', 'mongodb'].reduce(
     (text, factory) => text.replaceAll(addressOption(factory), '--url'),
     message,
   );
@@ -47,6 +47,8 @@ const HINTS: ReadonlyMap<string, Hint> = new Map([
   ['BACKEND_NO_QUORUM', allBackendHints],
   ['LOCK_PREFIX_INVALID', flagHint],
   ['SQL_NAME_INVALID', flagHint],
+  ['MONGODB_NAME_INVALID', flagHint],
+  ['MONGODB_COLLECTION_MISSING', (message) => `${message} Select another with --database and --collection.`],
 ]);
 
 /** Returns the message of an error or health report, with remedies in terms of commands and flags. */

@@ -2,27 +2,39 @@
 import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { show } from '../common/errors.js';
-import { UsageError, type Tables } from './command-line.js';
+import { UsageError, type StorageOptions } from './command-line.js';
 
-type BackendFactory = (url: string, tables: Tables) => Promise<LockBackend>;
+type BackendFactory = (url: string, storage: StorageOptions) => Promise<LockBackend>;
 
 /** The CLI never creates storage: if it is missing, the URL or options are wrong. */
 const create = false;
 
 const redis: BackendFactory = async (url) => (await import('../backends/redis/index.js')).redis(url);
-const postgres: BackendFactory = async (url, tables) =>
-  (await import('../backends/postgres/index.js')).postgres(url, { ...tables, create });
-const mysql: BackendFactory = async (url, tables) =>
-  (await import('../backends/mysql/index.js')).mysql(url, { ...tables, create });
+const postgres: BackendFactory = async (url, storage) =>
+  (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create });
+const mysql: BackendFactory = async (url, storage) =>
+  (await import('../backends/mysql/index.js')).mysql(url, { ...storage, create });
 const zookeeper: BackendFactory = async (url) =>
   (await import('../backends/zookeeper/index.js')).zookeeper(url, { create });
 const etcd: BackendFactory = async (url) => (await import('../backends/etcd/index.js')).etcd(url);
-const DATABASES: ReadonlySet<BackendFactory> = new Set([postgres, mysql]);
+const mongodb: BackendFactory = async (url, storage) =>
+  (await import('../backends/mongodb/index.js')).mongodb(url, { ...storage, create });
 
-const DISPLAY_NAMES: ReadonlyMap<BackendFactory, string> = new Map([
+const DISPLAY_NAMES: ReadonlyMap<BackendFactory | undefined, string> = new Map([
+  [postgres, 'SQL databases'],
+  [mysql, 'SQL databases'],
   [zookeeper, 'ZooKeeper'],
   [etcd, 'etcd'],
+  [mongodb, 'MongoDB'],
 ]);
+
+/** The display name of the servers to which each flag applies. */
+const STORAGE_FLAGS: Readonly<Record<keyof StorageOptions, string>> = {
+  schema: 'SQL databases',
+  name: 'SQL databases',
+  database: 'MongoDB',
+  collection: 'MongoDB',
+};
 
 /** By URL scheme. Drivers are loaded on demand. */
 const FACTORIES: Readonly<Record<string, BackendFactory>> = {
@@ -44,6 +56,8 @@ const FACTORIES: Readonly<Record<string, BackendFactory>> = {
   zk: zookeeper,
   etcd,
   etcds: etcd,
+  mongodb,
+  'mongodb+srv': mongodb,
 };
 
 const POSTGRES = {
@@ -60,9 +74,9 @@ const SQL_MODULES = new Map(
 );
 
 /** Describes conditions in the database that slow down locking. */
-export async function warningsAt(url = '', tables: Tables): Promise<readonly string[]> {
+export async function warningsAt(url = '', storage: StorageOptions): Promise<readonly string[]> {
   const diagnostics = await SQL_MODULES.get(schemeOf(url))?.diagnostics();
-  return diagnostics ? diagnostics.warningsAt(url, tables) : [];
+  return diagnostics ? diagnostics.warningsAt(url, storage) : [];
 }
 
 function schemeOf(url: string): string {
@@ -70,7 +84,7 @@ function schemeOf(url: string): string {
 }
 
 /** @throws UsageError if the URL is missing or unsupported */
-export function backendAt(url: string | undefined, tables: Tables): Promise<LockBackend> {
+export function backendAt(url: string | undefined, storage: StorageOptions): Promise<LockBackend> {
   if (url === undefined) {
     throw new UsageError('Missing server URL: pass --url redis://localhost:6379, or set INTERLOCK_URL.');
   }
@@ -84,28 +98,38 @@ export function backendAt(url: string | undefined, tables: Tables): Promise<Lock
     throw new UsageError(
       `Unsupported URL scheme "${scheme}:"; supported schemes: ${Object.keys(FACTORIES).join(', ')}.`,
     );
-  const [misplaced] = DATABASES.has(factory) ? [] : Object.keys(tables);
-  if (misplaced !== undefined)
-    throw new UsageError(
-      `--${misplaced} applies only to SQL databases; on ${DISPLAY_NAMES.get(factory) ?? 'Redis'}, use --prefix to select the locks.`,
-    );
-  return factory(cleanUrl(url), tables);
+  checkStorage(scheme, storage);
+  return factory(cleanUrl(url), storage);
 }
 
 /**
  * @param url if set, only the SQL that this database lacks is returned
  * @throws UsageError if the database is unsupported or does not match the URL
  */
-export async function migrationOf(database: string, tables: Tables, url?: string): Promise<string> {
+export async function migrationOf(database: string, storage: StorageOptions, url?: string): Promise<string> {
   const modules = SQL_MODULES.get(database);
   if (!modules)
     throw new UsageError(
       `SQL is available for ${[...SQL_MODULES.keys()].join(', ')}, not for ${show(database)}.`,
     );
-  if (url === undefined) return (await modules.backend()).migration(tables);
+  checkStorage(database, storage);
+  if (url === undefined) return (await modules.backend()).migration(storage);
   if (SQL_MODULES.get(schemeOf(url)) !== modules)
     throw new UsageError(`The --url scheme "${schemeOf(url)}:" does not match ${database}.`);
-  return (await modules.diagnostics()).differenceAt(url, tables);
+  return (await modules.diagnostics()).differenceAt(url, storage);
+}
+
+/** @throws UsageError if a flag is for another kind of server */
+function checkStorage(scheme: string, storage: StorageOptions): void {
+  const server = DISPLAY_NAMES.get(FACTORIES[scheme]) ?? 'Redis';
+  const flags = Object.entries(STORAGE_FLAGS);
+  const valid = flags.filter(([, appliesTo]) => appliesTo === server).map(([flag]) => `--${flag}`);
+  for (const [flag, appliesTo] of flags) {
+    if (flag in storage && appliesTo !== server)
+      throw new UsageError(
+        `--${flag} applies only to ${appliesTo}; on ${server}, use ${valid.join(' and ') || '--prefix'} to select the locks.`,
+      );
+  }
 }
 
 async function redisNodes(url: string): Promise<LockBackend> {

@@ -8,6 +8,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import pg from 'pg';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import { mongodb } from '../../lib/backends/mongodb/index.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
@@ -17,6 +18,7 @@ import { Locks } from '../../lib/core/locks.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { leaveStaleReplicationSlot } from '../support/servers/stale-replication-slot.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisQuorum } from '../support/servers/redis-quorum.js';
@@ -155,6 +157,13 @@ const worlds: [string, () => Promise<World>][] = [
     async () => {
       const server = await MariadbServer.start();
       return { url: server.url, backend: () => mysql(server.url), stop: () => server.stop() };
+    },
+  ],
+  [
+    'mongodb',
+    async () => {
+      const server = await MongodbServer.startReplicated();
+      return { url: server.url, backend: () => mongodb(server.url), stop: () => server.stop() };
     },
   ],
 ];
@@ -457,6 +466,18 @@ describe('the command line', () => {
     [
       'ls --name a --url zookeeper://localhost',
       /^--name applies only to SQL databases; on ZooKeeper, use --prefix to select/,
+    ],
+    [
+      'ls --name a --url mongodb://localhost/db',
+      /^--name applies only to SQL databases; on MongoDB, use --database and --collection to/,
+    ],
+    [
+      'ls --collection a --url redis://localhost',
+      /^--collection applies only to MongoDB; on Redis, use --prefix to/,
+    ],
+    [
+      'sql postgres --database a',
+      /^--database applies only to MongoDB; on SQL databases, use --schema and --name to/,
     ],
     ['sql oracle', /^SQL is available for postgres.*, not for "oracle"\./],
   ])('explains what is wrong with %j', async (args, message) => {

@@ -34,10 +34,11 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
   reschedule: (call, io) => withJobs(call, (jobs) => reschedule(jobs, call, io)),
   remove: (call, io) => withJobs(call, (jobs) => removeJob(jobs, call, io)),
   doctor: (call, io) =>
-    withLocks(call, (locks) => doctor(locks, io, () => warningsAt(call.url, call.tables))),
-  console: async (call, io) => webConsole(await backendAt(call.url, call.tables), settingsOf(call), call, io),
-  sql: async ({ subject = '', tables, url }, io) => {
-    const sql = await migrationOf(subject, tables, url);
+    withLocks(call, (locks) => doctor(locks, io, () => warningsAt(call.url, call.storage))),
+  console: async (call, io) =>
+    webConsole(await backendAt(call.url, call.storage), settingsOf(call), call, io),
+  sql: async ({ subject = '', storage, url }, io) => {
+    const sql = await migrationOf(subject, storage, url);
     io.print({ database: subject, sql }, () => sql.trimEnd() || '-- nothing is missing');
     return 0;
   },
@@ -49,11 +50,11 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
 /** Imported on demand, because it loads Nest. */
 async function deadLetters(call: CommandCall, io: CommandIo): Promise<number> {
   const { runDeadLetterCommand } = await import('./dead-letters.js');
-  return runDeadLetterCommand(await backendAt(call.url, call.tables), settingsOf(call), call, io);
+  return runDeadLetterCommand(await backendAt(call.url, call.storage), settingsOf(call), call, io);
 }
 
 async function withLocks(call: CommandCall, work: (locks: Locks) => Promise<number>): Promise<number> {
-  const locks = new Locks(await backendAt(call.url, call.tables), settingsOf(call));
+  const locks = new Locks(await backendAt(call.url, call.storage), settingsOf(call));
   try {
     return await work(locks);
   } finally {
@@ -84,7 +85,7 @@ function settingsOf({ prefix }: CommandCall): LockSettings {
 /** Imports the job records on demand, because they load Nest. */
 async function withJobs(call: CommandCall, work: (jobs: JobRecords) => Promise<number>): Promise<number> {
   const { openJobs } = await import('../open-jobs.js');
-  const { jobs, close } = openJobs(await backendAt(call.url, call.tables), settingsOf(call));
+  const { jobs, close } = openJobs(await backendAt(call.url, call.storage), settingsOf(call));
   try {
     return await work(jobs);
   } finally {
