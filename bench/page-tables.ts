@@ -84,6 +84,19 @@ export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
   mariadb: backend('MariaDB', 'mariadb'),
   zookeeper: { heading: 'ZooKeeper', columns: latency('zookeeper-sequential', 'zookeeper-hand-off') },
   etcd: backend('etcd', 'etcd'),
+  mongodb: {
+    heading: 'Library',
+    columns: [
+      ['Cycle, µs', 'mongodb-sequential', 'µs/cycle'],
+      ['× bare', 'mongodb-sequential', '× bare'],
+      ['New key, µs', 'mongodb-new-keys', 'µs/cycle'],
+      ['× bare', 'mongodb-new-keys', '× bare'],
+      ['Handoff p50, ms', 'mongodb-hand-off', 'p50 ms'],
+      ['Handoff p99, ms', 'mongodb-hand-off', 'p99 ms'],
+      ['Drain', 'mongodb-herd', '× ideal'],
+      ['Locks/s, 200 callers', 'mongodb-callers', 'locks/s'],
+    ],
+  },
   queues: {
     heading: 'Library',
     columns: [

@@ -5,6 +5,7 @@ import { Redis } from 'ioredis';
 import { ensure, obtain } from '../scripts/prerequisites.mjs';
 import { EtcdServer } from '../test/support/servers/etcd-server.js';
 import { MariadbServer } from '../test/support/servers/mariadb-server.js';
+import { MongodbServer } from '../test/support/servers/mongodb-server.js';
 import { PostgresServer } from '../test/support/servers/postgres-server.js';
 import { RedisQuorum } from '../test/support/servers/redis-quorum.js';
 import { RedisServer } from '../test/support/servers/redis-server.js';
@@ -36,6 +37,7 @@ const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   mariadb: startMariadb,
   zookeeper: startZookeeper,
   etcd: startEtcd,
+  mongodb: startMongodb,
   'durable-redis': async () =>
     withLatency(await startRedis('--appendonly', 'yes', '--appendfsync', 'always')),
   'durable-postgres': async () =>
@@ -215,6 +217,19 @@ async function startEtcd(): Promise<Server> {
     url: server.url,
     processIds,
     title: `etcd ${await server.version()}`,
+    apart: processIds.every(pinServer),
+    stop: () => server.stop(),
+  };
+}
+
+async function startMongodb(): Promise<Server> {
+  await ensure(['mongodb']);
+  const server = await MongodbServer.startReplicatedOnDisk();
+  const { processIds } = server;
+  return {
+    url: server.url,
+    processIds,
+    title: `MongoDB ${await server.version()}`,
     apart: processIds.every(pinServer),
     stop: () => server.stop(),
   };

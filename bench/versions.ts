@@ -14,6 +14,7 @@ const PACKAGES = [
   'pg-boss',
   'pg',
   'mysql2',
+  'mongodb',
   'knex',
   'kysely',
   '@nestjs/core',

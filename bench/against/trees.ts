@@ -30,7 +30,13 @@ export async function makeTree(folder: string, commit?: string): Promise<string>
   for (const part of commit === undefined ? [...RIG, ...PRODUCT] : RIG)
     await cp(join(root, part), join(folder, part), { recursive: true, filter });
   // linked, not copied: the server fixtures import internals of the current library
-  for (const packages of ['test/support', 'node_modules', 'bench/node_modules', '.tmp/servers']) {
+  for (const packages of [
+    'test/support',
+    'node_modules',
+    'bench/node_modules',
+    '.tmp/servers',
+    '.tmp/conda',
+  ]) {
     if (!existsSync(join(root, packages))) continue;
     await mkdir(join(folder, packages, '..'), { recursive: true });
     await symlink(join(root, packages), join(folder, packages));

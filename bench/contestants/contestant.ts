@@ -10,6 +10,7 @@ export type ServerName =
   | 'mariadb'
   | 'zookeeper'
   | 'etcd'
+  | 'mongodb'
   | 'durable-redis'
   | 'durable-postgres'
   | 'durable-mariadb';

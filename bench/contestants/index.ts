@@ -2,6 +2,7 @@ import { idOf, type LockLibrary, type LibraryGroup } from './contestant.js';
 import { databases } from './databases.js';
 import { movedTo, onDurableMariadb, onDurablePostgres } from './durable.js';
 import { etcdctl, onEtcd } from './etcd.js';
+import { onMongodb } from './mongodb.js';
 import { onQuorum } from './quorum.js';
 import { safeties } from './safeties.js';
 import { onZookeeper, watch } from './zookeeper.js';
@@ -89,7 +90,7 @@ export const onRedis: LibraryGroup = { server: 'redis', contestants, bare };
 
 export const onDurableRedis = movedTo('durable-redis', onRedis, 'interlock', 'bare', 'verrou');
 
-const fields = [onRedis, onQuorum, onZookeeper, onEtcd, ...databases];
+const fields = [onRedis, onQuorum, onZookeeper, onEtcd, onMongodb, ...databases];
 const allLibraries = [
   withTurns,
   twin,

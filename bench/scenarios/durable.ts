@@ -1,15 +1,12 @@
 /** The production profile: durable commits, network latency and a new key for every lock. */
-import { idOf, type LockLibrary, type ServerName } from '../contestants/contestant.js';
+import type { LockLibrary, ServerName } from '../contestants/contestant.js';
 import { onDurableMariadb, onDurablePostgres, SMALL_POOL } from '../contestants/durable.js';
 import { onDurableRedis } from '../contestants/index.js';
 import { sqlQueueLibraries } from '../contestants/queues.js';
-import { callsColumn, extraColumn, ratioColumn, ratioTo, spreadColumns } from './columns.js';
+import { extraColumn, ratioTo } from './columns.js';
 import { entriesOf, type Scenario, type Target } from './scenario.js';
+import { throughputOf } from './throughput.js';
 
-const CALLERS = 200;
-const SAMPLE_MS = 1_500;
-const SINGLE_CALLER_MS = 500;
-const SINGLE = 'locks/s, 1 caller';
 const MESSAGES = 3_000;
 const QUEUE_CONCURRENCY = 50;
 
@@ -19,31 +16,10 @@ function locks(
   libraries: readonly LockLibrary[],
   targets: readonly Target[],
 ): Scenario {
-  return {
-    name: server,
-    title: `${title} with fsync and network latency, ${CALLERS} callers on new keys`,
-    server,
-    rounds: 3,
-    columns: [
-      ...spreadColumns('locks/s', 0),
-      ratioColumn('bare'),
-      { ...callsColumn, digits: 2 },
-      extraColumn(SINGLE, 0),
-    ],
-    targets,
-    entries: entriesOf(libraries, async (library, rig) => {
-      const run = (callers: number, forMs: number) =>
-        rig.replica(library).run('throughput', {
-          contestant: idOf(library),
-          prefix: rig.freshKey(),
-          callers,
-          forMs: rig.size(forMs),
-        });
-      const single = await run(1, SINGLE_CALLER_MS);
-      const { perSecond, calls, acquisitions } = await run(CALLERS, SAMPLE_MS);
-      return { values: [perSecond], calls, acquisitions, extra: { [SINGLE]: single.perSecond } };
-    }),
-  };
+  return throughputOf(
+    { server, contestants: libraries },
+    { name: server, title: `${title} with fsync and network latency`, targets },
+  );
 }
 
 function timesBare(limit: number): Target[] {

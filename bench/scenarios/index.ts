@@ -12,6 +12,7 @@ import { fairness } from './fairness.js';
 import { handOffAcross, handOffInside } from './hand-off.js';
 import { herdOfProcesses, herds } from './herd.js';
 import { imports, ownImports } from './imports.js';
+import { inMongodb } from './mongodb.js';
 import { queues } from './queues.js';
 import { onFiveNodes } from './quorum.js';
 import { renewals } from './renewal.js';
@@ -46,6 +47,7 @@ export const scenarios: readonly Scenario[] = [
   ...inDatabases,
   ...onZookeeper,
   ...inEtcd,
+  ...inMongodb,
   ...queues,
   backlog,
   signal,

@@ -14,7 +14,7 @@ export const keysInTurn = sequentialOf(onRedis, {
 });
 
 interface Manner {
-  /** The number of keys, used in rotation. */
+  /** The number of keys, used in rotation. With `Infinity`, every cycle has a new key. */
   readonly keys?: number;
   readonly sharesCores?: boolean;
 }
@@ -24,17 +24,18 @@ interface Terms extends Manner {
   readonly title: string;
   /** The target, as a multiple of the baseline's time. */
   readonly limit: number;
+  readonly samples?: number;
 }
 
 export function sequentialOf(
   { contestants, server }: LibraryGroup,
-  { name, title, limit, ...manner }: Terms,
+  { name, title, limit, samples = 12, ...manner }: Terms,
 ): Scenario {
   return {
     name,
     title: `${title}: acquire and release, one after the other`,
     server,
-    samples: 12,
+    samples,
     columns: [...spreadColumns('µs/cycle', 0), ratioColumn('bare'), callsColumn],
     targets: [
       {
@@ -56,9 +57,10 @@ export function pacesOf(
   return entriesOf(contestants, async (contestant, rig) => {
     const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.pinnedReplica(contestant));
     const times = rig.size(300);
-    const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys };
+    const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys: Math.min(keys, times) };
     // an idle process is slow at first
-    await replica.run('pace', { ...terms, times: rig.size(100) });
+    const warmUpKey = keys === Infinity ? rig.freshKey() : terms.key;
+    await replica.run('pace', { ...terms, key: warmUpKey, times: rig.size(100) });
     const { typicalMs, calls } = await replica.run('pace', terms);
     return { values: [typicalMs * 1000], calls, acquisitions: times };
   });

@@ -81,7 +81,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
   await rm(folder, { recursive: true });
   const { machine, sections } = JSON.parse(output) as Report;
 
-  for (const name of ['Node', 'Redis', 'PostgreSQL', 'MariaDB', 'ZooKeeper', 'etcd'])
+  for (const name of ['Node', 'Redis', 'PostgreSQL', 'MariaDB', 'ZooKeeper', 'etcd', 'MongoDB'])
     expect(machine).toMatch(new RegExp(`\\b${name} \\d+\\.\\d+`));
   expect(sections.map(({ name, table }) => [name, table.rows.map(([entry]) => entry)])).toEqual([
     ['sequential', everybody],
@@ -122,6 +122,10 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ['etcd-sequential', onEtcd],
     ['etcd-hand-off', [...onEtcd, 'etcdctl lock']],
     ['etcd-herd', onEtcd],
+    ...['sequential', 'new-keys', 'hand-off', 'herd', 'callers'].map((name) => [
+      `mongodb-${name}`,
+      ['interlock', 'bare'],
+    ]),
     ...['push', 'work', 'wake-up'].map((name) => [`queue-${name}`, ['interlock', 'BullMQ']]),
     ['queue-backlog', ['interlock']],
     ['signal', ['interlock', 'Pub/Sub']],
@@ -156,7 +160,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
   expect(figure('herd-200', 'interlock', 'out of order, %')).toBe(0);
   expect(figure('herd-200', 'bare', 'out of order, %')).toBeGreaterThan(0);
   // two statements per cycle, plus an occasional sweep
-  for (const database of Object.keys(everybodyIn)) {
+  for (const database of [...Object.keys(everybodyIn), 'mongodb']) {
     expect(figure(`${database}-sequential`, 'bare', 'calls/acquisition')).toBe(2);
     const ours = figure(`${database}-sequential`, 'interlock', 'calls/acquisition');
     expect(ours).toBeGreaterThanOrEqual(2);
