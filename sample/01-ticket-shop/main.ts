@@ -1,6 +1,7 @@
 /** `npm start`: three replicas, 20 seats, 300 buyers; each seat is sold exactly once. See README.md. */
 import 'reflect-metadata';
 import { startEtcd } from '../shared/etcd.js';
+import { startMongodb } from '../shared/mongodb.js';
 import { FlagError, runSample, type Cleanup } from '../shared/run-sample.js';
 import { startQuorum } from '../shared/quorum.js';
 import { BACKEND_OPTIONS, redisFor, type BackendFlags } from '../shared/redis.js';
@@ -18,11 +19,11 @@ import { heading, Summary } from './demo/summary.js';
 
 const HELP = `npm start -- [flags]
 
-  --backend memory|redis|redlock|etcd
+  --backend memory|redis|redlock|etcd|mongodb
                            memory (default): three applications in one process, no server;
                            redis: three processes and a temporary redis-server;
                            redlock: three processes and five Redis servers, two of which stop mid-run;
-                           etcd: three processes and a temporary etcd
+                           etcd, mongodb: three processes and a temporary server
   --url redis://…          use an existing Redis server; implies --backend redis
   --no-lock                run without the lock, so seats are sold more than once
   --help                   show this help`;
@@ -49,12 +50,16 @@ async function startCluster(
     const { urls, stopMinority } = await startQuorum(cleanup);
     return { ...(await startProcessCluster(urls, store, locked, cleanup)), stopMinority };
   }
-  if (flags.backend === 'etcd') {
-    if (flags.url !== undefined) throw new FlagError('The etcd backend starts its own server; remove --url.');
-    return startProcessCluster([await startEtcd(cleanup)], store, locked, cleanup);
+  if (flags.backend === 'etcd' || flags.backend === 'mongodb') {
+    if (flags.url !== undefined)
+      throw new FlagError(`The ${flags.backend} backend starts its own server; remove --url.`);
+    const start = flags.backend === 'etcd' ? startEtcd : startMongodb;
+    return startProcessCluster([await start(cleanup)], store, locked, cleanup);
   }
   if (flags.backend !== undefined && !['memory', 'redis'].includes(flags.backend))
-    throw new FlagError(`Unsupported backend "${flags.backend}"; use memory, redis, redlock or etcd.`);
+    throw new FlagError(
+      `Unsupported backend "${flags.backend}"; use memory, redis, redlock, etcd or mongodb.`,
+    );
   const redisUrl = await redisFor(flags, cleanup);
   return redisUrl === undefined
     ? startEmbeddedCluster(store, locked, cleanup)

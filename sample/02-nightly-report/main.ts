@@ -1,6 +1,7 @@
 /** `npm start -- 02`: four replicas schedule four jobs every second. See README.md. */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { startMongodb } from '../shared/mongodb.js';
 import { FlagError, runSample, type Cleanup } from '../shared/run-sample.js';
 import { BACKEND_OPTIONS, redisFor, type BackendFlags } from '../shared/redis.js';
 import { startZookeeper } from '../shared/zookeeper.js';
@@ -12,9 +13,9 @@ import { nowMs } from './report/event-log.js';
 
 const HELP = `npm start -- 02 [flags]
 
-  --backend memory|redis|zookeeper
+  --backend memory|redis|zookeeper|mongodb
                  memory (default): four applications in one process, no server;
-                 redis, zookeeper: four processes and a temporary server
+                 redis, zookeeper, mongodb: four processes and a temporary server
   --url …        redis://… or zookeeper://…: use an existing server instead of --backend
   --help         show this help`;
 
@@ -56,10 +57,14 @@ async function run(flags: BackendFlags, cleanup: Cleanup): Promise<readonly stri
 
 async function serverFor(flags: BackendFlags, cleanup: Cleanup): Promise<string | undefined> {
   const { backend, url } = flags;
+  if (backend === 'mongodb') {
+    if (url !== undefined) throw new FlagError('The mongodb backend starts its own server; remove --url.');
+    return startMongodb(cleanup);
+  }
   if (url?.startsWith('zookeeper://')) return url;
   if (backend === 'zookeeper' && url === undefined) return startZookeeper(cleanup);
   if (backend !== undefined && !['memory', 'redis', 'zookeeper'].includes(backend))
-    throw new FlagError(`Unsupported backend "${backend}"; use memory, redis or zookeeper.`);
+    throw new FlagError(`Unsupported backend "${backend}"; use memory, redis, zookeeper or mongodb.`);
   return redisFor(flags, cleanup);
 }
 

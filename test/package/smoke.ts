@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/prerequisites.mjs';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { firstExample, sellOneSeat } from './first-example.js';
@@ -18,7 +19,7 @@ import { checkStarter } from './starter.js';
 const LIMIT_BYTES = 6_000_000;
 
 /** Optional peers that some entry points need. */
-const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/terminus', '@opentelemetry/api'];
+const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb', '@nestjs/terminus', '@opentelemetry/api'];
 
 const RESOLUTIONS = [
   { module: 'node16', moduleResolution: 'node16' },
@@ -40,6 +41,7 @@ interface Versions {
   readonly nest: 11 | 12;
   /** The major version of both Redis clients. */
   readonly redis: 5 | 6;
+  readonly mongodb: 6 | 7;
 }
 
 const startedAt = performance.now();
@@ -81,7 +83,11 @@ async function installBundlers(scratch: string): Promise<void> {
   await install(scratch, '--ignore-scripts', ...all);
 }
 
-async function makeProject(folder: string, { nest, redis }: Versions, source: string): Promise<void> {
+async function makeProject(
+  folder: string,
+  { nest, redis, mongodb }: Versions,
+  source: string,
+): Promise<void> {
   await cp(join(root, 'test/package/project'), folder, { recursive: true });
   await writeJson(join(folder, 'package.json'), { name: `smoke-nest-${nest}`, private: true });
   const ofNest = ['common', 'core', 'platform-express', 'terminus'].map((name) => `@nestjs/${name}@${nest}`);
@@ -92,6 +98,7 @@ async function makeProject(folder: string, { nest, redis }: Versions, source: st
     `redis@${redis}`,
     'pg@8',
     'mysql2@3',
+    `mongodb@${mongodb}`,
     '@opentelemetry/api@1',
   ];
   await install(folder, source, ...ofNest, ...others);
@@ -116,18 +123,25 @@ async function checkFiles(folder: string): Promise<void> {
 }
 
 /** Throws if a backend loads Nest, which would dominate its import time. */
-const BACKENDS_ALONE = `for (const name of ['mysql', 'postgres', 'redis', 'zookeeper']) require('nestjs-interlock/' + name);
+const BACKENDS_ALONE = `for (const name of ['mongodb', 'mysql', 'postgres', 'redis', 'zookeeper']) require('nestjs-interlock/' + name);
 const nest = Object.keys(require.cache).filter((file) => file.includes('@nestjs'));
 if (nest.length > 0) throw new Error('a backend loads ' + nest[0]);`;
 
+/** Throws if the root entry point loads a driver. */
+const ROOT_ALONE = `require('nestjs-interlock');
+const drivers = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb'].filter((name) => require.resolve(name) in require.cache);
+if (drivers.length > 0) throw new Error('the root entry point loads ' + drivers);`;
+
 async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
-  await run('node', ['--input-type=commonjs', '-e', BACKENDS_ALONE], { cwd: folder });
+  for (const check of [BACKENDS_ALONE, ROOT_ALONE])
+    await run('node', ['--input-type=commonjs', '-e', check], { cwd: folder });
   const files = ['probe.mjs', 'probe-require.cjs'];
   for (const file of files) await run('node', [file, '--with-clients'], { cwd: folder, env });
   await run('node', ['probe-both.mjs'], { cwd: folder, env });
   await run('node', ['probe-exports.mjs'], { cwd: folder });
   const cli = join(folder, 'node_modules/.bin/nestjs-interlock');
-  await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
+  for (const variable of ['REDIS_URL', 'MONGODB_URL'])
+    await run(cli, ['doctor', '--url', env[variable] ?? ''], { cwd: folder });
   log(`${folder.slice(-7)}: both formats lock on every server, and agree; the command line works`);
 
   const aside = join(folder, 'aside');
@@ -136,8 +150,20 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
     await rename(join(folder, 'node_modules', client), join(aside, client));
   }
   for (const file of files) await run('node', [file], { cwd: folder, env });
+  await compileWithoutDriver(folder);
   for (const client of CLIENTS) await rename(join(aside, client), join(folder, 'node_modules', client));
   log(`${folder.slice(-7)}: without their packages, the entry points say what to install`);
+}
+
+/** Checks the declarations too: `skipLibCheck` would hide their import of a missing package. */
+async function compileWithoutDriver(folder: string): Promise<void> {
+  const files = ['mongodb-lock.mts', 'mongodb-lock.cts'];
+  for (const file of files) await cp(join(folder, 'mongodb-lock.ts'), join(folder, file));
+  await writeJson(join(folder, 'tsconfig.json'), {
+    compilerOptions: { ...COMPILER_OPTIONS, module: 'nodenext', skipLibCheck: false, noEmit: true },
+    files,
+  });
+  await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
 }
 
 async function compile(folder: string, { nest }: Versions): Promise<void> {
@@ -155,6 +181,22 @@ async function compile(folder: string, { nest }: Versions): Promise<void> {
   log(`${folder.slice(-7)}: the types resolve under node16, nodenext and bundler`);
 }
 
+async function bundle(folder: string, input: string, output: string): Promise<void> {
+  // Nest's optional dependencies.
+  const optional = ['@nestjs/microservices', '@nestjs/websockets', 'class-validator', 'class-transformer'];
+  const external = optional.flatMap((name) => [`--external:${name}`, `--external:${name}/*`]);
+  const esbuild = [input, '--bundle', '--platform=node', `--outfile=${output}`, ...external];
+  await run(join(folder, '../node_modules/.bin/esbuild'), esbuild, { cwd: folder });
+}
+
+/** The bundle is outside the project, so it finds no driver unless it contains one. */
+async function checkMongodbBundle(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
+  const program = `${folder}-mongodb.cjs`;
+  await bundle(folder, 'mongodb-lock.ts', program);
+  assert.match(await run('node', [program], { env }), /fencing token \d+/);
+  log(`${folder.slice(-7)}: a bundle locks on MongoDB`);
+}
+
 /** Builds the example with each tool, and returns the output files. */
 async function buildExample(folder: string, example: string): Promise<readonly string[]> {
   await mkdir(join(folder, 'src'));
@@ -167,17 +209,7 @@ async function buildExample(folder: string, example: string): Promise<readonly s
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
 
-  // Nest's optional dependencies.
-  const optional = ['@nestjs/microservices', '@nestjs/websockets', 'class-validator', 'class-transformer'];
-  const external = optional.flatMap((name) => [`--external:${name}`, `--external:${name}/*`]);
-  const esbuild = [
-    'built/example.mjs',
-    '--bundle',
-    '--platform=node',
-    '--outfile=built/esbuild.cjs',
-    ...external,
-  ];
-  await run(join(folder, '../node_modules/.bin/esbuild'), esbuild, { cwd: folder });
+  await bundle(folder, 'built/example.mjs', 'built/esbuild.cjs');
 
   await writeJson(join(folder, 'nest-cli.json'), { sourceRoot: 'src' });
   await writeJson(join(folder, 'tsconfig.json'), {
@@ -200,6 +232,7 @@ async function checkProject(
   const { env, example } = await prepared;
   await probe(folder, env);
   await compile(folder, line);
+  await checkMongodbBundle(folder, env);
   const programs = await buildExample(folder, example);
   await Promise.all(programs.map((program) => sellOneSeat(folder, program)));
   log(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
@@ -236,7 +269,7 @@ interface Prepared {
 }
 
 await script(async () => {
-  await ensure(['redis', 'postgres', 'mariadb']);
+  await ensure(['redis', 'postgres', 'mariadb', 'mongodb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-smoke-'));
   // outside the scratch folder, whose packages could hide a dependency that the starter fails to declare
   const starterFolder = await mkdtemp(join(tmpdir(), 'nestjs-interlock-starter-'));
@@ -254,8 +287,14 @@ await script(async () => {
     const redis = await started(RedisServer.start());
     const postgres = await started(PostgresServer.start());
     const mariadb = await started(MariadbServer.start());
+    const mongodb = await started(MongodbServer.start());
     await bundlers;
-    const urls = { REDIS_URL: redis.url, POSTGRES_URL: postgres.url, MYSQL_URL: mariadb.url };
+    const urls = {
+      REDIS_URL: redis.url,
+      POSTGRES_URL: postgres.url,
+      MYSQL_URL: mariadb.url,
+      MONGODB_URL: mongodb.url,
+    };
     return { env: { ...process.env, ...urls }, example: await firstExample(redis.url) };
   };
   try {
@@ -265,14 +304,14 @@ await script(async () => {
     const fromTarball = pack(scratch);
     // all of them have to end before their files are removed
     const outcomes = await Promise.allSettled([
-      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6 }, fromGit, prepared),
+      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6, mongodb: 7 }, fromGit, prepared),
       fromTarball.then((tarball) =>
-        checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5 }, tarball, prepared),
+        checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5, mongodb: 6 }, tarball, prepared),
       ),
       fromTarball.then((tarball) => checkNest10(join(scratch, 'nest-10'), tarball, prepared)),
       fromTarball.then(async (tarball) => {
         await checkStarter(tarball, starterFolder);
-        log('the starter passes its tests and answers its curl lines');
+        log('the starter passes its tests and answers its curl lines on memory, Redis and MongoDB');
       }),
     ]);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;

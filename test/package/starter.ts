@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
-import { cp, mkdir, mkdtemp, readFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
 import { GuardedProcess } from '../support/processes/guarded-process.js';
 import { freePort } from '../support/network/ports.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
+const INSTALL = ['install', '--prefer-offline', '--no-audit', '--no-fund'];
 const NPM_TIMEOUT_MS = 600_000;
 const TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
@@ -41,13 +43,35 @@ export async function checkStarter(tarball: string, scratchFolder: string): Prom
   await cp(tarball, join(folder, 'nestjs-interlock.tgz'));
 
   const options = { cwd: folder, timeout: NPM_TIMEOUT_MS };
-  await run('npm', ['install', '--prefer-offline', '--no-audit', '--no-fund'], options);
+  await run('npm', INSTALL, options);
   for (const script of ['build', 'test', 'test:e2e'])
     await run('npm', ['run', script], { ...options, env: { ...process.env, ...OVERRIDES } });
 
   const readme = await readFile(join(folder, 'README.md'), 'utf8');
   await checkOnMemory(folder, readme);
-  await checkOnRedis(folder, readme);
+  await using redis = await RedisServer.start();
+  await checkTwoInstances(folder, readme, 'Two instances', redis.url);
+
+  await applyDiff(readme, join(folder, 'src/app.module.ts'));
+  await run('npm', [...INSTALL, 'mongodb'], options);
+  await run('npm', ['run', 'build'], options);
+  await using mongodb = await MongodbServer.start();
+  await checkTwoInstances(folder, readme, 'MongoDB', mongodb.url);
+}
+
+/** Applies the README's diff, which may change only the backend line and its import. */
+async function applyDiff(readme: string, file: string): Promise<void> {
+  const changes = [...readme.matchAll(/^- (.+)\n\+ (.+)$/gm)];
+  assert.deepEqual(
+    changes.map(([, before]) => before?.split(' ', 1)[0]),
+    ['import', 'backend:'],
+  );
+  let source = await readFile(file, 'utf8');
+  for (const [, before = '', after = ''] of changes) {
+    assert(source.includes(before), `The starter's README changes a line that does not exist: ${before}`);
+    source = source.replace(before, after);
+  }
+  await writeFile(file, source);
 }
 
 async function checkOnMemory(folder: string, readme: string): Promise<void> {
@@ -56,11 +80,15 @@ async function checkOnMemory(folder: string, readme: string): Promise<void> {
   await checkRoutes(readme, [instance, instance]);
 }
 
-async function checkOnRedis(folder: string, readme: string): Promise<void> {
-  const [firstCommand = '', secondCommand = ''] = commandsOf(readme, 'Two instances').split('\n');
-  await using redis = await RedisServer.start();
-  await using first = await startInstance(folder, firstCommand, redis.url);
-  await using second = await startInstance(folder, secondCommand, redis.url);
+async function checkTwoInstances(
+  folder: string,
+  readme: string,
+  heading: string,
+  url: string,
+): Promise<void> {
+  const [firstCommand = '', secondCommand = ''] = commandsOf(readme, heading).split('\n');
+  await using first = await startInstance(folder, firstCommand, url);
+  await using second = await startInstance(folder, secondCommand, url);
   await checkRoutes(readme, [first, second]);
 
   const statuses = await waitForJob(readme, [first, second]);
@@ -130,12 +158,12 @@ function commandsOf(readme: string, heading: string): string {
 async function startInstance(
   folder: string,
   command: string,
-  redisUrl: string | undefined,
+  serverUrl: string | undefined,
 ): Promise<Instance> {
-  const program = /^REDIS_URL=\S+ PORT=300[01] node (\S+)$/.exec(command)?.[1];
+  const [, variable = '', program] = /^(\w+_URL)=\S+ PORT=300[01] node (\S+)$/.exec(command) ?? [];
   assert(program, `Unexpected start command in the starter's README: ${command}`);
   const port = await freePort();
-  const env = Object.entries({ ...OVERRIDES, REDIS_URL: redisUrl ?? '', PORT: port }).map((pair) =>
+  const env = Object.entries({ ...OVERRIDES, [variable]: serverUrl ?? '', PORT: port }).map((pair) =>
     pair.join('='),
   );
   const logFolder = await mkdtemp(join(folder, 'instance-'));

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/prerequisites.mjs';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
@@ -29,6 +30,7 @@ const OLDEST: Packages = {
   '@nestjs/terminus': '10.0.0',
   '@opentelemetry/api': '1.8.0',
   ioredis: '5.0.0',
+  mongodb: '5.0.0',
   mysql2: '3.9.0',
   pg: '8.11.0',
   redis: '5.1.0',
@@ -63,14 +65,20 @@ async function runtimesIn(folder: string): Promise<Readonly<Record<string, strin
 }
 
 await script(async () => {
-  await ensure(['redis', 'postgres', 'mariadb']);
+  await ensure(['redis', 'postgres', 'mariadb', 'mongodb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-versions-'));
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   await using redis = await RedisServer.start();
   await using postgres = await PostgresServer.start();
   await using mariadb = await MariadbServer.start();
-  const urls = { REDIS_URL: redis.url, POSTGRES_URL: postgres.url, MYSQL_URL: mariadb.url };
+  await using mongodb = await MongodbServer.start();
+  const urls = {
+    REDIS_URL: redis.url,
+    POSTGRES_URL: postgres.url,
+    MYSQL_URL: mariadb.url,
+    MONGODB_URL: mongodb.url,
+  };
   const env = { ...process.env, ...urls };
   const failures: string[] = [];
 

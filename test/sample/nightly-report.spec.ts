@@ -22,6 +22,7 @@ describe('The nightly report', () => {
     ['four applications in one process', [], 'is partitioned from the lock server'],
     ['four processes and a temporary Redis server', ['--backend', 'redis'], 'is killed (SIGKILL)'],
     ['four processes and a temporary ZooKeeper server', ['--backend', 'zookeeper'], 'is killed (SIGKILL)'],
+    ['four processes and a temporary MongoDB server', ['--backend', 'mongodb'], 'is killed (SIGKILL)'],
   ])('runs once per tick, with %s', async (_where, flags, fault) => {
     const { code, output } = await samples.start('02-nightly-report', ...flags).run;
 
@@ -47,7 +48,7 @@ describe('The nightly report', () => {
   it('prints a usage error for an invalid flag', async () => {
     const { code, output } = await samples.start('02', '--backend', 'etcd').run;
 
-    expect(output).toContain('Unsupported backend "etcd"; use memory, redis or zookeeper.');
+    expect(output).toContain('Unsupported backend "etcd"; use memory, redis, zookeeper or mongodb.');
     expect(output).toContain('npm start -- 02 [flags]');
     expect(code).toBe(2);
   });

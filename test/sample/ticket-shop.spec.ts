@@ -82,14 +82,17 @@ describe('The ticket shop', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('sells each seat exactly once, with three processes and a temporary etcd server', async () => {
-    const { code, output } = await samples.start('--backend', 'etcd').run;
+  it.each(['etcd', 'mongodb'])(
+    'sells each seat exactly once, with three processes and a temporary %s server',
+    async (backend) => {
+      const { code, output } = await samples.start('--backend', backend).run;
 
-    expect(output).toContain('sold exactly once   20 of 20 seats');
-    expect(output).toContain('✔ Every seat was sold exactly once.');
-    expect(code).toBe(0);
-    expect(await samples.leftovers()).toEqual([]);
-  });
+      expect(output).toContain('sold exactly once   20 of 20 seats');
+      expect(output).toContain('✔ Every seat was sold exactly once.');
+      expect(code).toBe(0);
+      expect(await samples.leftovers()).toEqual([]);
+    },
+  );
 
   it('removes only its own keys from an existing server', async () => {
     await using server = await RedisServer.start();
@@ -119,7 +122,7 @@ describe('The ticket shop', () => {
   });
 
   it.each([
-    [['--backend', 'mongo'], 'Unsupported backend "mongo"; use memory, redis, redlock or etcd.'],
+    [['--backend', 'mongo'], 'Unsupported backend "mongo"; use memory, redis, redlock, etcd or mongodb.'],
     [['--fast'], "Unknown option '--fast'."],
     [['--url', 'localhost'], '--url localhost is not a Redis URL; use the form redis://localhost:6379.'],
   ])('prints a usage error for %j', async (flags, message) => {

@@ -19,11 +19,11 @@ import { ReportsController } from './reports/reports.controller';
     LockModule.forRootAsync({
       imports: [ConfigModule],
       inject: [ConfigService],
-      useFactory: (config: ConfigService) => {
-        const url = config.get<string>('REDIS_URL');
-        // memory() locks within one process only. In production, use config.getOrThrow('REDIS_URL').
-        return { backend: url ? redis(url) : memory(), prefix: 'starter' };
-      },
+      useFactory: (config: ConfigService) => ({
+        // memory() locks within one process only. In production, remove this fallback.
+        backend: config.get('REDIS_URL') ? redis(config.getOrThrow<string>('REDIS_URL')) : memory(),
+        prefix: 'starter',
+      }),
     }),
     ScheduleModule.forRoot(),
     TerminusModule,

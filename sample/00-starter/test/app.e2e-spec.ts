@@ -11,8 +11,9 @@ describe('AppModule (e2e)', () => {
   let url: string;
 
   beforeAll(async () => {
-    // Use in-memory locks even if the shell or .env names a Redis server that running instances share.
+    // Use in-memory locks even if the shell or .env names a server that running instances share.
     process.env.REDIS_URL = '';
+    process.env.MONGODB_URL = '';
     const module = await Test.createTestingModule({ imports: [AppModule] }).compile();
     app = module.createNestApplication();
     await app.listen(0, '127.0.0.1');

@@ -33,9 +33,10 @@ export async function startProcessCluster(
     server.closeAllConnections();
   });
   const prefix = `ticket-shop-${randomUUID().slice(0, 8)}`;
-  // Redlock and etcd servers are always temporary, so their keys need no cleanup.
+  // Redlock, etcd and MongoDB servers are always temporary, so their keys need no cleanup.
   const [serverUrl = '', ...others] = serverUrls;
-  if (others.length === 0 && !serverUrl.startsWith('etcd:')) cleanup.add(() => deleteKeys(serverUrl, prefix));
+  if (others.length === 0 && !/^(etcd|mongodb):/.test(serverUrl))
+    cleanup.add(() => deleteKeys(serverUrl, prefix));
 
   const startProcess = replicaProcesses<ReplicaConfig>(replicaFile, cleanup);
   const start = async (name: string) => {

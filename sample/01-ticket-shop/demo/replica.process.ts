@@ -3,6 +3,7 @@ import 'reflect-metadata';
 import { once } from 'node:events';
 import type { LockBackend } from 'nestjs-interlock';
 import { etcd } from 'nestjs-interlock/etcd';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { redis, redlock } from 'nestjs-interlock/redis';
 import { RemoteSeatStore } from '../shop/remote-seat-store.js';
 import type { Message } from '../../shared/replica-processes.js';
@@ -19,6 +20,7 @@ const { name, prefix, serverUrls, storeUrl, locked } = config;
 
 function backendOf([url = '', ...others]: readonly string[]): LockBackend {
   if (others.length > 0) return redlock({ nodes: serverUrls, durable: true });
+  if (url.startsWith('mongodb:')) return mongodb(url);
   return url.startsWith('etcd:') ? etcd(url) : redis(url);
 }
 

@@ -24,7 +24,7 @@ export async function startProcessCluster(
   cleanup: Cleanup,
 ): Promise<Cluster> {
   const prefix = `nightly-report-${randomUUID().slice(0, 8)}`;
-  // ZooKeeper removes unused nodes automatically.
+  // ZooKeeper removes unused nodes automatically, and the MongoDB server is temporary.
   if (url.startsWith('redis')) cleanup.add(() => deleteKeys(url, prefix));
   const startProcess = replicaProcesses<ReplicaConfig, ReplicaEvent>(replicaFile, cleanup);
   const start = async (name: string): Promise<Replica> => {

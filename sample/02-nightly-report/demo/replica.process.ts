@@ -1,7 +1,8 @@
 /** Entry point of a replica process. It communicates with its parent over IPC and exits with it. */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
-import { LeaderService } from 'nestjs-interlock';
+import { LeaderService, type LockBackend } from 'nestjs-interlock';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { once } from 'node:events';
@@ -19,11 +20,16 @@ function send(message: Message<true, ReplicaEvent>): void {
   if (process.connected) process.send?.(message);
 }
 
+function backendOf(url: string): LockBackend {
+  if (url.startsWith('mongodb:')) return mongodb(url);
+  return url.startsWith('zookeeper:') ? zookeeper(url) : redis(url);
+}
+
 const [{ name, prefix, url }] = (await once(process, 'message')) as [ReplicaConfig];
 const module = ReportModule.register({
   name,
   prefix,
-  backend: url.startsWith('zookeeper:') ? zookeeper(url) : redis(url),
+  backend: backendOf(url),
   eventLog: { write: (event) => send({ event }) },
 });
 const app = await NestFactory.createApplicationContext(module, { logger: ['error', 'fatal'] });

@@ -1,6 +1,8 @@
 // Compiled by ../smoke.ts under every module resolution that a user may have; never run.
 import { Injectable, Module } from '@nestjs/common';
+import { MongoClient } from 'mongodb';
 import { LockModule, LockService, Locked } from 'nestjs-interlock';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { migration, postgres, type PostgresPool } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
@@ -39,6 +41,10 @@ export const elsewhere = [
   LockModule.forRoot({ name: 'mysql', backend: mysql('mysql://localhost/shop') }),
   LockModule.forRoot({ name: 'client', backend: redis(createClient()) }),
   LockModule.forRoot({ name: 'cluster', backend: redis(createCluster({ rootNodes: [] })) }),
+  LockModule.forRoot({
+    name: 'mongodb',
+    backend: mongodb(new MongoClient('mongodb://localhost'), { database: 'shop' }),
+  }),
   (pool: PostgresPool) => LockModule.forRoot({ name: 'pool', backend: postgres(pool) }),
 ];
 

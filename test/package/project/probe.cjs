@@ -6,13 +6,14 @@ const assert = require('node:assert/strict');
  * @param {object} modules
  * @param {typeof import('@nestjs/core').NestFactory} modules.NestFactory
  * @param {typeof import('nestjs-interlock')} modules.entry
+ * @param {typeof import('nestjs-interlock/mongodb')} modules.mongodb
  * @param {typeof import('nestjs-interlock/mysql')} modules.mysql
  * @param {typeof import('nestjs-interlock/postgres')} modules.postgres
  * @param {typeof import('nestjs-interlock/redis')} modules.redis
  * @param {typeof import('nestjs-interlock/testing')} modules.testing
  * @param {(name: string) => Promise<any>} modules.load
  */
-exports.probe = async function probe({ NestFactory, entry, mysql, postgres, redis, testing, load }) {
+exports.probe = async function probe({ NestFactory, entry, mongodb, mysql, postgres, redis, testing, load }) {
   for (const [name, value] of [...Object.entries(entry), ...Object.entries(testing)])
     if (typeof value === 'function') assert.equal(value.name, name);
 
@@ -22,10 +23,11 @@ exports.probe = async function probe({ NestFactory, entry, mysql, postgres, redi
       logger: false,
       abortOnError: false,
     });
-  const { REDIS_URL = '', MYSQL_URL = '', POSTGRES_URL = '' } = process.env;
+  const { REDIS_URL = '', MONGODB_URL = '', MYSQL_URL = '', POSTGRES_URL = '' } = process.env;
   const backends = {
     memory: () => entry.memory(),
     ioredis: () => redis.redis(REDIS_URL),
+    mongodb: () => mongodb.mongodb(MONGODB_URL),
     mysql2: () => mysql.mysql(MYSQL_URL),
     pg: () => postgres.postgres(POSTGRES_URL),
   };
