@@ -1,7 +1,10 @@
 /** Sends the lock updates and reads to MongoDB, and interprets the responses. */
 import { randomUUID } from 'node:crypto';
+import { Batcher } from '../../common/batcher.js';
 import { chunksOf } from '../../common/chunks.js';
+import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
+import { settledWithin } from '../../common/timeouts.js';
 import type { Claim, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
 import type { AdminOperations } from '../shared/consensus-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
@@ -18,37 +21,43 @@ const FIRST = '-';
 const LAST = '\x7f';
 /** The number of waiters that `inspectAll` names. */
 const MAX_LISTED_WAITERS = 100;
+/** The number of steps per update. */
+const MAX_STEPS = 50;
+/** How long an update without a response holds back the next one on its key. */
+const STALL_MS = 250;
+
+type Updated = LockDocument & updates.StepResults;
 
 export class LockStore implements AdminOperations {
-  constructor(private readonly connection: MongodbConnection) {}
+  /** By key, while an update is in flight. */
+  private readonly batchers = new Map<string, Batcher<updates.LockStep, Updated>>();
+
+  constructor(
+    private readonly connection: MongodbConnection,
+    private readonly clock: Clock,
+  ) {}
 
   /** Returns the document after the claim. */
   async acquire(claim: Claim, lockDelayMs: number, channel: string): Promise<LockDocument> {
-    const fields = { now: 1, holders: 1, queue: 1, abandoned: { $elemMatch: { owner: claim.owner } } };
-    const lock = await this.findAndModify<LockDocument & { abandoned?: unknown }>(
-      `acquire ${quote(claim.key)}`,
-      updates.acquire(claim, lockDelayMs, channel),
-      { new: true, fields },
-    );
-    if (lock.abandoned) throw abandoned(claim);
+    const lock = await this.apply(claim.key, updates.acquire(claim, lockDelayMs, channel));
+    if (lock.denied.includes(claim.owner)) throw abandoned(claim);
     return lock;
   }
 
   async release(claim: Claim, lingerMs: number): Promise<boolean> {
-    return (
-      (await this.update(`release ${quote(claim.key)}`, updates.release(claim, Math.ceil(lingerMs)))) > 0
-    );
+    const { released } = await this.apply(claim.key, updates.release(claim, Math.ceil(lingerMs)));
+    return released.includes(claim.owner);
   }
 
   async abandon(claim: Claim): Promise<void> {
-    await this.update(`abandon ${quote(claim.key)}`, updates.abandon(claim));
+    await this.apply(claim.key, updates.abandon(claim));
   }
 
   renew(all: readonly Claim[]): Promise<RenewOutcome[]> {
     return inBatches(all, async (claims) => {
       const what = 'renew leases';
       const id = randomUUID();
-      const matched = await this.update(what, updates.renew(claims, id), claims.length > 1);
+      const matched = await this.updateMany(what, updates.renew(claims, id));
       if (matched === claims.length || matched === 0)
         return claims.map(() => (matched > 0 ? 'renewed' : 'gone'));
       // The server only counts documents, so the leases must be read.
@@ -65,11 +74,7 @@ export class LockStore implements AdminOperations {
   /** Returns, for each claim, whether it should be retried. */
   heartbeat(all: readonly Claim[], timeoutMs: number): Promise<boolean[]> {
     return inBatches(all, async (claims) => {
-      await this.update(
-        'send the heartbeats of waiters',
-        updates.heartbeat(claims, timeoutMs),
-        claims.length > 1,
-      );
+      await this.updateMany('send the heartbeats of waiters', updates.heartbeat(claims, timeoutMs));
       return (await this.positions(claims)).map((position) => position === undefined);
     });
   }
@@ -132,6 +137,33 @@ export class LockStore implements AdminOperations {
     }
   }
 
+  /**
+   * Steps that arrive while the key is being updated share the next update. Concurrent updates of one document would
+   * conflict on the server, which retries them in no order and starves some.
+   */
+  private apply(key: string, step: updates.LockStep): Promise<Updated> {
+    let batcher = this.batchers.get(key);
+    if (!batcher) {
+      batcher = new Batcher({
+        send: (steps) => this.sendSteps(key, steps),
+        batchSize: () => MAX_STEPS,
+        onIdle: () => this.batchers.delete(key),
+      });
+      this.batchers.set(key, batcher);
+    }
+    return batcher.add(step);
+  }
+
+  private async sendSteps(key: string, steps: readonly updates.LockStep[]): Promise<Promise<Updated>[]> {
+    const what = `${[...new Set(steps.map(({ verb }) => verb))].join(' or ')} ${quote(key)}`;
+    const updated = this.findAndModify<Updated>(what, updates.combine(key, steps), {
+      new: true,
+      fields: { abandoned: 0 },
+    });
+    await settledWithin(this.clock, STALL_MS, updated);
+    return steps.map(() => updated);
+  }
+
   /** Reads the primary's latest data. A majority read could miss acknowledged writes just after an election. */
   private async read(
     what: string,
@@ -145,15 +177,8 @@ export class LockStore implements AdminOperations {
   }
 
   /** Returns the number of matched documents. */
-  private async update(
-    what: string,
-    { query, update, upsert }: updates.LockUpdate,
-    multi = false,
-  ): Promise<number> {
-    const command = {
-      update: this.connection.collection,
-      updates: [{ q: query, u: update, upsert: upsert ?? false, multi }],
-    };
+  private async updateMany(what: string, { query, update }: updates.LockUpdate): Promise<number> {
+    const command = { update: this.connection.collection, updates: [{ q: query, u: update, multi: true }] };
     return (await this.connection.write<{ n: number }>(what, command)).n;
   }
 

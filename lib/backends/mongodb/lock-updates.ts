@@ -1,8 +1,8 @@
 /**
  * The lock operations, each an update pipeline that the server applies atomically to a key's document.
  *
- * Beside the fields of `LockDocument`, a document stores `fence` (the last token), `abandoned` (tombstones), `notice`
- * (the notifications of the last update, see `ChangeFeed`) and `deleteAt` (for the TTL index).
+ * Beside the fields of `LockDocument`, a document stores `fence` (the last token), `abandoned` (tombstones), `deleteAt`
+ * (for the TTL index) and the output of its last update: {@link StepResults} and `notice` (see `ChangeFeed`).
  */
 import type { Claim } from '../../spi/lock-backend.js';
 import { TOMBSTONE_TTL_MS } from '../shared/owner-tombstones.js';
@@ -30,6 +30,19 @@ export interface LockUpdate {
   readonly upsert?: true;
 }
 
+/** An operation that can share an update with others on its key. */
+export interface LockStep {
+  readonly verb: 'acquire' | 'release' | 'abandon';
+  readonly stage: object;
+}
+
+/** The outcomes of steps that the resulting holders and queue do not show, as lists of owners. */
+export interface StepResults {
+  readonly released: readonly string[];
+  /** Claims that arrived after they were abandoned. */
+  readonly denied: readonly string[];
+}
+
 /** An unused document keeps its token for at least this long, so the server's clock may step back as far. */
 const RETENTION_MS = 300_000;
 /** Bounds the document of a hot key. A late claim without its tombstone blocks the key for one TTL at worst. */
@@ -38,7 +51,9 @@ const MAX_TOMBSTONES = 200;
 /** The fields of `LockDocument`, for reads and for the first stage of an update. */
 export const CURRENT = { now: NOW, holders: unexpired('$holders', 'freeAt'), queue: unexpired('$queue') };
 
-const PURGE = { $set: { ...CURRENT, abandoned: unexpired('$abandoned'), notice: '' } };
+const PURGE = {
+  $set: { ...CURRENT, abandoned: unexpired('$abandoned'), notice: '', released: [], denied: [] },
+};
 
 /** At least the time in microseconds, so that tokens increase after a deletion or restore. Below 2^53 until 2255. */
 const NEXT_FENCE = { $max: [{ $add: ['$fence', 1] }, { $multiply: [NOW, 1_000] }] };
@@ -104,16 +119,17 @@ function restartedLease(ttlMs: Expression): object {
   };
 }
 
-const heldBy = ({ key, owner }: Claim): object => ({
-  _id: key,
-  $expr: some('$holders', isLeased(isOwner(owner))),
-});
-
 const keysOf = (claims: readonly Claim[]): object => ({ $in: claims.map(({ key }) => key) });
 
+/** Applies the steps in order. */
+export function combine(key: string, steps: readonly LockStep[]): LockUpdate {
+  const last = steps.every(({ verb }) => verb === 'acquire') ? RETAIN : WAKE;
+  return { query: { _id: key }, update: [PURGE, ...steps.map(({ stage }) => stage), last], upsert: true };
+}
+
 /** Grants a claim that is compatible with the holders and all earlier waiters, restarts its lease, or queues it. */
-export function acquire(claim: Claim, lockDelayMs: number, channel: string): LockUpdate {
-  const { key, owner, mode, take, of, ttlMs } = claim;
+export function acquire(claim: Claim, lockDelayMs: number, channel: string): LockStep {
+  const { owner, mode, take, of, ttlMs } = claim;
   const share = { owner: { $literal: owner }, mode, take, of };
   const isOwn = isOwner(owner);
   const isQueued = hasOwner('$queue', owner);
@@ -141,29 +157,26 @@ export function acquire(claim: Claim, lockDelayMs: number, channel: string): Loc
     },
   };
   const branches = [
-    { case: hasOwner('$abandoned', owner), then: {} },
+    { case: hasOwner('$abandoned', owner), then: { denied: append('$denied', share.owner) } },
     { case: some('$holders', isLeased(isOwn)), then: renewed },
     // `lockDelay` also applies to the owner whose lease expired.
     { case: { $and: [{ $not: hasOwner('$holders', owner) }, fits] }, then: granted },
   ];
   const change = { $switch: { branches, default: claim.queue ? queued : {} } };
-  return {
-    query: { _id: key },
-    update: [PURGE, { $replaceWith: { $mergeObjects: ['$$ROOT', change] } }, RETAIN],
-    upsert: true,
-  };
+  return { verb: 'acquire', stage: { $replaceWith: { $mergeObjects: ['$$ROOT', change] } } };
 }
 
-/** Matches if the owner holds the key. */
-export function release(claim: Claim, lingerMs: number): LockUpdate {
-  const isOwn = isOwner(claim.owner);
+export function release({ owner }: Claim, lingerMs: number): LockStep {
+  const isOwn = isLeased(isOwner(owner));
   const lingering = { lingering: true, expiresAt: fromNow(lingerMs), freeAt: fromNow(lingerMs) };
-  const holders =
-    lingerMs > 0 ? changeWhere('$holders', isOwn, lingering) : filter('$holders', { $not: isOwn });
-  return { query: heldBy(claim), update: [PURGE, { $set: { holders } }, WAKE] };
+  const $set = {
+    holders: lingerMs > 0 ? changeWhere('$holders', isOwn, lingering) : filter('$holders', { $not: isOwn }),
+    released: { $cond: [some('$holders', isOwn), append('$released', { $literal: owner }), '$released'] },
+  };
+  return { verb: 'release', stage: { $set } };
 }
 
-export function abandon({ key, owner }: Claim): LockUpdate {
+export function abandon({ owner }: Claim): LockStep {
   const isOther = { $not: isOwner(owner) };
   const tombstone = { owner: { $literal: owner }, expiresAt: fromNow(TOMBSTONE_TTL_MS) };
   const $set = {
@@ -171,7 +184,7 @@ export function abandon({ key, owner }: Claim): LockUpdate {
     queue: filter('$queue', isOther),
     abandoned: { $slice: [append(filter('$abandoned', isOther), tombstone), -MAX_TOMBSTONES] },
   };
-  return { query: { _id: key }, update: [PURGE, { $set }, WAKE], upsert: true };
+  return { verb: 'abandon', stage: { $set } };
 }
 
 /** Matches the keys with at least one lease to renew, and marks those leases with the request's ID. */
@@ -195,9 +208,9 @@ export function heartbeat(claims: readonly Claim[], timeoutMs: number): LockUpda
 }
 
 /** Matches if the owner holds the key, and sets `fence` to the last reserved token. */
-export function reserve(claim: Claim, count: number): LockUpdate {
+export function reserve({ key, owner }: Claim, count: number): LockUpdate {
   return {
-    query: heldBy(claim),
+    query: { _id: key, $expr: some('$holders', isLeased(isOwner(owner))) },
     update: [{ $set: { fence: { $add: [NEXT_FENCE, count - 1] }, notice: '' } }, RETAIN],
   };
 }

@@ -19,7 +19,7 @@ export class MongodbRuntime implements QueueEntryHost {
     private readonly context: BackendContext,
     private readonly lockDelayMs: number,
   ) {
-    this.store = new LockStore(connection);
+    this.store = new LockStore(connection, context.clock);
     if (connection.canWatch) this.feed = new ChangeFeed(connection, context);
     else
       this.poller = new Poller({
