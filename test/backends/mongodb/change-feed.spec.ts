@@ -1,0 +1,90 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import assert from 'node:assert/strict';
+import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import { MongodbFixture } from '../../support/backends/mongodb-fixture.js';
+import { isCommand } from '../../support/network/mongodb-protocol.js';
+import { MongodbServer } from '../../support/servers/mongodb-server.js';
+import { until } from '../../support/until.js';
+
+let server: MongodbServer;
+let fixture: MongodbFixture;
+
+beforeAll(async () => {
+  server = await MongodbServer.startReplicated();
+});
+afterAll(() => server.stop());
+beforeEach(() => void (fixture = new MongodbFixture(server)));
+afterEach(() => fixture[Symbol.asyncDispose]());
+
+const openCursors = async () => (await server.admin({ serverStatus: 1 })).metrics.cursor.open.total;
+
+/** The waiter sends no heartbeats, so only a notification can wake it. */
+async function expectWakeup(backend: LockBackend, key = fixture.key): Promise<void> {
+  const grant = await backend.claim(fixture.claim({ key }));
+  const place = await backend.claim(fixture.claim({ key, queue: true }));
+  assert(isGrant(grant) && !isGrant(place));
+  await server.collection().updateOne({ _id: key }, { $inc: { 'queue.0.expiresAt': 60_000 } });
+  let isWoken = false;
+  place.onHint(() => (isWoken = true));
+
+  await backend.release(grant);
+
+  await until(() => isWoken, 'the waiter is woken', 20_000);
+  expect(isGrant(await place.retry())).toBe(true);
+}
+
+describe('the MongoDB change stream', () => {
+  it('serves all keys of a process, and is closed at shutdown', async () => {
+    const { backend } = await fixture.client();
+
+    await Promise.all(['a', 'b', 'c'].map((key) => expectWakeup(backend, key)));
+    expect(await openCursors()).toBe(1);
+
+    await fixture.stopAll();
+    await until(async () => (await openCursors()) === 0, 'the cursor is closed', 20_000);
+  });
+
+  it('tells a holder of a force-release by another process', async () => {
+    const [holder, operator] = [await fixture.client(), await fixture.client()];
+    const claim = fixture.claim();
+    await holder.backend.claim(claim);
+
+    await operator.backend.evict(claim.key);
+
+    await until(() => holder.doubts.length > 0, 'the holder is told', 20_000);
+    expect(holder.doubts).toEqual([claim.owner]);
+  });
+
+  it.each([
+    ['the collection is dropped', () => server.collection().drop()],
+    ['the collection is renamed', () => server.collection().rename('renamed')],
+    ['the database is dropped', () => server.db.dropDatabase()],
+  ])('is reopened after %s, and leases are revalidated', async (_, fault) => {
+    const { backend, doubts } = await fixture.client();
+
+    await fault();
+
+    await until(() => doubts.includes(undefined), 'leases are revalidated', 20_000);
+    await expectWakeup(backend);
+  });
+
+  it('is reopened when its connection stops responding', async () => {
+    const { backend, proxy, doubts } = await fixture.client({ requestTimeout: '30s' });
+
+    proxy.holdReply(isCommand('getMore'));
+
+    await until(() => doubts.includes(undefined), 'leases are revalidated', 20_000);
+    await expectWakeup(backend);
+  });
+
+  it('is reported once when it keeps failing, and recovers', async () => {
+    const { backend, reports, doubts } = await fixture.client();
+    const data = { failCommands: ['aggregate', 'getMore'], errorCode: 13 };
+
+    await server.admin({ configureFailPoint: 'failCommand', mode: { times: 6 }, data });
+
+    await until(() => doubts.includes(undefined), 'the stream is reopened', 30_000);
+    expect(reports).toMatchObject([{ code: 'MONGODB_STREAM_FAILED' }]);
+    await expectWakeup(backend);
+  });
+});
