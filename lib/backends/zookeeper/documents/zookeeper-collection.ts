@@ -1,3 +1,4 @@
+import { chunksOf } from '../../../common/chunks.js';
 import { quote } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type {
@@ -75,7 +76,7 @@ export class ZookeeperCollection implements DocumentCollection {
     const buckets = await this.access.execute(what, (client) =>
       this.afterSync(client, () => client.find(getChildren(this.root))),
     );
-    for (const batch of batchesOf(buckets ?? [], MAX_PIPELINED_READS)) {
+    for (const batch of chunksOf(buckets ?? [], MAX_PIPELINED_READS)) {
       const pages = await this.access.execute(what, (client) =>
         Promise.all(batch.map((bucket) => client.find(getChildren(`${this.root}/${bucket}`)))),
       );
@@ -103,10 +104,10 @@ export class ZookeeperCollection implements DocumentCollection {
     requests: readonly DocumentRequest[],
   ): Promise<(VersionedDocument | undefined)[]> {
     const documents: (VersionedDocument | undefined)[] = [];
-    for (const batch of batchesOf(requests, MAX_PIPELINED_CHECKS))
+    for (const batch of chunksOf(requests, MAX_PIPELINED_CHECKS))
       documents.push(...(await Promise.all(batch.map((request) => this.findUnchanged(client, request)))));
     const changed = [...requests.entries()].filter(([index]) => !documents[index]);
-    for (const batch of batchesOf(changed, MAX_PIPELINED_READS))
+    for (const batch of chunksOf(changed, MAX_PIPELINED_READS))
       await Promise.all(
         batch.map(async ([index, { name }]) => {
           const path = documentPath(this.root, name);
@@ -160,8 +161,4 @@ export class ZookeeperCollection implements DocumentCollection {
     await client.commit([remove(`${path}/${expected}`), remove(path)]);
     return '';
   }
-}
-
-function* batchesOf<T>(items: readonly T[], size: number): Generator<T[]> {
-  for (let at = 0; at < items.length; at += size) yield items.slice(at, at + size);
 }
