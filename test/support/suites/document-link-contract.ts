@@ -183,7 +183,7 @@ export function describeDocumentLink(createBackend: () => LockBackend, { canWatc
       const sibling = collectionOf(backend, collection.slice(0, -1));
       expect(await readOne(sibling, claim.key)).toBeUndefined();
       expect(await listAll(sibling)).toEqual([]);
-      for await (const lock of backend.list!('')) expect(lock?.key ?? '').not.toContain(collection);
+      for await (const lock of backend.list('')) expect(lock?.key ?? '').not.toContain(collection);
       expect(await backend.claim(claim)).toHaveProperty('fence');
       await backend.abandon(claim);
       expect(await listAll(one)).toEqual([claim.key]);
