@@ -15,6 +15,9 @@ export interface JobLogStore {
    */
   exchange(append: LogAppend | undefined, wanted: readonly LogPosition[] | 'all'): Promise<ExchangeResult>;
 
+  /** Splits a read into parts that each fit into `callTimeout`, for a store that needs a request per log. */
+  split?(wanted: readonly LogPosition[] | 'all'): Promise<LogPosition[][]>;
+
   /** Ends background cleanup. Never rejects. */
   close?(): Promise<void>;
 }

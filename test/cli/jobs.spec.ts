@@ -6,20 +6,26 @@ import { runCommandLine } from '../../lib/cli/run.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
+import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/support/document-servers.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 const JOB = 'Reports.nightly';
 const TICK_MS = Date.parse('2099-06-01T03:00:00Z');
 
-describe('the command line', () => {
-  let server: RedisServer;
+const SERVERS: readonly JobServer[] = [
+  { name: 'Redis', Server: RedisServer, backend: redis },
+  ...DOCUMENT_SERVERS,
+];
+
+describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
+  let server: RunningServer;
   let locks: LockService;
   let logs: JobLogClient;
 
   /** Simulates the records of a replica. */
   beforeAll(async () => {
-    server = await RedisServer.start();
-    locks = new LockService(redis(server.url));
+    server = await Server.start();
+    locks = new LockService(backend(server.url), { callTimeout: '10s' });
     logs = new JobLogClient(runnerOf(locks).server);
     const replica = 'web-1~0123456789';
     const order = { id: `${JOB}@2099-06-01T03:00:00Z`, tickMs: TICK_MS, cause: 'cron', attempt: 1 } as const;

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { FeatureCommands } from './apps/features.js';
 import type { LockCommands } from './apps/locks.js';
 import type { BackendKind, Commands, Request, Response } from './apps/runtime.js';
+import type { TickCommands } from './apps/ticks.js';
 
 /** The version name of the working tree; a release is named by its commit. */
 export const CURRENT = 'current';
@@ -17,6 +18,7 @@ export interface SharedServer {
 interface Applications {
   locks: LockCommands;
   features: FeatureCommands;
+  ticks: TickCommands;
 }
 
 interface PendingCall {

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { JobState } from '../../lib/jobs/state/job-state.js';
-import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
+import { RedisJobLogStore } from '../../lib/jobs/stores/redis/redis-job-log-store.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { ScheduleSimulation } from '../jobs/support/schedule-simulation.js';
@@ -36,7 +36,7 @@ async function startCurrent(...providers: (typeof Reports)[]) {
   const link = await runnerOf(module.get(LockService)).server.link('Job records', ['redis']);
   return {
     jobs: module.get(JobService),
-    journal: createJobLogStore(link, 'mixed'),
+    journal: new RedisJobLogStore(link, 'mixed'),
     [Symbol.asyncDispose]: () => module.close(),
   };
 }

@@ -1,9 +1,10 @@
-import { describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { LockModule, OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
+import { JobService, LockModule, OncePerTick, Sharded, type LockBackend, type Shard } from 'nestjs-interlock';
 import type { ConsoleState, LockPage, RunRow } from 'nestjs-interlock/console';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
+import { DOCUMENT_SERVERS, type RunningServer } from '../jobs/support/document-servers.js';
 import { consoleApp, isAdmin, StaffGuard, type ConsoleApp } from '../support/apps/console-app.js';
 import { until } from '../support/until.js';
 
@@ -25,13 +26,26 @@ class Reports {
   }
 }
 
-function shop(): Promise<ConsoleApp> {
+/** @param backend one without queues; default: memory */
+async function shop(backend?: LockBackend): Promise<ConsoleApp> {
   const imports = [
     ScheduleModule.forRoot(),
-    LockModule.forRoot({ identity: 'shop-1', version: '2.3.1' }),
-    QueueModule.forRoot({ maxDeliveries: 1 }),
+    LockModule.forRoot({
+      identity: 'shop-1',
+      version: '2.3.1',
+      callTimeout: '10s',
+      ...(backend && { backend }),
+    }),
+    ...(backend ? [] : [QueueModule.forRoot({ maxDeliveries: 1 })]),
   ];
-  return consoleApp('Express', { guards: [StaffGuard], write: isAdmin }, { imports, providers: [Reports] });
+  const app = await consoleApp(
+    'Express',
+    { guards: [StaffGuard], write: isAdmin },
+    { imports, providers: [Reports] },
+  );
+  // the console looks for new jobs only in every fifth poll
+  await until(async () => (await app.app.get(JobService).list()).length === 2, 'the jobs are recorded');
+  return app;
 }
 
 /** Polls the state until the condition holds, and returns it. */
@@ -44,9 +58,9 @@ async function stateWhen({ ask }: ConsoleApp, isSo: (state: ConsoleState) => boo
   return state as ConsoleState;
 }
 
-describe('the console of an application with jobs', () => {
+function jobTests(start: () => Promise<ConsoleApp>): void {
   it('shows live replicas with their versions, jobs and shard owners', async () => {
-    const app = await shop();
+    const app = await start();
     const state = await stateWhen(app, ({ shards }) => shards?.[0]?.replicas.length === 4);
     expect(state).toMatchObject({
       replicas: [{ replica: 'shop-1', version: '2.3.1', isAlive: true }],
@@ -65,7 +79,7 @@ describe('the console of an application with jobs', () => {
   });
 
   it('attributes triggers and pauses to the user, and truncates errors', async () => {
-    const app = await shop();
+    const app = await start();
     const job = 'Reports.yearly';
     await stateWhen(app, ({ jobs }) => jobs?.some((one) => one.job === job) === true);
     expect(await (await app.act('admin', { type: 'trigger-job', job })).json()).toMatchObject({ done: true });
@@ -78,6 +92,20 @@ describe('the console of an application with jobs', () => {
     expect(runs[0]?.error).toContain(HOSTILE);
     expect(runs[0]?.error?.length).toBeLessThan(600);
   });
+}
+
+describe.each(DOCUMENT_SERVERS)('the console of an application with jobs on $name', ({ Server, backend }) => {
+  let server: RunningServer;
+  beforeAll(async () => {
+    server = await Server.start();
+  });
+  afterAll(() => server.stop());
+
+  jobTests(() => shop(backend(server.url)));
+});
+
+describe('the console of an application with jobs', () => {
+  jobTests(shop);
 
   it('redrives dead letters', async () => {
     const app = await shop();

@@ -9,6 +9,7 @@ import { LockService } from '../../lib/locks/lock.service.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
+import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/support/document-servers.js';
 import { RECORD_CHILD, RecordReplica } from '../jobs/support/record-replica.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
@@ -22,9 +23,10 @@ const EVERY_MS = 5_000;
 /** From a crash to the retry: two leases and the backoff. */
 const SETTLED_LIMIT_MS = 60_000;
 
-const WORLDS = [
+const WORLDS: readonly JobServer[] = [
   { name: 'Redis', Server: RedisServer, backend: (url: string): LockBackend => redis(url) },
   { name: 'PostgreSQL', Server: PostgresServer, backend: (url: string): LockBackend => postgres(url) },
+  ...DOCUMENT_SERVERS,
 ];
 
 /** Two replicas and a reader of their records. */
@@ -37,7 +39,7 @@ interface Deployment {
 
 describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, backend }) => {
   let library: CompiledLibrary;
-  let server: RedisServer | PostgresServer;
+  let server: RunningServer;
   /** Sequential, because concurrent starts can stall a small machine for longer than the call timeout. */
   let starting: Promise<unknown> = Promise.resolve();
   const locks: LockService[] = [];

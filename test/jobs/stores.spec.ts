@@ -1,8 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
+import { randomUUID } from 'node:crypto';
+import { LockService, memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
+import { systemClock } from '../../lib/common/clock.js';
+import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
 import {
   JOB_STORE_KINDS,
@@ -17,6 +21,8 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
+import { IS_SAMPLED } from '../support/variants.js';
+import { DOCUMENT_SERVERS } from './support/document-servers.js';
 
 interface Running {
   readonly connect: () => LockBackend;
@@ -79,6 +85,14 @@ const WORLDS: readonly World[] = [
       return { connect: () => mysql(server.url), stop: () => server.stop() };
     },
   })),
+  ...DOCUMENT_SERVERS.map(({ name, Server, backend }): World => ({
+    name,
+    kind: 'documents',
+    start: async () => {
+      const server = await Server.start();
+      return { connect: () => backend(server.url), stop: () => server.stop() };
+    },
+  })),
 ];
 
 it('covers every kind of job log store', () => {
@@ -108,15 +122,17 @@ function only({ pages }: ExchangeResult): LogPage {
   return pages[0] as LogPage;
 }
 
-describe.each(WORLDS)('the job log store on $name', ({ start }) => {
+describe.each(WORLDS)('the job log store on $name', ({ start, kind }) => {
   const trial = new BackendFixture();
   let running: Running;
   let prefixes = 0;
+  const services: LockService[] = [];
 
   beforeAll(async () => {
     running = await start();
   });
   afterAll(async () => {
+    await Promise.all(services.map((service) => service.stop()));
     await trial.stopAll();
     await running.stop();
   });
@@ -125,7 +141,11 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
     const { backend } = await trial.start(running.connect());
     const link = backend.link?.();
     if (!link) throw new Error('the backend has no link');
-    return createJobLogStore(link, prefix);
+    return createJobLogStore(link, prefix, {
+      clock: systemClock,
+      callTimeoutMs: 30_000,
+      warn: () => undefined,
+    });
   }
 
   it('returns appended entries with the server time', async () => {
@@ -205,4 +225,50 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
     expect(orders[1]).toEqual(orders[0]);
     expect(orders[2]).toEqual(orders[0]);
   });
+
+  // The other stores append atomically, and have far higher size limits.
+  if (kind !== 'documents') return;
+
+  async function openClients(count: number): Promise<JobLogClient[]> {
+    const settings = { prefix: `trial-${++prefixes}`, callTimeout: '30s', startTimeout: '30s' } as const;
+    const added = Array.from({ length: count }, () => new LockService(running.connect(), settings));
+    services.push(...added);
+    const clients = added.map((service) => new JobLogClient(runnerOf(service).server));
+    await Promise.all(clients.map((client) => client.readAll()));
+    return clients;
+  }
+
+  it('lets 24 replicas join, record runs of one job and race for a pending run, all at once', async () => {
+    const clients = await openClients(24);
+    const each = <T>(work: (client: JobLogClient, replica: string) => Promise<T>): Promise<T[]> =>
+      Promise.all(clients.map((client, index) => work(client, `web-${index}`)));
+    const order = { id: 'manual', tickMs: 0, cause: 'manual', attempt: 1 } as const;
+    await each((client, replica) => client.addReplicaEntry({ type: 'alive', replica, jobs: ['a'] }, []));
+    await each((client, replica) =>
+      client.add('a', { type: 'begin', order: { ...order, id: replica, cause: 'cron' }, replica }),
+    );
+    await each((client) => client.add('a', { type: 'order', order }));
+    const states = await each((client, replica) => client.add('a', { type: 'begin', order, replica }));
+    await each((client, replica) => client.addReplicaEntry({ type: 'alive', replica }, ['a']));
+    expect(new Set(states.map((state) => state.run('manual')?.replica)).size).toBe(1);
+    for (const client of clients)
+      expect([client.replicas.all.length, client.job('a').data.runs.length]).toEqual([24, 25]);
+  });
+
+  it('holds five replicas with different lists of 1,000 long job names', async () => {
+    const clients = await openClients(5);
+    const jobs = Array.from({ length: 1_004 }, () => randomUUID().padEnd(150, 'ü'));
+    const planned = jobs.slice(4, IS_SAMPLED ? 24 : 1_000);
+    for (const job of planned)
+      await clients[0]?.add(job, { type: 'plan', plan: { job, pattern: '0 3 * * *' } });
+    for (const [index, client] of clients.entries()) {
+      const own = jobs.slice(index, index + 1_000);
+      await client.addReplicaEntry(
+        { type: 'alive', replica: `web-${index}`, jobs: own },
+        index === 1 ? own : planned,
+      );
+      expect(client.states.filter(({ data }) => data.plan)).toHaveLength(planned.length);
+      expect(client.replicas.withJob(jobs[4] ?? '', 0)).toHaveLength(index + 1);
+    }
+  }, 120_000);
 });

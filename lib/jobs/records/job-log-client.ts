@@ -196,10 +196,16 @@ export class JobLogClient {
     wanted: readonly LogPosition[] | 'all',
   ): Promise<ExchangeResult> {
     const store = await this.store.get();
-    const sequence = ++this.sent;
-    const response = await this.access.ask(operation, () => store.exchange(append, wanted));
-    this.applyResponse(sequence, response);
-    return response;
+    const send = async (part: typeof wanted, added?: LogAppend): Promise<ExchangeResult> => {
+      const sequence = ++this.sent;
+      const response = await this.access.ask(operation, () => store.exchange(added, part));
+      this.applyResponse(sequence, response);
+      return response;
+    };
+    const split = store.split?.bind(store);
+    const parts = split ? await this.access.ask(operation, () => split(wanted)) : [wanted];
+    for (const part of parts.slice(0, -1)) await send(part);
+    return send(parts.at(-1) ?? [], append);
   }
 
   private applyResponse(sequence: number, { nowMs, pages }: ExchangeResult): void {

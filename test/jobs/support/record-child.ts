@@ -11,8 +11,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Inject, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { postgres } from '../../../lib/backends/postgres/index.js';
-import { redis } from '../../../lib/backends/redis/index.js';
 import { JobService, LockModule, OncePerTick } from '../../../lib/index.js';
 
 /** An event that the replica prints. */
@@ -63,7 +61,15 @@ class Jobs {
   }
 }
 
-const backend = url.startsWith('redis') ? redis(url) : postgres(url);
+/** By URL scheme. Imported on demand, because each driver slows the start. */
+const BACKENDS = {
+  redis: async () => (await import('../../../lib/backends/redis/index.js')).redis(url),
+  postgres: async () => (await import('../../../lib/backends/postgres/index.js')).postgres(url),
+  mongodb: async () => (await import('../../../lib/backends/mongodb/index.js')).mongodb(url),
+  zookeeper: async () => (await import('../../../lib/backends/zookeeper/index.js')).zookeeper(url),
+  etcd: async () => (await import('../../../lib/backends/etcd/index.js')).etcd(url),
+};
+const backend = await BACKENDS[url.split(':', 1)[0] as keyof typeof BACKENDS]();
 
 @Module({
   imports: [LockModule.forRoot({ backend, prefix, callTimeout: '2s' }), ScheduleModule.forRoot()],

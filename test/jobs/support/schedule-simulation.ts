@@ -53,7 +53,11 @@ export class ScheduleSimulation implements AsyncDisposable {
   private setAt = 0;
   private isPaused = false;
 
-  constructor(private seed: number) {
+  constructor(
+    private seed: number,
+    store: 'memory' | 'documents' = 'memory',
+  ) {
+    if (store === 'documents') this.apps.useDocuments();
     this.isRegistered = seed % 2 === 1;
     this.misfire = this.pick(['skip', 'last', 'all'] as const);
     this.trace.push(`${this.isRegistered ? 'registered' : 'decorated'}, misfire: ${this.misfire}`);

@@ -11,6 +11,8 @@ import type { ReplicaEntry } from '../../state/replica-state.js';
 import { LogDocuments } from './log-documents.js';
 import { ReplicaDocuments } from './replica-documents.js';
 
+const MAX_LOGS_PER_READ = 200;
+
 /** Stores job logs as versioned documents, on MongoDB, ZooKeeper or etcd. An exchange is atomic for each log. */
 export class DocumentJobLogStore implements JobLogStore {
   private readonly logs: LogDocuments;
@@ -31,13 +33,13 @@ export class DocumentJobLogStore implements JobLogStore {
     wanted: readonly LogPosition[] | 'all',
   ): Promise<ExchangeResult> {
     const deadlineMs = this.context.clock.now() + this.context.callTimeoutMs;
-    const positions =
-      wanted === 'all' ? await this.logs.list() : wanted.filter(({ log }) => log !== REPLICA_LOG);
+    const all = await this.resolve(wanted);
+    const positions = all.filter(({ log }) => log !== REPLICA_LOG);
     const isHeartbeat = append?.log === REPLICA_LOG;
     const logs = await (append && !isHeartbeat
       ? this.logs.append(append, positions, deadlineMs)
       : this.logs.read(positions));
-    if (!isHeartbeat && wanted !== 'all' && positions.length === wanted.length) return logs;
+    if (!isHeartbeat && positions.length === all.length) return logs;
     // read last, so that the replica of a run that has just started is included
     const { nowMs, pages } = await (isHeartbeat
       ? this.replicas.append(JSON.parse(append.entry) as ReplicaEntry, deadlineMs)
@@ -45,7 +47,19 @@ export class DocumentJobLogStore implements JobLogStore {
     return { nowMs, pages: [...logs.pages, ...pages] };
   }
 
+  async split(wanted: readonly LogPosition[] | 'all'): Promise<LogPosition[][]> {
+    const positions = await this.resolve(wanted);
+    return Array.from({ length: Math.ceil(positions.length / MAX_LOGS_PER_READ) }, (_, index) =>
+      positions.slice(index * MAX_LOGS_PER_READ, (index + 1) * MAX_LOGS_PER_READ),
+    );
+  }
+
   close(): Promise<void> {
     return this.logs.close();
+  }
+
+  private async resolve(wanted: readonly LogPosition[] | 'all'): Promise<readonly LogPosition[]> {
+    if (wanted !== 'all') return wanted;
+    return [...(await this.logs.list()), REPLICA_LOG].map((log) => ({ log, generation: -1, length: 0 }));
   }
 }

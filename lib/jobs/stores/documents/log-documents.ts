@@ -55,14 +55,12 @@ export class LogDocuments {
     this.cache = new DocumentCache(this.collection, (name, text) => decode(name, text) as StoredLog);
   }
 
-  /** Returns a position before the start of every listed log. */
-  async list(): Promise<LogPosition[]> {
+  /** Returns the names of the listed logs. */
+  async list(): Promise<string[]> {
     const logs = new Set<string>();
     for await (const page of this.collection.list(this.scope))
       for (const name of page) logs.add(name.slice(this.scope.length));
-    return [...logs]
-      .filter((log) => !log.startsWith(UNLISTED))
-      .map((log) => ({ log, generation: -1, length: 0 }));
+    return [...logs].filter((log) => !log.startsWith(UNLISTED));
   }
 
   async read(positions: readonly LogPosition[]): Promise<ExchangeResult> {
