@@ -5,6 +5,7 @@ import { closedClient } from '../../shared/connection/closed-client.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
 import { isClosed, serversOf, type ChangeStream, type Database, type DriverClient } from './driver.js';
 import { failureOf, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
+import { acceptRestoredPrimary } from './stale-term.js';
 
 export type ReadConcern = 'local' | 'majority' | 'linearizable';
 
@@ -121,6 +122,7 @@ export class CommandRunner {
    * gave up. One ping waits there instead, which makes the driver look for a primary twice per second.
    */
   private async waitForPrimary(what: string, client: DriverClient): Promise<void> {
+    acceptRestoredPrimary(client);
     this.discovery ??= this.databaseOf(client)
       .command({ ping: 1 }, { ...this.options })
       .finally(() => (this.discovery = undefined));

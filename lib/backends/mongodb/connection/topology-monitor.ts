@@ -56,7 +56,9 @@ export class TopologyMonitor {
     const isClosing = after.type === 'Unknown' && servers.length === 0;
     if (isClosing) return;
     this.lastSeen = after;
-    if (servers.every(({ error }) => error)) this.onAllFailed?.(new Error('no usable server'));
+    // After a failed login `connect()` closes the client, and driver 5 crashes if it is closed twice at once.
+    const wasReached = [...before.servers.values()].some(({ type }) => type !== 'Unknown');
+    if (!wasReached && servers.every(({ error }) => error)) this.onAllFailed?.(new Error('no usable server'));
     if (
       servers.some(
         (server) => server.isWritable && epochOf(server) !== epochOf(before.servers.get(server.address)),
