@@ -160,9 +160,10 @@ describe('documents', () => {
     const others = await createMany(documents, 2);
     const onChange = jest.fn();
     documents.watch!('a', onChange);
+    await until(() => onChange.mock.calls.length === 1, 'the watch starts');
     await restored.saveSnapshot();
     const lost = await documents.compareAndSet('a', undefined, 'lost');
-    await until(() => onChange.mock.calls.length >= 2, 'the watch reports its start and the write');
+    await until(() => onChange.mock.calls.length >= 2, 'the watch reports the write');
     await restored.restoreSnapshot();
     await until(() => onChange.mock.calls.length >= 3, 'the watch reports the gap');
     expect(await readOne(documents, 'a')).toBeUndefined();
