@@ -100,7 +100,16 @@ export class ChangeFeed extends NotificationRouter {
     const isOurs = { $regex: ` (!|${this.channel})` };
     const isDocument = { $regex: `^${DOCUMENT_MARK}` };
     return [
-      { $match: { $or: [{ [updated]: isOurs }, { [replaced]: isOurs }, { 'documentKey._id': isDocument }] } },
+      {
+        $match: {
+          $or: [
+            { [updated]: isOurs },
+            // The type lets the server skip other updates in its oplog scan.
+            { operationType: 'replace', [replaced]: isOurs },
+            { 'documentKey._id': isDocument },
+          ],
+        },
+      },
       { $project: { documentKey: 1, notice: { $ifNull: [`$${updated}`, `$${replaced}`] } } },
     ];
   }
