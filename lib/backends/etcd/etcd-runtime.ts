@@ -6,6 +6,7 @@ import { Watcher } from './client/watcher.js';
 import { CompactionCheck } from './documents/compaction-check.js';
 import { DocumentReader } from './documents/document-reader.js';
 import type { DocumentRuntime } from './documents/etcd-document-collection.js';
+import { QuotaGuard } from './documents/quota-guard.js';
 import { ServerClock, type TimeSource } from './documents/server-clock.js';
 import { EntryNames } from './entry.js';
 import { rollbackWarning } from './etcd-error.js';
@@ -84,6 +85,7 @@ export class EtcdRuntime {
           reader: new DocumentReader(client),
           serverClock: new ServerClock(timeSource, context),
           compaction: new CompactionCheck(client, context),
+          quota: new QuotaGuard(client, clock),
         },
       );
     } catch (error) {

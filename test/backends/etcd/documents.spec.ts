@@ -6,6 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
 import type { TxnResponse } from '../../../lib/backends/etcd/client/messages.js';
 import { CompactionCheck } from '../../../lib/backends/etcd/documents/compaction-check.js';
+import { QuotaGuard } from '../../../lib/backends/etcd/documents/quota-guard.js';
 import { etcd, type EtcdOptions } from '../../../lib/backends/etcd/index.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
@@ -263,5 +264,55 @@ describe('the compaction warning', () => {
     }
     client.close();
     expect(counts).toEqual([0, 0, 1]);
+  });
+});
+
+describe('a cluster that was never compacted', () => {
+  let uncompacted: EtcdServer;
+  beforeAll(async () => {
+    uncompacted = await EtcdServer.start();
+  });
+  afterAll(() => uncompacted.stop());
+
+  it('takes locks but no documents beyond 1 GiB', async () => {
+    const documents = await open(uncompacted.url);
+    const call = Reflect.get(EtcdClient.prototype, 'call');
+    jest.spyOn(EtcdClient.prototype, 'call').mockImplementation(async function (this: EtcdClient, ...args) {
+      return { ...(await call.apply(this, args)), dbSizeInUse: String(2 ** 30 + 1) };
+    });
+
+    const write = () => documents.compareAndSet(randomUUID(), undefined, 'text').catch(({ code }) => code);
+    await until(async () => (await write()) === 'ETCD_HISTORY_TOO_LARGE', 'a denied write', 10_000);
+
+    expect(await backends[0]!.claim(new EtcdFixture(uncompacted).claim())).toHaveProperty('fence');
+  });
+
+  it('takes documents again after a compaction', async () => {
+    const client = await EtcdClient.open({
+      addresses: [uncompacted.address],
+      tls: undefined,
+      login: undefined,
+      clock: systemClock,
+    });
+    const clock = new ManualClock();
+    const guard = new QuotaGuard(client, clock, 50_000);
+    const isDenied = () =>
+      clock
+        .advance(60_000)
+        .then(() => guard.beforeWrite('a'))
+        .then(
+          () => false,
+          () => true,
+        );
+    try {
+      await uncompacted.put('a', 'x'.repeat(100_000));
+      await until(isDenied, 'writes are denied', 10_000);
+
+      await uncompacted.compact();
+
+      await until(async () => !(await isDenied()), 'writes resume', 10_000);
+    } finally {
+      client.close();
+    }
   });
 });

@@ -116,6 +116,7 @@ export interface StatusResponse {
   readonly version: string;
   /** '0' if there is no leader. */
   readonly leader: Long;
+  readonly dbSizeInUse: Long;
   readonly isLearner: boolean;
 }
 
@@ -291,6 +292,7 @@ export const SCHEMA = {
           header: ['MemberHeader', 1],
           version: ['string', 2],
           leader: ['uint64', 4],
+          dbSizeInUse: ['int64', 9],
           isLearner: ['bool', 10],
         }),
         AlarmRequest: message({ action: ['AlarmAction', 1] }),

@@ -6,6 +6,7 @@ import type { Watcher } from '../client/watcher.js';
 import type { CompactionCheck } from './compaction-check.js';
 import { encode, hasVersion, MAX_TEXT_BYTES, versionOf } from './document-format.js';
 import type { DocumentReader } from './document-reader.js';
+import type { QuotaGuard } from './quota-guard.js';
 import type { ServerClock } from './server-clock.js';
 
 /** Names per request. The server loads the values too. */
@@ -20,6 +21,7 @@ export interface DocumentRuntime {
   readonly reader: DocumentReader;
   readonly serverClock: ServerClock;
   readonly compaction: CompactionCheck;
+  readonly quota: QuotaGuard;
 }
 
 export interface DocumentHost {
@@ -52,7 +54,8 @@ export class EtcdDocumentCollection implements DocumentCollection {
     text: string | null,
   ): Promise<string | undefined> {
     const key = this.prefix + name;
-    return this.host.execute(`write ${quote(key)}`, async ({ client, compaction }) => {
+    return this.host.execute(`write ${quote(key)}`, async ({ client, compaction, quota }) => {
+      if (text !== null) quota.beforeWrite(key);
       const value = text === null ? undefined : await encode(text);
       const { succeeded, header } = await client.txn({
         compare: hasVersion(key, expected),
