@@ -68,8 +68,12 @@ class Fixture {
   }
 
   /** Resolves when pending waits have started. */
-  settled(): Promise<void> {
-    return this.pass(50);
+  async settled(): Promise<void> {
+    await this.pass(50);
+    // Requests for one barrier run in order, so this no-op returns after earlier arrivals and departures.
+    await Promise.all(
+      this.replicas.map((replica) => replica.barriers.reset('phase', Number.MAX_SAFE_INTEGER)),
+    );
   }
 
   async close(): Promise<void> {
