@@ -42,7 +42,7 @@ export class CommandRunner {
     this.collection = settings.collection;
     this.namespace = `${database}.${this.collection}`;
     const limitMs = settings.requestTimeoutMs;
-    // Our own client has its limits already. Each driver release honours some of these two and `signal`.
+    // Our own client has its limits already. Driver releases differ in which of these and `signal` they honour.
     this.options = {
       ...FIXED_OPTIONS,
       ...(settings.source.isSupplied && { timeoutMS: limitMs, socketTimeoutMS: limitMs }),

@@ -58,6 +58,8 @@ export function urlSource(
     // An idle change stream responds once per second.
     socketTimeoutMS: requestTimeoutMs + 1_000,
     heartbeatFrequencyMS: 2_000,
+    // Firewalls and load balancers drop idle connections silently.
+    maxIdleTimeMS: 60_000,
   }).filter(([name]) => !all.has(name.toLowerCase()));
   const options: DriverOptions = Object.fromEntries([...defaults, ...explicit]);
   for (const name of ['tls', 'ssl']) if (name in options) options[name] = coerceBoolean(options[name]);

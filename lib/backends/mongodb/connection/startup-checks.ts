@@ -43,6 +43,7 @@ export async function checkServer(runner: CommandRunner, create: boolean, warn: 
     const isReplicated = await checkTopology(runner, warn);
     if (!create) await requireCollection(runner);
     const hasTtlIndex = await checkCollection(runner);
+    if (!hasTtlIndex) await rejectForeignDocuments(runner);
     await checkWrites(runner);
     if (create && !hasTtlIndex) await createTtlIndex(runner, warn);
     else if (hasTtlIndex === false) warn(missingIndex(runner, 'is missing'));
@@ -134,6 +135,14 @@ async function list<T>(runner: CommandRunner, command: object): Promise<readonly
     if (isUnauthorized(failure) || failure.code === NAMESPACE_NOT_FOUND) return [];
     throw error;
   }
+}
+
+/** The TTL index would delete an application's documents that have a `deleteAt` of their own. Reads a sample. */
+async function rejectForeignDocuments(runner: CommandRunner): Promise<void> {
+  const isForeign = { $nor: [{ _id: { $regex: '^#' } }, { holders: { $type: 'array' } }] };
+  const pipeline = [{ $limit: 100 }, { $match: isForeign }, { $project: { _id: 1 } }];
+  if ((await runner.aggregate(`read ${runner.namespace}`, pipeline, 'local')).length > 0)
+    throw unsuitable(runner, 'contains other documents, which the TTL index could delete');
 }
 
 /** Uses every required action once: an upsert needs find, insert and update. */
