@@ -5,6 +5,7 @@ import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import { LockInventory } from '../jobs/inventory/lock-inventory.js';
 import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
+import { postponeMongooseShutdown } from './mongoose-shutdown.js';
 
 /**
  * Stops the lock services after their last possible user. Queue workers stop in `onApplicationShutdown`, and Nest
@@ -12,21 +13,31 @@ import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nes
  */
 @Module({})
 export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
+  private connectionClosers: (() => Promise<void>)[] | undefined;
+
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     setModuleDistance(Infinity, LastModule, modules);
   }
 
   onModuleDestroy(): void {
-    for (const [instance, owner] of this.instances())
-      if (instance instanceof LockService) instance[RUNNER].closesLast ||= this.isUsedAfter(owner);
+    for (const [instance, owner] of this.instances()) {
+      if (!(instance instanceof LockService)) continue;
+      instance[RUNNER].closesLast ||= this.isUsedAfter(owner);
+      if (instance[RUNNER].traits.name === 'mongodb')
+        this.connectionClosers ??= postponeMongooseShutdown(this.modules);
+    }
   }
 
-  /** Performs the shutdown that the services deferred. */
+  /** Performs the shutdown that the services deferred, then closes the connections that they may use. */
   async onApplicationShutdown(): Promise<void> {
     const instances = [...this.instances()].map(([instance]) => instance);
     for (const instance of instances)
       if (instance instanceof LockService) instance[RUNNER].closesLast = false;
-    await Promise.all(instances.map(async (instance) => instance.onApplicationShutdown()));
+    try {
+      await Promise.all(instances.map(async (instance) => instance.onApplicationShutdown()));
+    } finally {
+      await Promise.all(this.connectionClosers?.splice(0).map((close) => close()) ?? []);
+    }
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Releases held locks, with retries and a background cleanup as the fallback. */
 import { backoffMs } from '../../common/backoff.js';
 import { sleep } from '../../common/timeouts.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { LockBackend, BatchResult } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
@@ -90,6 +91,7 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
 export class Releaser implements ReleaseHost {
   /** Releases that have not settled. */
   private pending = 0;
+  private hasReportedRevokeFailure = false;
   /** Pending releases whose first attempt failed. Their callers may no longer be waiting. */
   retrying = 0;
   private onSettled: (() => void) | undefined;
@@ -137,9 +139,14 @@ export class Releaser implements ReleaseHost {
     this.renewer.lose(hold, 'shutdown');
     if (hold.handedOver) return;
     this.pending++;
-    await new Promise<ReleaseResult>((resolve) => {
+    const error = await new Promise<ReleaseResult>((resolve) => {
       this.sendAfterRenewal(hold, resolve);
     });
+    // Retryable failures are reported as pending cleanups. A closed client fails all locks alike.
+    const isFinal = error instanceof Error && error.cause instanceof BackendError && error.cause.isFinal;
+    if (!isFinal || this.hasReportedRevokeFailure) return;
+    this.hasReportedRevokeFailure = true;
+    this.events.alert({ type: 'release-failed', key: hold.name, error });
   }
 
   /** Resolves when all pending releases have settled. */
