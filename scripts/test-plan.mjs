@@ -27,6 +27,7 @@ const isExhaustive = matcher(
   'test/conformance/{mysql,postgres,redlock,zookeeper,etcd,mongodb}-locks*',
   'test/conformance/node-redis-{cluster,sentinel}',
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
+  'test/latches/stores/mongodb-replica-set',
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay,mongodb-lock-delay}',
   'test/console/page/accessibility',
