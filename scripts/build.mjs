@@ -18,16 +18,24 @@ const backends = {
   name: 'backends',
   test: /[\\/](spi[\\/]|common[\\/](?!safe-stream)|backends[\\/](?!memory|shared[\\/]sql|postgres|mysql))/,
   minShareCount: 2,
+  priority: 3,
+};
+
+/** The SQL code of the features and the code common to both databases. The root entry point imports it. */
+const sql = {
+  name: 'sql',
+  test: /[\\/](sql|(?<!backends[\\/])(postgres|mysql))[\\/]/,
+  minShareCount: 2,
   priority: 2,
 };
 
-/** Loaded only with a SQL backend. */
-const sql = {
-  name: 'sql',
-  test: /[\\/](sql|postgres|mysql)[\\/]/,
+/** Kept apart because each imports its driver, and a bundler fails on a driver that is not installed. */
+const databases = ['postgres', 'mysql'].map((name) => ({
+  name,
+  test: new RegExp(`backends[\\\\/]${name}[\\\\/]`),
   minShareCount: 2,
   priority: 1,
-};
+}));
 
 /** All other common code, except that of optional features. */
 const locks = {
@@ -44,7 +52,7 @@ const code = {
   esModule: true,
   externalLiveBindings: false,
   minifyInternalExports: false,
-  codeSplitting: { groups: [backends, sql, locks] },
+  codeSplitting: { groups: [backends, sql, ...databases, locks] },
 };
 
 /** @type {import('rolldown').OutputOptions} */
