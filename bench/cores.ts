@@ -18,12 +18,13 @@ export function spread(processId: number): void {
   bind(processId, `0-${CORES - 1}`);
 }
 
-function bind(processId: number, cores: string): boolean {
+/** Retries, because taskset fails if a thread exits while it runs. */
+function bind(processId: number, cores: string, attempts = 3): boolean {
   const args = ['--all-tasks', '--pid', '--cpu-list', cores, String(processId)];
   try {
     execFileSync('taskset', args, { stdio: 'ignore' });
     return true;
   } catch {
-    return false;
+    return attempts > 1 && bind(processId, cores, attempts - 1);
   }
 }
