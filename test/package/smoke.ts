@@ -151,8 +151,12 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   }
   for (const file of files) await run('node', [file], { cwd: folder, env });
   await compileWithoutDriver(folder);
-  for (const client of CLIENTS) await rename(join(aside, client), join(folder, 'node_modules', client));
   log(`${folder.slice(-7)}: without their packages, the entry points say what to install`);
+
+  const restore = (client: string) => rename(join(aside, client), join(folder, 'node_modules', client));
+  await restore('mongodb');
+  await checkMongodbBundle(folder, env);
+  for (const client of CLIENTS) if (client !== 'mongodb') await restore(client);
 }
 
 /** Checks the declarations too: `skipLibCheck` would hide their import of a missing package. */
@@ -194,7 +198,7 @@ async function checkMongodbBundle(folder: string, env: NodeJS.ProcessEnv): Promi
   const program = `${folder}-mongodb.cjs`;
   await bundle(folder, 'mongodb-lock.ts', program);
   assert.match(await run('node', [program], { env }), /fencing token \d+/);
-  log(`${folder.slice(-7)}: a bundle locks on MongoDB`);
+  log(`${folder.slice(-7)}: a bundle built without the other drivers locks on MongoDB`);
 }
 
 /** Builds the example with each tool, and returns the output files. */
@@ -232,7 +236,6 @@ async function checkProject(
   const { env, example } = await prepared;
   await probe(folder, env);
   await compile(folder, line);
-  await checkMongodbBundle(folder, env);
   const programs = await buildExample(folder, example);
   await Promise.all(programs.map((program) => sellOneSeat(folder, program)));
   log(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
