@@ -25,6 +25,7 @@ const HEALTH_LIMIT_MS = 1_000;
 
 export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements LockBackend {
   readonly traits: BackendTraits;
+  private address: string | undefined;
 
   constructor(private readonly settings: MongodbSettings) {
     super('MongoDB', settings.diagnostics);
@@ -39,6 +40,10 @@ export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements 
       sideBySide: settings.sideBySide,
       lockDelayMs: settings.lockDelayMs,
     };
+  }
+
+  serverOf(): unknown {
+    return this.address;
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
@@ -91,6 +96,7 @@ export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements 
 
   protected async connect(context: BackendContext): Promise<MongodbRuntime> {
     const connection = await MongodbConnection.open(this.settings, context);
+    this.address ??= this.settings.node;
     const runtime = new MongodbRuntime(connection, context, this.settings.lockDelayMs);
     await runtime.feed?.start();
     return runtime;
