@@ -4,14 +4,21 @@ import { pause, settledWithin, within } from '../../common/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
-import { NotificationRouter } from '../shared/notification-router.js';
+import { NotificationRouter, type WakeupListener } from '../shared/notification-router.js';
 import type { ChangeStream, MongodbConnection } from './connection/mongodb-connection.js';
 import { failureOf, textOf } from './connection/mongodb-error.js';
 
 /** Starts the `_id` of a versioned document. No lock key contains it. */
 export const DOCUMENT_MARK = '#';
 
-/** The server responds every second even without events, so a longer silence means a broken connection. */
+/** How long the server holds a read that finds no event. */
+const AWAIT_MS = 100;
+/**
+ * The interval between reads while only evictions matter. Every write to the replica set wakes a held read, which
+ * makes a lock cycle about a third more expensive for the server, per process.
+ */
+const IDLE_MS = 900;
+/** A longer silence means a broken connection. */
 const SILENCE_LIMIT_MS = 5_000;
 /** How long startup and shutdown wait for the stream. */
 const WAIT_LIMIT_MS = 1_000;
@@ -30,6 +37,7 @@ export class ChangeFeed extends NotificationRouter {
   readonly channel = `${randomBytes(6).toString('hex')}=`;
   private readonly watchers = new Map<string, Set<() => void>>();
   private readonly stopping = new AbortController();
+  private idling: AbortController | undefined;
   private stream: ChangeStream<Change> | undefined;
 
   constructor(
@@ -50,12 +58,19 @@ export class ChangeFeed extends NotificationRouter {
 
   async stop(): Promise<void> {
     this.stopping.abort();
+    this.idling?.abort();
     this.forgetAll();
     this.watchers.clear();
     await this.closeStream();
   }
 
+  override listen(owner: string, listener: WakeupListener): void {
+    super.listen(owner, listener);
+    this.idling?.abort();
+  }
+
   watch(id: string, onChange: () => void): () => void {
+    this.idling?.abort();
     const watchers = this.watchers.get(id) ?? new Set();
     const watcher = (): void => onChange();
     this.watchers.set(id, watchers.add(watcher));
@@ -70,7 +85,9 @@ export class ChangeFeed extends NotificationRouter {
     let failures = 0;
     while (!signal.aborted) {
       try {
-        const stream = (this.stream = this.connection.watch<Change>(this.pipeline()));
+        const stream = (this.stream = this.connection.watch<Change>(this.pipeline(), {
+          maxAwaitTimeMS: AWAIT_MS,
+        }));
         let isOpen = false;
         stream.on('resumeTokenChanged', () => {
           if (isOpen) return;
@@ -78,12 +95,13 @@ export class ChangeFeed extends NotificationRouter {
           opened();
           this.announceGap(failures > 0);
         });
-        // The stream ends when the collection is dropped or renamed, and then `tryNext` rejects.
+        // The stream ends when the collection is dropped or renamed.
         while (!signal.aborted) {
           const change = await within(clock, SILENCE_LIMIT_MS, stream.tryNext());
           failures = 0;
           if (change) this.dispatch(change);
           else if (stream.closed) throw new Error('the server closed it');
+          else await this.pauseWhileIdle();
         }
       } catch (cause) {
         if (signal.aborted) return;
@@ -92,6 +110,12 @@ export class ChangeFeed extends NotificationRouter {
         await pause(clock, reconnectDelayMs(failures), signal);
       }
     }
+  }
+
+  private async pauseWhileIdle(): Promise<void> {
+    if (this.hasWaiters || this.watchers.size > 0) return;
+    this.idling = new AbortController();
+    await pause(this.context.clock, IDLE_MS, this.idling.signal);
   }
 
   private pipeline(): object[] {

@@ -40,6 +40,10 @@ export class NotificationRouter {
 
   constructor(protected readonly context: BackendContext) {}
 
+  protected get hasWaiters(): boolean {
+    return this.listeners.size > 0;
+  }
+
   /** @param channel the one that this process listens to */
   openSubscription(channel: string, subscriber: MessageListener): ChannelSubscription {
     const mark = `@${++this.subscriptionCount}:`;

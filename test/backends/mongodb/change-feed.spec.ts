@@ -1,5 +1,7 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import assert from 'node:assert/strict';
+import { mongodb } from 'nestjs-interlock/mongodb';
+import { ManualClock } from 'nestjs-interlock/testing';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { MongodbFixture } from '../../support/backends/mongodb-fixture.js';
 import { isCommand } from '../../support/network/mongodb-protocol.js';
@@ -42,6 +44,24 @@ describe('the MongoDB change stream', () => {
 
     await fixture.stopAll();
     await until(async () => (await openCursors()) === 0, 'the cursor is closed', 20_000);
+  });
+
+  it('is not read continuously without waiters, and resumes for the first one', async () => {
+    const clock = new ManualClock();
+    const timers = jest.spyOn(clock, 'setTimer');
+    const backend = mongodb(server.url);
+    await backend.start({ clock, identity: 'idle', doubt() {}, report() {} });
+    try {
+      await until(() => timers.mock.lastCall?.[1] === 900, 'the feed pauses', 20_000);
+      expect((await server.admin({ serverStatus: 1 })).metrics.cursor.open).toMatchObject({
+        total: 1,
+        pinned: 0,
+      });
+
+      await expectWakeup(backend);
+    } finally {
+      await backend.stop();
+    }
   });
 
   it('tells a holder of a force-release by another process', async () => {
