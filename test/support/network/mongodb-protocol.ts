@@ -30,13 +30,15 @@ export function isCommand(...names: string[]): CommandFilter {
 }
 
 export const isWrite = isCommand('findAndModify', 'update', 'insert', 'delete');
-export const isClaim: CommandFilter = ([name, json = '']) =>
-  name === 'findAndModify' && json.includes('"upsert":true');
-export const isRenewal: CommandFilter = ([name, json = '']) =>
-  name === 'update' && json.includes('"renewal":');
-/** Matches an update of one key that is conditional on its holder. */
-export const isRelease: CommandFilter = ([name, json = '']) =>
-  name === 'update' && /"q":{"_id":"[^"]+","\$expr"/.test(json);
+
+/** Recognizes a lock operation by a fragment that only its pipeline contains. */
+function writeWith(fragment: string): CommandFilter {
+  return (words) => isWrite(words) && words[1]?.includes(fragment) === true;
+}
+
+export const isClaim = writeWith('"take":');
+export const isRenewal = writeWith('"renewal":');
+export const isRelease = writeWith('"$released"');
 
 /** A proxied MongoDB connection. Filters see a command's name and the command as JSON. */
 export class MongodbProxyConnection extends ProxyConnection {
