@@ -17,7 +17,7 @@ const isQuick = matcher(
   'test/{backends/memory,common,jobs,testing}/!(stores)',
   'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
   'test/core/!(nth-call|soak)',
-  'test/docs/!(snippets)',
+  'test/docs/!(snippets|feature-table)',
   'test/e2e/!(closed-client|health-in-trouble)',
   'test/leadership/!(processes)',
 );
