@@ -188,6 +188,9 @@ function missingIndex({ collection, namespace }: CommandRunner, problem: string)
 }
 
 async function checkChangeStream(runner: CommandRunner, warn: Warn): Promise<boolean> {
+  // A router holds each event back until all shards have passed its time, which takes seconds. Polling is faster.
+  if (serversOf(runner.client()).some(({ type }) => type === 'Mongos' || type === 'LoadBalancer'))
+    return false;
   const consequence = `Cannot watch ${runner.namespace}, so waiters poll and handoff is slower`;
   if (runner.client().options.maxPoolSize === 1) {
     warn(`${consequence}: a change stream would occupy the only connection. Increase maxPoolSize.`);

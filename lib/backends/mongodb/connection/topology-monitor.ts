@@ -37,7 +37,9 @@ export class TopologyMonitor {
 
   /** Rejects once every server has failed or was discarded. The driver would keep trying until its timeout. */
   rejectWhenAllFail(): Promise<never> {
-    return new Promise((_, reject) => (this.onAllFailed = reject));
+    return new Promise((_, reject) => {
+      this.onAllFailed = reject;
+    });
   }
 
   stop(): void {
