@@ -76,6 +76,7 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
     const deployment = { records: new JobRecords(runnerOf(service).server), all, start };
     deployments.push(deployment);
     await start();
+    await until(async () => (await deployment.records.list()).length === 3, 'the jobs are recorded');
     return deployment;
   }
 

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import type { Provider } from '@nestjs/common';
+import { sleep } from '../../lib/common/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
@@ -132,8 +133,7 @@ describe('beside a replica without records', () => {
     return replica;
   }
 
-  const lasting = (replica: () => LeaderApp, ms: number) => () =>
-    new Promise<void>((resolve) => void replica().clock.setTimer(resolve, ms));
+  const lasting = (replica: () => LeaderApp, ms: number) => () => sleep(replica().clock, ms);
 
   it('only the tick that no replica ran is reported', async () => {
     const legacy = await startLegacy(fixture.job('a', EVERY_SECOND));

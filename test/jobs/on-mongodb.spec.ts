@@ -3,5 +3,6 @@ import { mongodb } from 'nestjs-interlock/mongodb';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { serverSuite } from './support/server-suite.js';
 
-describe('on MongoDB', () =>
-  serverSuite({ Server: { start: () => MongodbServer.startReplicated() }, backend: mongodb }));
+describe('on MongoDB', () => {
+  serverSuite({ Server: { start: () => MongodbServer.startReplicated() }, backend: mongodb });
+});

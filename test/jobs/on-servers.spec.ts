@@ -14,4 +14,6 @@ const SERVERS: readonly JobServer[] = [
   { name: 'etcd', Server: EtcdServer, backend: etcd },
 ];
 
-describe.each(SERVERS)('on $name', (server) => serverSuite(server));
+describe.each(SERVERS)('on $name', (server) => {
+  serverSuite(server);
+});

@@ -8,6 +8,8 @@ import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 
 export interface RunningServer {
   readonly url: string;
+  freeze(): Promise<void>;
+  thaw(): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -23,7 +25,12 @@ function withScheme(scheme: string, Server: typeof EtcdServer | typeof Zookeeper
   return {
     start: async () => {
       const server = await Server.start();
-      return { url: `${scheme}://${server.address}`, stop: () => server.stop() };
+      return {
+        url: `${scheme}://${server.address}`,
+        freeze: () => server.freeze(),
+        thaw: () => server.thaw(),
+        stop: () => server.stop(),
+      };
     },
   };
 }

@@ -1,6 +1,6 @@
 /**
  * The stored encoding of job documents: JSON, compressed with zlib, in base64. Every write replaces a whole document,
- * and etcd and ZooKeeper keep each version for a while. A run history shrinks to about a fifth.
+ * and etcd and ZooKeeper keep each version for a while.
  */
 import { deflateSync, inflateSync } from 'node:zlib';
 import { BackendError } from '../../../spi/backend-error.js';
