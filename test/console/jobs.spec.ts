@@ -7,6 +7,7 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { DOCUMENT_SERVERS, type RunningServer } from '../jobs/support/document-servers.js';
 import { consoleApp, isAdmin, StaffGuard, type ConsoleApp } from '../support/apps/console-app.js';
 import { until } from '../support/until.js';
+import { variants } from '../support/variants.js';
 
 const HOSTILE = '<img src=x onerror="alert(1)">';
 const NEW_YEAR = '0 0 1 1 *';
@@ -94,15 +95,18 @@ function jobTests(start: () => Promise<ConsoleApp>): void {
   });
 }
 
-describe.each(DOCUMENT_SERVERS)('the console of an application with jobs on $name', ({ Server, backend }) => {
-  let server: RunningServer;
-  beforeAll(async () => {
-    server = await Server.start();
-  });
-  afterAll(() => server.stop());
+describe.each(variants(DOCUMENT_SERVERS))(
+  'the console of an application with jobs on $name',
+  ({ Server, backend }) => {
+    let server: RunningServer;
+    beforeAll(async () => {
+      server = await Server.start();
+    });
+    afterAll(() => server.stop());
 
-  jobTests(() => shop(backend(server.url)));
-});
+    jobTests(() => shop(backend(server.url)));
+  },
+);
 
 describe('the console of an application with jobs', () => {
   jobTests(shop);

@@ -8,8 +8,8 @@ import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 
 export interface RunningServer {
   readonly url: string;
-  freeze(): Promise<void>;
-  thaw(): Promise<void>;
+  freeze(): Promise<void> | void;
+  thaw(): Promise<void> | void;
   stop(): Promise<void>;
 }
 
