@@ -81,10 +81,15 @@ export class CommandRunner {
     );
   }
 
+  /** Overrides the client's `timeoutMS`, which can be shorter than the server's one-second wait for a change. */
   watch<T>(pipeline: object[], options?: object): ChangeStream<T> {
     return this.databaseOf(this.client())
       .collection(this.collection)
-      .watch<T>(pipeline, { ...FIXED_OPTIONS, ...options });
+      .watch<T>(pipeline, {
+        ...FIXED_OPTIONS,
+        timeoutMS: this.settings.requestTimeoutMs + 1_000,
+        ...options,
+      });
   }
 
   /** Opens and closes a change stream, without waiting for a change. */

@@ -36,7 +36,7 @@ describe('a user-supplied client', () => {
     { writeConcern: { w: 1, journal: false }, readConcernLevel: 'linearizable', useBigInt64: true },
     { promoteLongs: false, promoteValues: false, ignoreUndefined: true, checkKeys: true },
     { raw: true },
-    { serverApi: { version: '1', strict: true, deprecationErrors: true }, timeoutMS: 900 },
+    { serverApi: { version: '1', strict: true, deprecationErrors: true } },
   ])('does not impose its defaults %j', async (options) => {
     const client = clientOf(server.url, { ...options, monitorCommands: true });
     await using connection = await open(client);
