@@ -83,6 +83,14 @@ export type { LockSettings } from './core/settings.js';
 export { memory, MemoryServer, type MemoryOptions } from './backends/memory/index.js';
 export { BackendError, type Certainty } from './spi/backend-error.js';
 export type {
+  DocumentCollection,
+  DocumentLink,
+  DocumentRequest,
+  DocumentSnapshot,
+  DocumentVersion,
+  VersionedDocument,
+} from './spi/document-link.js';
+export type {
   BackendContext,
   BackendTraits,
   BatchEntry,

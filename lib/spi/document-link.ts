@@ -39,7 +39,7 @@ export interface DocumentCollection {
 
   /**
    * Reads any number of documents, not necessarily at one instant. Sees every write that was acknowledged before the
-   * call, and none that a failover could undo.
+   * call, unless the backend documents an exception, and none that a failover could undo.
    */
   read(requests: readonly DocumentRequest[]): Promise<DocumentSnapshot>;
 

@@ -14,6 +14,7 @@ import {
 } from 'nestjs-interlock';
 import { etcd } from 'nestjs-interlock/etcd';
 import { CounterService, LatchModule } from 'nestjs-interlock/latches';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
@@ -23,6 +24,7 @@ import type { LockBackend } from 'nestjs-interlock/testing';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { EtcdServer } from '../support/servers/etcd-server.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
@@ -63,6 +65,7 @@ const BACKENDS: Record<string, () => Promise<BackendFactory>> = {
   },
   PostgreSQL: () => factoryOn(PostgresServer.start(), postgres),
   MySQL: () => factoryOn(MariadbServer.start(), mysql),
+  MongoDB: () => factoryOn(MongodbServer.start(), mongodb),
   ZooKeeper: () => factoryOn(ZookeeperServer.start(), zookeeper),
   etcd: () => factoryOn(EtcdServer.start(), etcd),
 };
