@@ -18,7 +18,7 @@ const isQuick = matcher(
   'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
   'test/core/!(nth-call|soak)',
   'test/docs/!(snippets|feature-table)',
-  'test/e2e/!(closed-client|health-in-trouble)',
+  'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
   'test/leadership/!(processes)',
 );
 
