@@ -1,4 +1,4 @@
-import { mongodb } from '../../../lib/backends/mongodb/index.js';
+import { mongodb, type MongodbOptions } from '../../../lib/backends/mongodb/index.js';
 import type { Claim } from '../../../lib/spi/lock-backend.js';
 import type { FaultProxy } from '../network/fault-proxy.js';
 import { mongodbProxies } from '../network/mongodb-protocol.js';
@@ -28,7 +28,7 @@ export class MongodbFixture extends BackendFixture implements AsyncDisposable {
   }
 
   /** Starts a client behind a new proxy. */
-  async client(options: Parameters<typeof mongodb>[1] = {}): Promise<Client & { proxy: FaultProxy }> {
+  async client(options: MongodbOptions = {}): Promise<Client & { proxy: FaultProxy }> {
     const proxy = await this.proxy();
     return { ...(await this.start(mongodb(this.urlOf(proxy), options))), proxy };
   }

@@ -233,6 +233,7 @@ export class ReplicaSetTopology extends MongodbTopology {
     const before = await rollbackId();
     this.set.isolate(primary);
     return async () => {
+      await this.set.primary(this.set.servers.filter((server) => server !== primary));
       this.set.heal();
       await until(
         async () => (await rollbackId().catch(() => before)) > before,
