@@ -101,6 +101,21 @@ describe('a job with a dependency', () => {
     expect(ran).toEqual(['parts 2', 'parts 2', 'whole']);
   });
 
+  it('starts after a shard whose run was recorded late', async () => {
+    const one = await apps.start(Imports, Reports);
+    const two = await apps.start(Imports, Reports);
+    await apps.pass(60_000);
+    await apps.leapTo('2026-06-01T04:00:00Z');
+    await apps.pass(3_000);
+    loads.open();
+    apps.cut(two, 'records');
+    await apps.fire('parts', one, two);
+    await apps.fire('whole', one);
+    apps.heal(two);
+    await apps.pass(10_000);
+    expect(ran).toEqual(['parts 2', 'parts 2', 'whole']);
+  });
+
   it('does not start if a shard has failed', async () => {
     failing = ['parts'];
     const one = await apps.start(Imports, Reports);

@@ -114,6 +114,29 @@ describe('job records in documents', () => {
     ]);
   });
 
+  it('time a run correctly that starts before the first response', async () => {
+    documents.fault = () => 'refuse';
+    const work = (): Promise<void> => sleep(replica.clock, 20_000);
+    const replica: LeaderApp = await fixture.apps.start(fixture.job('a', DAILY, { atMost: '1m', work }));
+    await fixture.until('03:00:00');
+    await fixture.apps.fire('a', replica);
+    documents.fault = () => undefined;
+    await fixture.until('03:00:30');
+    expect(await jobsOf(replica).runs('a')).toMatchObject([
+      { outcome: 'done', startedAt: new Date('2026-06-01T03:00:00Z') },
+    ]);
+  });
+
+  it('leave a failed claim to the scheduler to log while writes are refused', async () => {
+    documents.fault = () => 'refuse';
+    const replica = await fixture.apps.start(fixture.job('a', DAILY));
+    await fixture.until('03:00:00');
+    replica.backend.plan = () => 'before';
+    await fixture.apps.fire('a', replica);
+    await fixture.until('03:00:20');
+    expect(fixture.logged).toContainEqual(expect.stringMatching(/^LockUnavailableError.*tick:a/));
+  });
+
   it('start a requested run whose assignment was written but not acknowledged', async () => {
     const replica = await fixture.apps.start(fixture.job('a', '0 9 * * *'));
     let writes = 0;

@@ -36,6 +36,8 @@ interface ActiveRun {
 interface StartedRun {
   readonly order: RunRequest;
   readonly isNoted: boolean;
+  /** For the late record of a run whose start was not recorded. */
+  readonly shards?: RunCall['shards'];
 }
 
 interface FinishedRun {
@@ -296,14 +298,13 @@ export class RunRecorder {
     const run = state?.run(order.id);
     if (run) return { why: `it has been run by ${replicaName(run.replica)}` };
     // a requested run starts only once the log has assigned it to a replica
-    return order.cause === 'cron' ? { order, isNoted: false } : { why: 'the run is no longer requested' };
+    return order.cause === 'cron'
+      ? { order, isNoted: false, shards }
+      : { why: 'the run is no longer requested' };
   }
 
-  private async execute<T>(
-    job: JobDefinition,
-    { order, isNoted }: StartedRun,
-    work: () => Promise<T>,
-  ): Promise<T> {
+  private async execute<T>(job: JobDefinition, started: StartedRun, work: () => Promise<T>): Promise<T> {
+    const { order } = started;
     const scope = new RunScope(job.name, order);
     const beganMs = this.logs.nowMs;
     const end = (ending: JobOutcome, { error, stack }: Partial<ErrorDescription> = {}): void => {
@@ -316,7 +317,7 @@ export class RunRecorder {
         lines: scope.lines,
         ...(stack !== undefined && { stack }),
       };
-      const sending = this.report(job, finished, isNoted, output).finally(() => this.reports.delete(sending));
+      const sending = this.report(job, finished, started, output).finally(() => this.reports.delete(sending));
       // only shutdown waits for this write
       this.reports.add(sending);
     };
@@ -361,7 +362,7 @@ export class RunRecorder {
   private async report(
     job: JobDefinition,
     { run, isFinal, retryInMs }: FinishedRun,
-    isNoted: boolean,
+    { isNoted, shards }: StartedRun,
     output: OutputEntry,
   ): Promise<void> {
     const { replica, outcome = 'done', error, beganMs, endedMs = beganMs, ...order } = run;
@@ -373,7 +374,7 @@ export class RunRecorder {
     };
     const entry: JobEntry = isNoted
       ? { type: 'end', id: order.id, ...ending }
-      : { type: 'late', order, beganMs, endedMs, ...ending };
+      : { type: 'late', order, beganMs, endedMs, ...ending, ...(shards && { shards }) };
     const hasOutput = output.lines.length > 0 || output.stack !== undefined;
     await Promise.all([hasOutput && this.writeOrBuffer(job, output), this.writeOrBuffer(job, entry)]);
     if (isFinal) this.listener?.failed(job, run, output.stack);

@@ -14,6 +14,10 @@ import { accountOf, GRACE_MS, MAX_CATCH_UP, type TickAccount } from './missed-ti
 import type { RunRecorder } from './run-recorder.js';
 import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
 
+/** A claimed tick without a record is reported after this many later runs, before they start to leave the history. */
+const MAX_RUNS_WHILE_OPEN = RETAINED_RUNS / 2;
+const NO_TICKS: CheckedTicks = { missed: [], open: [] };
+
 export interface AuditorHost {
   /** Reports a final failure, or a due tick without a run. */
   reportFailure(job: JobDefinition, run: StoredRun): void;
@@ -60,12 +64,15 @@ export class TickAuditor {
     if (isGrowing && !this.unrecorded.mayHaveLegacy) return;
     const checked = await this.withoutRun(job, account.missed);
     // ticks that a legacy replica has run are no gap
-    if (!checked || (isGrowing && checked.missed.length > 0)) return;
+    if (!checked || (isGrowing && checked.missed.length + checked.open.length > 0)) return;
+    const { missed, open, unrecordedMs } = checked;
+    const laterRuns = state.data.runs.filter(({ tickMs }) => tickMs > state.cursorMs).length;
+    if (open.length > 0 && laterRuns < MAX_RUNS_WHILE_OPEN) return;
     this.gaps.delete(job);
-    const { missed, unrecordedMs } = checked;
-    const { misfire } = job.policy;
+    // if runs have left the history during the wait, their ticks only look missed
+    const misfire = open.length > 0 && laterRuns >= RETAINED_RUNS ? 'skip' : job.policy.misfire;
     const runs = misfire === 'skip' ? [] : missed.slice(misfire === 'last' ? -1 : -MAX_CATCH_UP);
-    const lost = missed.slice(0, missed.length - runs.length);
+    const lost = [...missed.slice(0, missed.length - runs.length), ...open].sort((a, b) => a - b);
     const after = await logs.add(job.name, {
       // `accountedMs` always changes, so that only the first of several such entries applies
       ...this.cursorEntry(accountedMs, Math.max(account.toMs, accountedMs + 1), nextMs),
@@ -85,8 +92,9 @@ export class TickAuditor {
     const later = logs.job(job.name).data.runs.filter(({ tickMs }) => tickMs > range.untilMs);
     const account = this.accountOf(job, range);
     // the runs of that time may have left the history
-    const missed = later.length >= RETAINED_RUNS ? [] : (await this.withoutRun(job, account.missed))?.missed;
-    if (!missed) return;
+    const checked = later.length >= RETAINED_RUNS ? NO_TICKS : await this.withoutRun(job, account.missed);
+    if (!checked || checked.open.length > 0) return;
+    const { missed } = checked;
     const tickMs = missed.at(-1);
     if (tickMs !== undefined) {
       const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
@@ -130,11 +138,11 @@ export class TickAuditor {
 
   /**
    * Removes ticks whose lock shows that they ran unrecorded, and all ticks of a timer that the user has stopped.
-   * Undefined while undecided: the timer is not set yet, or a run or a claim with a lost response holds a lock.
+   * Undefined until the timer is set.
    */
   private async withoutRun(job: JobDefinition, ticks: readonly number[]): Promise<CheckedTicks | undefined> {
     const isStopped = job.isStopped();
-    if (isStopped !== false) return isStopped && { missed: [] };
+    if (isStopped !== false) return isStopped && NO_TICKS;
     return this.unrecorded.check(job, ticks);
   }
 }

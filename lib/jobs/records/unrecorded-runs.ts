@@ -4,6 +4,7 @@ import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { JobDefinition } from '../registry/job-definition.js';
 import { replicaName, type StoredRun } from '../state/job-state.js';
+import { hasRecordingMarker } from '../ticks/claim-marker.js';
 import { tickKey } from '../ticks/tick-runner.js';
 import { HEARTBEAT_MS } from './membership.js';
 import { GRACE_MS } from './missed-ticks.js';
@@ -24,29 +25,32 @@ export interface UnrecordedRunsHost {
 /** The result of checking ticks that have no record. */
 export interface CheckedTicks {
   readonly missed: readonly number[];
+  /** Ticks whose lock is still held, so that they may yet get a record. */
+  readonly open: readonly number[];
   /** The latest tick that is attributed to a legacy replica. */
   readonly unrecordedMs?: number;
 }
 
-/** `open`: a run in progress, or a claim whose response was lost. */
+/** `open`: a run in progress or crashed, or a claim whose response was lost. */
 type ClaimStatus = 'none' | 'open' | 'finished' | 'legacy';
 
 /**
  * A replica that could not write its record leaves a lock for `keep`. So does a legacy replica: one that claims ticks
- * but sends no heartbeats, as an older release does in a rolling deployment or after a rollback.
+ * without recording them, as an older release does in a rolling deployment or after a rollback.
  */
 export class UnrecordedRuns {
   /** The latest tick of any job that a legacy replica is known to have claimed. */
   private legacyMs = -Infinity;
   private probedMs = -Infinity;
+  /** The first presumed tick of each job's last warning. An audit that waits repeats its check. */
+  private readonly warned = new WeakMap<JobDefinition, number | undefined>();
 
   constructor(
     private readonly host: UnrecordedRunsHost,
     private readonly recorder: RunRecorder,
   ) {}
 
-  /** Returns undefined while a lock leaves a tick undecided. */
-  async check(job: JobDefinition, ticks: readonly number[]): Promise<CheckedTicks | undefined> {
+  async check(job: JobDefinition, ticks: readonly number[]): Promise<CheckedTicks> {
     const inspected = ticks.filter(
       (tickMs, index) =>
         index >= ticks.length - BATCH || (this.mayHaveLegacy && tickMs > this.expiredMs(job)),
@@ -57,13 +61,14 @@ export class UnrecordedRuns {
       await Promise.all(
         batch.map(async (tickMs) => claims.set(tickMs, await this.claimOf(job.name, tickMs))),
       );
-      if ([...claims.values()].includes('open')) return undefined;
     }
+    const open = ticks.filter((tickMs) => claims.get(tickMs) === 'open');
     const unclaimed = ticks.filter((tickMs) => (claims.get(tickMs) ?? 'none') === 'none');
     const presumed = await this.presumeRun(job, unclaimed);
     const legacy = [...presumed, ...ticks.filter((tickMs) => claims.get(tickMs) === 'legacy')];
     return {
       missed: unclaimed.slice(presumed.length),
+      open,
       ...(legacy.length > 0 && { unrecordedMs: Math.max(...legacy) }),
     };
   }
@@ -73,9 +78,7 @@ export class UnrecordedRuns {
     if (!this.mayHaveLegacy || !job.isOncePerTick) return false;
     const holders = (await this.host.inspect(tickKey(job.name, run.tickMs)))?.holders ?? [];
     const recorded = this.recorder.logs.job(job.name).data.runs.map(({ replica }) => replicaName(replica));
-    return holders.some(
-      ({ owner }) => !recorded.includes(identityOf(owner)) && this.isLegacy(owner, run.tickMs),
-    );
+    return holders.some(({ owner }) => !recorded.includes(identityOf(owner)) && this.isLegacy(owner));
   }
 
   /** Whether the job's latest legacy run is for a tick up to `untilMs` and still holds its lock. */
@@ -102,10 +105,11 @@ export class UnrecordedRuns {
     if (expired.some((tickMs) => tickMs > this.legacyMs)) await this.probe();
     const presumed = expired.filter((tickMs) => tickMs <= this.legacyMs);
     const lastMs = presumed.at(-1);
-    if (lastMs !== undefined)
+    if (lastMs !== undefined && this.warned.get(job) !== presumed[0])
       this.host.runner.warn(
         `${job.name} has unrecorded ticks up to ${new Date(lastMs).toISOString()}. A replica without job records, such as one of an older release, has probably run them, so they are neither caught up nor reported. Trigger the job if it did not.`,
       );
+    this.warned.set(job, presumed[0]);
     return presumed;
   }
 
@@ -132,21 +136,14 @@ export class UnrecordedRuns {
     const lock = await this.host.inspect(tickKey(job, tickMs));
     if (!lock) return 'none';
     // counted before it ends, because a run that outlasts `keep` leaves no lock
-    if (lock.holders.some(({ owner }) => this.isLegacy(owner, tickMs))) {
+    if (lock.holders.some(({ owner }) => this.isLegacy(owner))) {
       this.legacyMs = Math.max(this.legacyMs, tickMs);
       return 'legacy';
     }
     return lock.holders.some(({ state }) => state !== 'lingering') ? 'open' : 'finished';
   }
 
-  /** An upgraded container may keep its identity, so a replica that joined after the tick does not count. */
-  private isLegacy(owner: string, tickMs: number): boolean {
-    return (
-      this.mayHaveLegacy &&
-      !this.recorder.logs.replicas.all.some(
-        ({ replica, sinceMs = 0 }) =>
-          replicaName(replica) === identityOf(owner) && sinceMs <= tickMs + HEARTBEAT_MS,
-      )
-    );
+  private isLegacy(owner: string): boolean {
+    return this.mayHaveLegacy && !hasRecordingMarker(owner);
   }
 }

@@ -15,6 +15,7 @@ import type { JobDefinition } from './job-definition.js';
 import type { RunRecorder, RunCall } from '../records/run-recorder.js';
 import { currentRunScope, outsideOfRuns } from '../run-scope.js';
 import type { JobSupervisor } from '../records/job-supervisor.js';
+import { withRecordingMarker } from '../ticks/claim-marker.js';
 import { wallNowMs } from '../wall-clock.js';
 
 const CLOSE_LIMIT_MS = 2_000;
@@ -153,6 +154,13 @@ export class JobRegistry {
   /** Whether the server is unreachable, so that the tick audit will report the job's missed ticks later. */
   tellsLater(job: string): boolean {
     return this.recorder?.isUnavailable === true && !this.recorder.isRejected && this.jobs.has(job);
+  }
+
+  /** The identity for tick claims. Only document servers can have replicas of a release without records. */
+  get claimant(): string {
+    const { identity, server } = this.runner;
+    const isMarked = this.recorder?.isRejected === false && server.kind === 'documents';
+    return isMarked ? withRecordingMarker(identity) : identity;
   }
 
   /** Aborts when the enclosing run is cancelled. */

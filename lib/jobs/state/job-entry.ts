@@ -82,6 +82,8 @@ export type JobEntry =
       readonly error?: string;
       readonly beganMs: number;
       readonly endedMs: number;
+      /** As in `begin`. Older releases ignore it. */
+      readonly shards?: readonly [of: number, mask: string];
       readonly retryInMs?: number;
     }
   /** The run's replica stopped sending heartbeats. */

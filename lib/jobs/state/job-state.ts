@@ -231,7 +231,7 @@ export class JobState {
   }
 
   private addLate(entry: Entry<'late'>): void {
-    const { order, replica, outcome, error, beganMs, endedMs, retryInMs } = entry;
+    const { order, replica, outcome, error, beganMs, endedMs, retryInMs, shards } = entry;
     const known = this.run(order.id);
     // the start was recorded, but the response was lost
     if (known?.replica === replica) return this.end(endedMs, { ...entry, type: 'end', id: order.id });
@@ -240,6 +240,7 @@ export class JobState {
     state.runs = state.runs.filter((run) => run !== known);
     state.orders = state.orders.filter(({ id }) => id !== order.id);
     this.insert({ ...order, replica, beganMs, endedMs, outcome, ...(error !== undefined && { error }) });
+    if (shards) this.recordShards({ ...order, shards }, outcome, retryInMs !== undefined);
     if (order.cause === 'cron') this.accountTick(order.tickMs);
     if (retryInMs !== undefined) state.orders.push({ ...nextAttempt(order), dueMs: endedMs + retryInMs });
   }
@@ -354,7 +355,11 @@ export class JobState {
     this.trim();
   }
 
-  private recordShards({ tickMs, shards }: StoredRun, outcome: JobOutcome, isRepeated: boolean): void {
+  private recordShards(
+    { tickMs, shards }: Pick<StoredRun, 'tickMs' | 'shards'>,
+    outcome: JobOutcome,
+    isRepeated: boolean,
+  ): void {
     if (!shards) return;
     const [of, mask] = shards;
     const { state } = this;

@@ -165,7 +165,8 @@ export class TickRunner {
           mode: settings.isShared ? 'shared' : 'exclusive',
         } as const;
         const keyAgeMs = Math.max(0, wallNowMs() - tickMs);
-        const lease = await this.runner.contest(key, options, identity, undefined, undefined, keyAgeMs);
+        const { claimant } = this.registry;
+        const lease = await this.runner.contest(key, options, claimant, undefined, undefined, keyAgeMs);
         return await this.checkLateness(lease, call, tickMs);
       } catch (error) {
         const isOver = isLast || clock.now() >= deadlineMs;
