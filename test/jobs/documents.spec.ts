@@ -137,6 +137,27 @@ describe('job records in documents', () => {
     expect(fixture.logged).toContainEqual(expect.stringMatching(/^LockUnavailableError.*tick:a/));
   });
 
+  it.each(['missed', 'died'])(
+    'raise one alert for a %s run whose record was not acknowledged',
+    async (outcome) => {
+      const { apps } = fixture;
+      const survivor = await apps.start(fixture.job('a', DAILY), fixture.job('b', DAILY, { after: 'a' }));
+      const crashing = await apps.start(
+        fixture.job('a', DAILY, { work: () => sleep(survivor.clock, 55_000) }),
+      );
+      await fixture.until('03:00:00');
+      if (outcome === 'died') await apps.fire('a', crashing);
+      await apps.fire('b', survivor);
+      apps.cut(crashing);
+      documents.fault = (name) => (name.startsWith('jobs') ? 'lose-response' : undefined);
+      await fixture.until('03:01:00');
+      expect(fixture.alerts).toMatchObject([
+        { job: 'a', outcome },
+        { job: 'b', outcome: 'skipped' },
+      ]);
+    },
+  );
+
   it('start a requested run whose assignment was written but not acknowledged', async () => {
     const replica = await fixture.apps.start(fixture.job('a', '0 9 * * *'));
     let writes = 0;

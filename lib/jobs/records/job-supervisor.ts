@@ -9,7 +9,8 @@ import { outsideOfRuns } from '../run-scope.js';
 import { HEARTBEAT_MS } from './membership.js';
 import { dependencyStatus } from './dependency-status.js';
 import { retryAfter, type RunRecorder } from './run-recorder.js';
-import { TickAuditor, type AuditorHost } from './tick-auditor.js';
+import { DetectedFailures, type FailureHost } from './detected-failures.js';
+import { TickAuditor } from './tick-auditor.js';
 import { UnrecordedRuns, type UnrecordedRunsHost } from './unrecorded-runs.js';
 import { Backoff } from '../../common/backoff.js';
 
@@ -20,7 +21,7 @@ const MAX_LOGGED_WARNINGS = 100;
 /** A registration this soon after a removal was probably meant as an update. */
 const RECENT_REMOVAL_MS = 60_000;
 
-export interface SupervisorHost extends AuditorHost, UnrecordedRunsHost {
+export interface SupervisorHost extends FailureHost, UnrecordedRunsHost {
   unregister(job: string): void;
   /** Looks for timers that the scheduler has added. */
   observeTimers(): void;
@@ -32,6 +33,7 @@ export interface SupervisorHost extends AuditorHost, UnrecordedRunsHost {
  */
 export class JobSupervisor {
   private readonly auditor: TickAuditor;
+  private readonly failures: DetectedFailures;
   private readonly unrecorded: UnrecordedRuns;
   /** The last configuration warning of each job. */
   private readonly warnings = new WeakMap<JobDefinition, string | undefined>();
@@ -51,7 +53,8 @@ export class JobSupervisor {
     private readonly recorder: RunRecorder,
   ) {
     this.unrecorded = new UnrecordedRuns(host, recorder);
-    this.auditor = new TickAuditor(host, recorder, this.unrecorded);
+    this.failures = new DetectedFailures(host, recorder);
+    this.auditor = new TickAuditor(host, recorder, this.unrecorded, this.failures);
   }
 
   /** Brings the next poll forward if a finished or queued run makes another one due. */
@@ -158,6 +161,7 @@ export class JobSupervisor {
 
   private async supervise(job: JobDefinition): Promise<void> {
     const { logs, schedules } = this.recorder;
+    this.failures.confirm(job);
     await schedules.reconcile(job);
     this.checkConfiguration(job);
     for (const run of logs.job(job.name).data.runs) {
@@ -223,16 +227,14 @@ export class JobSupervisor {
     const isTakenOver = await this.unrecorded.isTakenOver(job, run);
     const retryInMs = run.cancelledBy === undefined && !isTakenOver ? retryAfter(job, run) : undefined;
     if (retryInMs !== undefined && (await this.isHeld(job.keyOf(run)))) return;
-    const state = await logs.add(job.name, {
+    const write = logs.add(job.name, {
       type: 'died',
       id: run.id,
       by: replica,
       ...(retryInMs !== undefined && { retryInMs }),
     });
-    if (isTakenOver) return;
-    const crashed = state.run(run.id);
-    if (retryInMs === undefined && crashed?.outcome === 'died' && crashed.foundBy === replica)
-      this.host.reportFailure(job, crashed);
+    if (isTakenOver || retryInMs !== undefined) await write;
+    else await this.failures.reportAfter(write, job, { id: run.id, outcome: 'died' });
   }
 
   private async isHeld(key: string): Promise<boolean> {
@@ -260,8 +262,8 @@ export class JobSupervisor {
     if (status === 'open') return;
     if (status === 'done') return void runner.work.run(() => this.recorder.runPending(job, order));
     const why = `It depends on ${after}, which did not complete.`;
-    const skipped = await this.recorder.drop(job, order, why);
-    if (skipped) this.host.reportFailure(job, skipped);
+    const write = this.recorder.drop(job, order, why);
+    await this.failures.reportAfter(write, job, { id: order.id, outcome: 'skipped' });
   }
 }
 

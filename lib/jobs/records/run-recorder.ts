@@ -183,10 +183,9 @@ export class RunRecorder {
     return assigned;
   }
 
-  /** Skips a pending run. Returns its record if this replica was the first to do so. */
-  async drop(job: JobDefinition, { id }: RunRequest, why: string): Promise<StoredRun | undefined> {
-    const run = (await this.write(job, { type: 'drop', id, why, replica: this.replica }))?.run(id);
-    return run?.outcome === 'skipped' && run.replica === this.replica ? run : undefined;
+  /** Skips a pending run. */
+  async drop(job: JobDefinition, { id }: RunRequest, why: string): Promise<void> {
+    await this.write(job, { type: 'drop', id, why, replica: this.replica });
   }
 
   /** Sends the buffered entries. */

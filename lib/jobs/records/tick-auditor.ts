@@ -7,9 +7,9 @@ import {
   runId,
   type Entry,
   type MissedTicks,
-  type StoredRun,
   type TimeRange,
 } from '../state/job-state.js';
+import type { DetectedFailures, FailureHost } from './detected-failures.js';
 import { accountOf, GRACE_MS, MAX_CATCH_UP, type TickAccount } from './missed-ticks.js';
 import type { RunRecorder } from './run-recorder.js';
 import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
@@ -18,20 +18,16 @@ import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
 const MAX_RUNS_WHILE_OPEN = RETAINED_RUNS / 2;
 const NO_TICKS: CheckedTicks = { missed: [], open: [] };
 
-export interface AuditorHost {
-  /** Reports a final failure, or a due tick without a run. */
-  reportFailure(job: JobDefinition, run: StoredRun): void;
-}
-
 /** Finds due ticks without a run, and catches them up or reports them. */
 export class TickAuditor {
   /** When a gap that may still grow was first seen. */
   private readonly gaps = new WeakMap<JobDefinition, number>();
 
   constructor(
-    private readonly host: AuditorHost,
+    private readonly host: FailureHost,
     private readonly recorder: RunRecorder,
     private readonly unrecorded: UnrecordedRuns,
+    private readonly failures: DetectedFailures,
   ) {}
 
   async audit(job: JobDefinition): Promise<void> {
@@ -55,7 +51,7 @@ export class TickAuditor {
   }
 
   private async advance(job: JobDefinition): Promise<void> {
-    const { logs, replica, schedules } = this.recorder;
+    const { logs, schedules } = this.recorder;
     const state = logs.job(job.name);
     const { accountedMs } = state.data;
     const account = this.accountOf(job, { afterMs: state.cursorMs, untilMs: this.nowMs });
@@ -73,17 +69,16 @@ export class TickAuditor {
     const misfire = open.length > 0 && laterRuns >= RETAINED_RUNS ? 'skip' : job.policy.misfire;
     const runs = misfire === 'skip' ? [] : missed.slice(misfire === 'last' ? -1 : -MAX_CATCH_UP);
     const lost = [...missed.slice(0, missed.length - runs.length), ...open].sort((a, b) => a - b);
-    const after = await logs.add(job.name, {
+    const write = logs.add(job.name, {
       // `accountedMs` always changes, so that only the first of several such entries applies
       ...this.cursorEntry(accountedMs, Math.max(account.toMs, accountedMs + 1), nextMs),
       ...summaryOf(lost, account),
       runs,
       ...(unrecordedMs !== undefined && { unrecordedMs }),
     });
-    const record = after.data.runs.find(
-      ({ tickMs, outcome }) => outcome === 'missed' && tickMs === lost.at(-1),
-    );
-    if (record?.foundBy === replica) this.host.reportFailure(job, record);
+    const lastMs = lost.at(-1);
+    if (lastMs === undefined) await write;
+    else await this.failures.reportAfter(write, job, { id: runId(job.name, lastMs), outcome: 'missed' });
   }
 
   /** Reports the ticks of a range that the cursor has passed over. They are not caught up. */
