@@ -26,11 +26,9 @@ const MAX_SAMPLED = 100;
 
 export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
 
-export function createQueueStore(
-  link: Extract<ServerLink, { kind: (typeof KINDS)[number] }>,
-  prefix: string,
-  listener: QueueListener,
-): QueueStore {
+export type QueueLink = Extract<ServerLink, { kind: (typeof KINDS)[number] }>;
+
+export function createQueueStore(link: QueueLink, prefix: string, listener: QueueListener): QueueStore {
   if (link.kind === 'memory') {
     const store = new MemoryQueueStore(link, prefix, listener);
     return link.intercept?.(store) ?? store;

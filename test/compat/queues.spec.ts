@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { createQueueStore } from '../../lib/queues/queue-runtime.js';
+import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import { Peer } from '../queues/store-suite.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
@@ -48,7 +48,11 @@ describe.each([
     const { backend } = await trial.start(backends[kind]());
     const ignore = (): void => undefined;
     const peer = new Peer(queue);
-    peer.store = createQueueStore(backend.link!(), name, { wake: ignore, wakeAll: ignore, deliver: ignore });
+    peer.store = createQueueStore(backend.link!() as QueueLink, name, {
+      wake: ignore,
+      wakeAll: ignore,
+      deliver: ignore,
+    });
     await peer.store.open?.();
     return peer;
   }

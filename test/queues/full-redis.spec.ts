@@ -1,6 +1,6 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
-import { createQueueStore } from '../../lib/queues/queue-runtime.js';
+import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Peer } from './store-suite.js';
@@ -16,7 +16,7 @@ it('drains a queue on a Redis at maxmemory, and refuses pushes', async () => {
   const { backend } = await trial.start(redis(server.url));
   const ignore = (): void => undefined;
   const peer = new Peer('full');
-  const store = (peer.store = createQueueStore(backend.link!(), 'test', {
+  const store = (peer.store = createQueueStore(backend.link!() as QueueLink, 'test', {
     wake: ignore,
     wakeAll: ignore,
     deliver: ignore,

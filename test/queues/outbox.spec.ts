@@ -4,7 +4,7 @@ import pg from 'pg';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import type { NewMessage, QueueTransaction } from '../../lib/queues/queue-store.js';
-import { createQueueStore } from '../../lib/queues/queue-runtime.js';
+import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { AS_MYSQL, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
@@ -73,7 +73,7 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     queue = `outbox-${++queues}`;
     peer = new Peer(queue);
     const ignore = (): void => undefined;
-    peer.store = createQueueStore(backend.link!(), 'test', {
+    peer.store = createQueueStore(backend.link!() as QueueLink, 'test', {
       wake: (name) => void peer.woken.push(name),
       wakeAll: ignore,
       deliver: ignore,

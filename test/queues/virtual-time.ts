@@ -7,7 +7,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore, QueueTransaction } from '../../lib/queues/queue-store.js';
 import { DIALECTS } from '../../lib/sql/dialect.js';
-import { createQueueStore } from '../../lib/queues/queue-runtime.js';
+import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { RedisLink, ServerLink, SqlLink } from '../../lib/spi/server-link.js';
@@ -24,7 +24,7 @@ end`;
 export class VirtualTimeStore {
   nowMs = Date.UTC(2020, 0);
   readonly store: QueueStore;
-  readonly link: ServerLink;
+  readonly link: QueueLink;
 
   /** @param real absent for the memory store */
   constructor(
@@ -33,7 +33,8 @@ export class VirtualTimeStore {
   ) {
     const now = (): number => this.nowMs;
     if (real?.kind === 'redis') this.link = withRedisTime(real, now);
-    else if (real && real.kind !== 'memory') this.link = { ...real, ask: askWithTime(real, now) };
+    else if (real?.kind === 'postgres' || real?.kind === 'mysql')
+      this.link = { ...real, ask: askWithTime(real, now) };
     else {
       const clock = { now, setTimer: systemClock.setTimer.bind(systemClock) };
       this.link = { kind: 'memory', clock, part: (_, make) => make() };
