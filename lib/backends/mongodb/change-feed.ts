@@ -85,9 +85,7 @@ export class ChangeFeed extends NotificationRouter {
     let failures = 0;
     while (!signal.aborted) {
       try {
-        const stream = (this.stream = this.connection.watch<Change>(this.pipeline(), {
-          maxAwaitTimeMS: AWAIT_MS,
-        }));
+        const stream = (this.stream = this.connection.watch<Change>(this.pipeline(), AWAIT_MS));
         let isOpen = false;
         stream.on('resumeTokenChanged', () => {
           if (isOpen) return;

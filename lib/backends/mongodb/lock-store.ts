@@ -15,7 +15,7 @@ import * as updates from './lock-updates.js';
 /** The number of claims per renewal or heartbeat command. */
 const BATCH = 500;
 /** The number of documents that one step of a listing examines, unused ones included. */
-const PAGE = 2_000;
+const PAGE = 5_000;
 /** The lowest key character, which excludes versioned documents, and one above the highest. */
 const FIRST = '-';
 const LAST = '\x7f';
@@ -122,18 +122,29 @@ export class LockStore implements AdminOperations {
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined, void> {
-    let from: object = { $gte: prefix || FIRST };
+    for await (const page of this.pages(prefix)) yield* [...page, undefined];
+  }
+
+  /** Finds the end of each page in the index first, so that the server can leave out the unused documents. */
+  async *pages(prefix: string): AsyncGenerator<LockSnapshot[], void> {
+    const what = 'list the locks';
+    const isUsed = { $or: [{ 'holders.0': { $exists: true } }, { 'queue.0': { $exists: true } }] };
+    const rest = { $gte: prefix || FIRST, $lt: prefix + LAST };
     for (;;) {
-      const page = await this.connection.aggregate<LockDocument>('list the locks', [
-        { $match: { _id: { ...from, $lt: prefix + LAST } } },
+      const [next] = await this.connection.aggregate<{ _id: string }>(what, [
+        { $match: { _id: rest } },
         { $sort: { _id: 1 } },
-        { $limit: PAGE },
+        { $skip: PAGE },
+        { $limit: 1 },
+        { $project: { _id: 1 } },
+      ]);
+      const page = await this.connection.aggregate<LockDocument>(what, [
+        { $match: { _id: { ...rest, ...(next && { $lt: next._id }) }, ...isUsed } },
         { $project: updates.CURRENT },
       ]);
-      yield* page.flatMap((lock) => snapshotOf(lock) ?? []);
-      if (page.length < PAGE) return;
-      from = { $gt: page.at(-1)?._id };
-      yield undefined;
+      yield page.flatMap((lock) => snapshotOf(lock) ?? []);
+      if (!next) return;
+      rest.$gte = next._id;
     }
   }
 

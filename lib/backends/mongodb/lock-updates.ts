@@ -47,9 +47,15 @@ export interface StepResults {
 const RETENTION_MS = 300_000;
 /** Bounds the document of a hot key. A late claim without its tombstone blocks the key for one TTL at worst. */
 const MAX_TOMBSTONES = 200;
+/** Above the longest heartbeat timeout plus `requestTimeout`. A later expiry means that the clock has stepped back. */
+const MAX_WAITER_TIMEOUT_MS = 35_000;
 
 /** The fields of `LockDocument`, for reads and for the first stage of an update. */
-export const CURRENT = { now: NOW, holders: unexpired('$holders', 'freeAt'), queue: unexpired('$queue') };
+export const CURRENT = {
+  now: NOW,
+  holders: unexpired('$holders', 'freeAt'),
+  queue: filter(unexpired('$queue'), { $lt: ['$$this.expiresAt', fromNow(MAX_WAITER_TIMEOUT_MS)] }),
+};
 
 const PURGE = {
   $set: { ...CURRENT, abandoned: unexpired('$abandoned'), notice: '', released: [], denied: [] },

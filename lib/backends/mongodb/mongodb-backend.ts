@@ -6,6 +6,7 @@ import type {
   BackendTraits,
   Claim,
   Grant,
+  KeySight,
   LockBackend,
   LockSnapshot,
   NodeHealth,
@@ -69,6 +70,15 @@ export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements 
 
   reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
     return this.execute('reserve fencing tokens', ({ store }) => store.reserve(claim, count));
+  }
+
+  async *keys(prefix: string): AsyncGenerator<readonly KeySight[]> {
+    try {
+      for await (const page of this.running.store.pages(prefix))
+        yield page.map(({ key, waiting }) => ({ key, isWaitedFor: waiting > 0 }));
+    } catch (error) {
+      throw this.errorOf('list the locks', error);
+    }
   }
 
   inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {

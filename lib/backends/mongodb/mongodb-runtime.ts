@@ -8,7 +8,7 @@ import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { busyOf, leaseOf } from './lock-document.js';
 import { LockStore } from './lock-store.js';
 
-/** Waiters are woken by the change feed or, where the server offers none, by the poller. */
+/** Waiters are woken by the change feed or, without one, by the poller. */
 export class MongodbRuntime implements QueueEntryHost {
   readonly store: LockStore;
   readonly feed: ChangeFeed | undefined;

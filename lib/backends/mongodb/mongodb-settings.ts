@@ -18,6 +18,8 @@ export interface MongodbLockSettings {
   readonly collection?: string;
   /** If false, startup creates no collection or index, and fails if the collection is missing. Default true. */
   readonly create?: boolean;
+  /** If false, waiters poll. Use it on a write-heavy replica set, where every write wakes the stream. Default true. */
+  readonly changeStream?: boolean;
   /** How long a key stays unavailable after a lease expires without a release. Default 0. */
   readonly lockDelay?: Duration;
   /** Time after which the driver and server give up on a request. Keep it above `callTimeout`. Default 5 s. */
@@ -35,6 +37,7 @@ export interface MongodbSettings {
   readonly database: string | undefined;
   readonly collection: string;
   readonly create: boolean;
+  readonly changeStream: boolean;
   readonly lockDelayMs: number;
   readonly requestTimeoutMs: number;
   readonly sideBySide: number;
@@ -46,6 +49,7 @@ const SETTINGS: ReadonlySet<string> = new Set([
   'database',
   'collection',
   'create',
+  'changeStream',
   'lockDelay',
   'requestTimeout',
 ]);
@@ -76,7 +80,8 @@ export function settingsOf(target: unknown, given: MongodbLockSettings = {}): Mo
     diagnostics,
     database: nameOf('database', given),
     collection: nameOf('collection', given) ?? 'interlock',
-    create: createOf(given),
+    create: flagOf('create', given),
+    changeStream: flagOf('changeStream', given),
     lockDelayMs: lockDelayMsOf(given),
     requestTimeoutMs,
     sideBySide: Math.max(1, Math.min(MAX_CONCURRENCY, poolSize - 1)),
@@ -86,12 +91,10 @@ export function settingsOf(target: unknown, given: MongodbLockSettings = {}): Mo
   };
 }
 
-function createOf({ create = true }: MongodbLockSettings): boolean {
-  const value = coerceBoolean(create);
+function flagOf(setting: 'create' | 'changeStream', given: MongodbLockSettings): boolean {
+  const value = coerceBoolean(given[setting] ?? true);
   if (typeof value === 'boolean') return value;
-  throw new LockConfigurationError(
-    `create is ${show(create)}; use true to create a missing collection, or false.`,
-  );
+  throw new LockConfigurationError(`${setting} is ${show(given[setting])}; use true or false.`);
 }
 
 function nameOf(setting: keyof typeof NAMES, given: MongodbLockSettings): string | undefined {

@@ -18,14 +18,14 @@ afterAll(() => server.stop());
 beforeEach(() => void (fixture = new MongodbFixture(server)));
 afterEach(() => fixture[Symbol.asyncDispose]());
 
-const openCursors = async () => (await server.admin({ serverStatus: 1 })).metrics.cursor.open.total;
+const openCursors = async () => (await server.admin({ serverStatus: 1 }))['metrics'].cursor.open.total;
 
 /** The waiter sends no heartbeats, so only a notification can wake it. */
 async function expectWakeup(backend: LockBackend, key = fixture.key): Promise<void> {
   const grant = await backend.claim(fixture.claim({ key }));
   const place = await backend.claim(fixture.claim({ key, queue: true }));
   assert(isGrant(grant) && !isGrant(place));
-  await server.collection().updateOne({ _id: key }, { $inc: { 'queue.0.expiresAt': 60_000 } });
+  await server.collection().updateOne({ _id: key }, { $set: { 'queue.0.expiresAt': Date.now() + 30_000 } });
   let isWoken = false;
   place.onHint(() => (isWoken = true));
 
@@ -53,7 +53,7 @@ describe('the MongoDB change stream', () => {
     await backend.start({ clock, identity: 'idle', doubt() {}, report() {} });
     try {
       await until(() => timers.mock.lastCall?.[1] === 900, 'the feed pauses', 20_000);
-      expect((await server.admin({ serverStatus: 1 })).metrics.cursor.open).toMatchObject({
+      expect((await server.admin({ serverStatus: 1 }))['metrics'].cursor.open).toMatchObject({
         total: 1,
         pinned: 0,
       });
@@ -62,6 +62,16 @@ describe('the MongoDB change stream', () => {
     } finally {
       await backend.stop();
     }
+  });
+
+  it('is replaced by polling with changeStream: false', async () => {
+    await until(async () => (await openCursors()) === 0, 'earlier cursors are closed', 20_000);
+    const { backend, reports } = await fixture.client({ changeStream: false });
+
+    await expectWakeup(backend);
+
+    expect([await openCursors(), reports]).toEqual([0, []]);
+    expect(() => mongodb(server.url, { changeStream: 'never' as never })).toThrow('changeStream is');
   });
 
   it('tells a holder of a force-release by another process', async () => {

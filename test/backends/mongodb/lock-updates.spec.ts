@@ -30,7 +30,7 @@ const change = ($set: object) => server.collection().updateOne({ _id: fixture.ke
 const times = <T>(length: number, work: (index: number) => Promise<T>) =>
   Promise.all(Array.from({ length }, (_, index) => work(index)));
 const commands = async (name: string) =>
-  (await server.admin({ serverStatus: 1 })).metrics.commands[name].total;
+  (await server.admin({ serverStatus: 1 }))['metrics'].commands[name].total;
 
 describe('MongoDB lock updates', () => {
   it('behave like the memory backend in random sequences of operations', async () => {
@@ -72,7 +72,9 @@ describe('MongoDB lock updates', () => {
       const result = await operations[name](on, claim).catch(({ message }) => message);
       // Queue entries must not expire on a slow machine.
       if (on === backend)
-        await server.collection().updateOne({ _id: claim.key }, { $inc: { 'queue.$[].expiresAt': 120_000 } });
+        await server
+          .collection()
+          .updateOne({ _id: claim.key }, { $set: { 'queue.$[].expiresAt': Date.now() + 30_000 } });
       const [lock] = await on.inspectAll!([claim.key]);
       return { result, ...lock, holders: lock?.holders.map(({ owner, state }) => [owner, state]) };
     };
@@ -189,6 +191,16 @@ describe('MongoDB lock updates', () => {
     expect((await hold(backend)).fence).toBe(BigInt(fence) + 1n);
   });
 
+  it('drop the queue entry of a dead waiter after the clock has stepped back', async () => {
+    const { backend } = await fixture.client();
+    const grant = await hold(backend);
+    await backend.claim(fixture.claim({ queue: true }));
+    await change({ 'queue.0.expiresAt': Date.now() + 3_600_000 });
+    await backend.release(grant);
+
+    expect(isGrant(await backend.claim(fixture.claim()))).toBe(true);
+  });
+
   it('bound the tombstones of a key', async () => {
     const { backend } = await fixture.client();
 
@@ -214,13 +226,18 @@ describe('MongoDB lock updates', () => {
     await server
       .collection()
       .insertMany(
-        Array.from({ length: 4_500 }, (_, index) => ({ _id: prefix + index, holders: [], queue: [] })),
+        Array.from({ length: 5_500 }, (_, index) => ({ _id: prefix + index, holders: [], queue: [] })),
       );
-    for (const name of ['0', 'z']) await hold(backend, { key: prefix + name });
+    // The second page starts with the 5,001st document.
+    const sorted = Array.from({ length: 5_500 }, (_, index) => prefix + index).toSorted();
+    const held = [0, 4_999, 5_000, 5_499].map((index) => sorted[index]!);
+    for (const key of held) await hold(backend, { key });
 
-    const keys = [];
+    const [keys, pages] = [[] as string[], [] as string[][]];
     for await (const lock of backend.list(prefix)) if (lock) keys.push(lock.key);
+    for await (const page of backend.keys!(prefix)) pages.push(page.map(({ key }) => key));
 
-    expect(keys).toEqual([`${prefix}0`, `${prefix}z`]);
+    expect(keys).toEqual(held);
+    expect(pages).toEqual([held.slice(0, 2), held.slice(2)]);
   });
 });

@@ -3,11 +3,11 @@ import { settledWithin, within } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { closedClient } from '../../shared/connection/closed-client.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
-import { isClosed, serversOf, type ChangeStream, type Database, type DriverClient } from './driver.js';
+import { acceptRestoredPrimary, isClosed, lacksPrimary, serversOf } from './driver-internals.js';
+import type { ChangeStream, Database, DriverClient } from './driver.js';
 import { failureOf, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
-import { acceptRestoredPrimary } from './stale-term.js';
 
-export type ReadConcern = 'local' | 'majority' | 'linearizable';
+export type ReadConcern = 'local' | 'linearizable';
 
 /** Overrides the client defaults that change where a request goes or how it is encoded. */
 const FIXED_OPTIONS = {
@@ -81,21 +81,21 @@ export class CommandRunner {
     );
   }
 
-  /** Overrides the client's `timeoutMS`, which can be shorter than the server's one-second wait for a change. */
-  watch<T>(pipeline: object[], options?: object): ChangeStream<T> {
+  /** Overrides the client's `timeoutMS`, which can be shorter than the server's wait for a change. */
+  watch<T>(pipeline: object[], maxAwaitTimeMS: number): ChangeStream<T> {
     return this.databaseOf(this.client())
       .collection(this.collection)
       .watch<T>(pipeline, {
         ...FIXED_OPTIONS,
         timeoutMS: this.settings.requestTimeoutMs + 1_000,
-        ...options,
+        maxAwaitTimeMS,
       });
   }
 
   /** Opens and closes a change stream, without waiting for a change. */
   probeChangeStream(): Promise<unknown> {
     return this.send(`watch ${this.namespace}`, 'none', () => {
-      const stream = this.watch([], { maxAwaitTimeMS: 1 });
+      const stream = this.watch([], 1);
       return stream.tryNext().finally(() => stream.close());
     });
   }
@@ -156,17 +156,7 @@ export class CommandRunner {
   }
 }
 
-function lacksPrimary(client: DriverClient): boolean {
-  return client.topology !== undefined && !serversOf(client).some(({ isWritable }) => isWritable);
-}
-
-function effectOf(command: object): Effect {
-  const { updates, deletes, documents } = command as Record<
-    string,
-    { multi?: boolean; limit?: number }[] | undefined
-  >;
-  const statements = updates ?? deletes ?? documents ?? [];
-  return statements.length > 1 || statements.some(({ multi, limit }) => multi === true || limit === 0)
-    ? 'many'
-    : 'one';
+/** Every command of the backend has a single statement. */
+function effectOf({ updates }: { updates?: { multi?: boolean }[] }): Effect {
+  return updates?.[0]?.multi ? 'many' : 'one';
 }

@@ -7,6 +7,7 @@ export interface ServerDescription {
   /** Such as `RSPrimary`, `Standalone`, `Mongos` or `Unknown`. */
   readonly type: string;
   readonly isWritable: boolean;
+  readonly maxWireVersion: number;
   readonly roundTripTime: number;
   readonly hosts: readonly string[];
   readonly passives: readonly string[];
@@ -27,13 +28,10 @@ export type TopologyListener = (event: {
   readonly newDescription: TopologyDescription;
 }) => void;
 
-export interface ChangeStream<T = unknown> extends AsyncIterable<T> {
+export interface ChangeStream<T = unknown> {
   readonly closed: boolean;
-  next(): Promise<T>;
   tryNext(): Promise<T | null>;
-  on(event: 'change', listener: (change: T) => void): unknown;
-  on(event: 'error', listener: (error: Error) => void): unknown;
-  on(event: 'init' | 'close' | 'end' | 'resumeTokenChanged', listener: () => void): unknown;
+  on(event: 'resumeTokenChanged', listener: () => void): unknown;
   close(): Promise<void>;
 }
 
@@ -54,10 +52,6 @@ export interface DriverClient {
     readonly maxPoolSize: number;
     readonly credentials?: { readonly source: string };
   };
-  /** Internal, but Mongoose depends on it too. Absent before `connect()` and after `close()`. */
-  readonly topology?: { readonly description: TopologyDescription };
-  /** Internal. */
-  readonly s?: { readonly hasBeenClosed?: boolean };
   connect(): Promise<unknown>;
   close(): Promise<void>;
   db(name?: string, options?: object): Database;
@@ -84,16 +78,7 @@ export interface ClientSource {
   open(): Promise<ClientHandle>;
 }
 
-/** The servers as the driver's monitors last saw them. */
-export function serversOf(client: DriverClient): ServerDescription[] {
-  return [...(client.topology?.description.servers.values() ?? [])];
-}
-
 /** @throws BackendError for a client of driver 3 or older, which has no parsed options */
 export function checkDriver(client: Partial<DriverClient>, name: 'mongodb' | 'mongoose'): void {
   if (!client.options?.hosts) throw unusableDriver(name, name === 'mongodb' ? '5' : '7');
-}
-
-export function isClosed(client: DriverClient): boolean {
-  return !client.topology && client.s?.hasBeenClosed === true;
 }

@@ -3,7 +3,8 @@ import type { Clock } from '../../../common/clock.js';
 import { within } from '../../../common/timeouts.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { CommandRunner } from './command-runner.js';
-import { serversOf, type ServerDescription } from './driver.js';
+import { serversOf } from './driver-internals.js';
+import type { ServerDescription } from './driver.js';
 import { textOf } from './mongodb-error.js';
 
 type Probe = Pick<NodeHealth, 'state' | 'latencyMs' | 'version' | 'error'>;

@@ -21,7 +21,7 @@ const CLOSE_WAIT_MS = 1_000;
 export class MongodbConnection {
   readonly collection: string;
   readonly isReplicated: boolean;
-  /** True if the topology, the user's privileges and the pool size allow a change stream. */
+  /** True if the settings, the topology, the user's privileges and the pool size allow a change stream. */
   readonly canWatch: boolean;
 
   private constructor(
@@ -57,7 +57,7 @@ export class MongodbConnection {
         () => monitor.client(),
         settings.database ?? database,
       );
-      const capabilities = await checkServer(runner, settings.create, (message) => {
+      const capabilities = await checkServer(runner, settings, (message) => {
         const warning = new BackendError(message, 'denied', { code: 'MONGODB_SETUP_RISK' });
         if (context.warn) context.warn(warning);
         else context.report(warning);
@@ -72,7 +72,7 @@ export class MongodbConnection {
   }
 
   /**
-   * Sends a write command once, and waits until a majority has journaled it.
+   * Sends a single-statement write command once, and waits until a majority has journaled it.
    *
    * @throws BackendError also for errors inside the reply; a duplicate key is `denied`, with `cause.code` 11000
    */
@@ -90,8 +90,8 @@ export class MongodbConnection {
   }
 
   /** The caller closes the stream and handles its errors, which are the driver's. */
-  watch<T>(pipeline: object[], options?: object): ChangeStream<T> {
-    return this.runner.watch(pipeline, options);
+  watch<T>(pipeline: object[], maxAwaitTimeMS: number): ChangeStream<T> {
+    return this.runner.watch(pipeline, maxAwaitTimeMS);
   }
 
   nodes(limitMs: number): Promise<NodeHealth[]> {

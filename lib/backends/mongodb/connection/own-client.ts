@@ -55,7 +55,7 @@ export function urlSource(
     serverSelectionTimeoutMS: Math.ceil(requestTimeoutMs / 2),
     connectTimeoutMS: requestTimeoutMs,
     waitQueueTimeoutMS: requestTimeoutMs,
-    // An idle change stream responds once per second.
+    // Leaves time for the server's own timeout error.
     socketTimeoutMS: requestTimeoutMs + 1_000,
     heartbeatFrequencyMS: 2_000,
     // Firewalls and load balancers drop idle connections silently.

@@ -1,8 +1,9 @@
 /** Verifies that the server, the collection and the user's privileges can support locks. */
 import { randomUUID } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
+import type { MongodbSettings } from '../mongodb-settings.js';
 import type { CommandRunner } from './command-runner.js';
-import { serversOf } from './driver.js';
+import { serversOf } from './driver-internals.js';
 import { failureOf, isRejection, isUnauthorized, textOf } from './mongodb-error.js';
 
 export interface Capabilities {
@@ -38,7 +39,11 @@ const LOOKALIKES = [
 ];
 
 /** @throws BackendError `denied` if only a change of configuration helps, otherwise `unknown`, which is retried */
-export async function checkServer(runner: CommandRunner, create: boolean, warn: Warn): Promise<Capabilities> {
+export async function checkServer(
+  runner: CommandRunner,
+  { create, changeStream }: MongodbSettings,
+  warn: Warn,
+): Promise<Capabilities> {
   try {
     const isReplicated = await checkTopology(runner, warn);
     if (!create) await requireCollection(runner);
@@ -47,7 +52,10 @@ export async function checkServer(runner: CommandRunner, create: boolean, warn: 
     await checkWrites(runner);
     if (create && !hasTtlIndex) await createTtlIndex(runner, warn);
     else if (hasTtlIndex === false) warn(missingIndex(runner, 'is missing'));
-    return { isReplicated, canWatch: isReplicated && (await checkChangeStream(runner, warn)) };
+    return {
+      isReplicated,
+      canWatch: changeStream && isReplicated && (await checkChangeStream(runner, warn)),
+    };
   } catch (error) {
     if (!(error instanceof BackendError) || error.isFinal) throw error;
     if (error.code.startsWith('MONGODB_') || isRejection(failureOf(error))) throw error;
@@ -173,14 +181,17 @@ async function checkWrites(runner: CommandRunner): Promise<void> {
 async function createTtlIndex(runner: CommandRunner, warn: Warn): Promise<void> {
   const { collection, namespace } = runner;
   const indexes = [{ key: { deleteAt: 1 }, name: 'deleteAt_1', expireAfterSeconds: 0 }];
-  try {
-    await runner.write(`create the TTL index of ${namespace}`, { createIndexes: collection, indexes });
-  } catch (error) {
-    const failure = failureOf(error);
-    // IndexOptionsConflict, IndexKeySpecsConflict
-    if (!isRejection(failure) && ![85, 86].includes(Number(failure.code))) throw error;
-    warn(missingIndex(runner, `cannot be created (${textOf(failure)})`));
-  }
+  // Since MongoDB 4.4 (wire version 9), a build waits for all members by default, even those that are down.
+  const hasQuorum = serversOf(runner.client()).some(
+    ({ type, maxWireVersion }) => type !== 'Standalone' && maxWireVersion >= 9,
+  );
+  const command = { createIndexes: collection, indexes, ...(hasQuorum && { commitQuorum: 'majority' }) };
+  // Locks work without the index, and on a large collection every attempt would time out.
+  await runner
+    .write(`create the TTL index of ${namespace}`, command)
+    .catch((error: Error) =>
+      warn(missingIndex(runner, `cannot be created (${textOf(error.cause ?? error)})`)),
+    );
 }
 
 function missingIndex({ collection, namespace }: CommandRunner, problem: string): string {

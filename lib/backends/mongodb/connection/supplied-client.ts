@@ -1,7 +1,8 @@
 /** Adapts an application's `MongoClient` or Mongoose connection. */
 import { LockConfigurationError } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import { checkDriver, isClosed, type ClientSource, type DriverClient } from './driver.js';
+import { isClosed } from './driver-internals.js';
+import { checkDriver, type ClientSource, type DriverClient } from './driver.js';
 
 /** A `MongoClient` of `mongodb` 5 or newer. */
 export interface MongodbClient {

@@ -1,3 +1,4 @@
+import { topologyOf } from './driver-internals.js';
 import type {
   ClientHandle,
   DriverClient,
@@ -21,7 +22,7 @@ export class TopologyMonitor {
   constructor(private readonly handle: ClientHandle) {
     this.followed = handle.current();
     this.followed.on(EVENT, this.onChange);
-    this.lastSeen = this.followed.topology?.description;
+    this.lastSeen = topologyOf(this.followed);
   }
 
   /** Returns the current client, and follows it if Mongoose has replaced the previous one. */

@@ -49,6 +49,20 @@ it('follows an election while the old primary is unresponsive, and revalidates t
   }
 }, 120_000);
 
+it('builds a missing TTL index while a secondary cannot finish it', async () => {
+  const collection = (await set.primary()).collection('unindexed');
+  await collection.insertOne({ _id: 'key', holders: [] });
+  const [secondary] = await set.secondaries();
+  const resume = await secondary!.failPoint('hangAfterStartingIndexBuild');
+  try {
+    await using connection = await open(set.url, { collection: 'unindexed' });
+    expect(connection.warnings).toEqual([]);
+    expect(await collection.indexExists('deleteAt_1')).toBe(true);
+  } finally {
+    await resume();
+  }
+}, 120_000);
+
 it('reports a lost secondary as spare, and no member as up without a majority', async () => {
   await using connection = await open(set.url);
   const summary = async (): Promise<string> =>

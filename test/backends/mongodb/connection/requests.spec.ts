@@ -42,18 +42,20 @@ describe('a user-supplied client', () => {
     await using connection = await open(client);
     const sent: CommandStartedEvent[] = [];
     client.on('commandStarted', (event) => sent.push(event));
-    const stream = connection.watch([], { maxAwaitTimeMS: 20 });
+    const stream = connection.watch([], 20);
     cleanups.push(() => stream.close());
     await stream.tryNext();
 
     expect(await increment(connection)).toBe(1);
-    expect(await connection.aggregate('read', [], 'majority')).toEqual([{ _id: 'counter', count: 1 }]);
-    expect(await stream.next()).toMatchObject({ fullDocument: { count: 1 } });
+    expect(await connection.aggregate('read', [])).toEqual([{ _id: 'counter', count: 1 }]);
+    let change: unknown;
+    await until(async () => (change = await stream.tryNext()) !== null, 'the change arrives');
+    expect(change).toMatchObject({ fullDocument: { count: 1 } });
     expect(sent.find(({ commandName }) => commandName === 'findAndModify')?.command).toMatchObject({
       writeConcern: { w: 'majority', j: true },
     });
     expect(sent.findLast(({ commandName }) => commandName === 'aggregate')?.command).toMatchObject({
-      readConcern: { level: 'majority' },
+      readConcern: { level: 'local' },
     });
     const beforeMs = Date.now();
     expect(await connection.serverTimeMs()).toBeGreaterThanOrEqual(beforeMs);
@@ -108,13 +110,14 @@ describe('Mongoose', () => {
 });
 
 describe('a failed write', () => {
-  it('is denied for a duplicate key, unless another statement may have been applied', async () => {
+  it('is denied for a duplicate key, unless other documents may have been changed', async () => {
     await using connection = await open(server.url);
-    const insert = (...ids: string[]): Promise<unknown> =>
-      connection.write('insert', { insert: 'interlock', documents: ids.map((id) => ({ _id: id })) });
-    await insert('a');
-    await expect(insert('a')).rejects.toMatchObject({ certainty: 'denied', cause: { code: 11_000 } });
-    expect(await errorOf(insert('b', 'a'))).toMatch(/^unknown/);
+    const insert = () => connection.write('insert', { insert: 'interlock', documents: [{ _id: 'a' }] });
+    await insert();
+    await expect(insert()).rejects.toMatchObject({ certainty: 'denied', cause: { code: 11_000 } });
+    await server.failPoint('failCommand', { failCommands: ['update'], errorCode: 14 }, { times: 1 });
+    const updates = [{ q: {}, u: { $set: { count: 1 } }, multi: true }];
+    expect(await errorOf(connection.write('update', { update: 'interlock', updates }))).toMatch(/^unknown/);
   });
 
   it.each([
@@ -157,6 +160,12 @@ describe('a failed write', () => {
     await until(() => connection.doubts.length > 0, 'leases are revalidated');
     expect(await increment(connection)).toBe(1);
   });
+});
+
+it('starts with a warning if building the TTL index takes too long', async () => {
+  await server.failPoint('failCommand', { failCommands: ['createIndexes'], errorCode: 50 }, { times: 1 });
+  await using connection = await open(server.url, { collection: 'large' });
+  expect(connection.warnings).toEqual([expect.stringContaining('createIndex(')]);
 });
 
 it('reports a primary that blocks writes as down', async () => {
