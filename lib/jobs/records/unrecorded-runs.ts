@@ -5,7 +5,7 @@ import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { JobDefinition } from '../registry/job-definition.js';
 import { replicaName, type StoredRun } from '../state/job-state.js';
 import { hasRecordingMarker } from '../ticks/claim-marker.js';
-import { tickKey } from '../ticks/tick-runner.js';
+import { tickKey } from '../ticks/tick-key.js';
 import { HEARTBEAT_MS } from './membership.js';
 import { GRACE_MS } from './missed-ticks.js';
 import type { RunRecorder } from './run-recorder.js';

@@ -7,7 +7,7 @@ import { methodName, type GuardedClass } from '../inventory/guarded-methods.js';
 import type { JobRegistry } from './job-registry.js';
 import { isSameSchedule, planOf } from '../ticks/job-plan.js';
 import type { JobDefinition } from './job-definition.js';
-import { tickKey } from '../ticks/tick-runner.js';
+import { tickKey } from '../ticks/tick-key.js';
 
 /** Shorter intervals are not recorded, because each run would cost two requests. */
 const MIN_RECORDED_INTERVAL_MS = 5_000;

@@ -7,7 +7,8 @@ import { planOf } from '../ticks/job-plan.js';
 import { checkSchedule, type JobSchedule } from './job-schedule.js';
 import type { JobDefinition } from './job-definition.js';
 import { currentRunScope, type CurrentJobRun } from '../run-scope.js';
-import { tickKey, type TickRunner } from '../ticks/tick-runner.js';
+import { tickKey } from '../ticks/tick-key.js';
+import type { TickRunner } from '../ticks/tick-runner.js';
 import { POLICY_OPTIONS, tickSettings, type OncePerTickOptions } from '../ticks/tick-settings.js';
 
 /** The options of `JobService.register`: a schedule, and the options of `@OncePerTick`. */

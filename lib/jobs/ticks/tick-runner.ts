@@ -12,6 +12,7 @@ import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { JobRegistry } from '../registry/job-registry.js';
 import type { RunRequest, JobPlan } from '../state/job-entry.js';
+import { tickKey } from './tick-key.js';
 import type { TickSettings } from './tick-settings.js';
 import { wallNowMs } from '../wall-clock.js';
 import { backoffMs } from '../../common/backoff.js';
@@ -302,19 +303,4 @@ function timeLeft({ settings }: TickCall, tickMs: number): number {
 /** Whether the request was rejected or never sent, so that it left nothing on the server. */
 function isDenied({ cause }: Error): boolean {
   return cause instanceof BackendError && cause.certainty === 'denied';
-}
-
-/**
- * Returns the lock key of a run, with a readable date. Retries, manual runs and dependent runs have their own keys; a
- * catch-up run uses that of its tick.
- */
-export function tickKey(
-  job: string,
-  tickMs: number | undefined,
-  order?: Pick<RunRequest, 'attempt' | 'cause'>,
-): string {
-  const tick = tickMs === undefined ? '' : `:${new Date(tickMs).toISOString().replace('.000', '')}`;
-  const { attempt = 1, cause } = order ?? {};
-  const own = cause === 'manual' || cause === 'after' ? `/${cause}` : '';
-  return `tick:${job}${tick}${attempt > 1 ? `/${attempt}` : own}`;
 }
