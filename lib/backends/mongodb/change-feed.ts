@@ -52,7 +52,9 @@ export class ChangeFeed extends NotificationRouter {
     await settledWithin(
       this.context.clock,
       WAIT_LIMIT_MS,
-      new Promise<void>((opened) => void this.run(opened)),
+      new Promise<void>((opened) => {
+        void this.run(opened);
+      }),
     );
   }
 

@@ -18,7 +18,10 @@ afterAll(() => server.stop());
 beforeEach(() => void (fixture = new MongodbFixture(server)));
 afterEach(() => fixture[Symbol.asyncDispose]());
 
-const openCursors = async () => (await server.admin({ serverStatus: 1 }))['metrics'].cursor.open.total;
+const cursors = async () =>
+  ((await server.admin({ serverStatus: 1 }))['metrics'] as { cursor: { open: { total: number } } }).cursor
+    .open;
+const openCursors = async () => (await cursors()).total;
 
 /** The waiter sends no heartbeats, so only a notification can wake it. */
 async function expectWakeup(backend: LockBackend, key = fixture.key): Promise<void> {
@@ -53,7 +56,7 @@ describe('the MongoDB change stream', () => {
     await backend.start({ clock, identity: 'idle', doubt() {}, report() {} });
     try {
       await until(() => timers.mock.lastCall?.[1] === 900, 'the feed pauses', 20_000);
-      expect((await server.admin({ serverStatus: 1 }))['metrics'].cursor.open).toMatchObject({
+      expect(await cursors()).toMatchObject({
         total: 1,
         pinned: 0,
       });

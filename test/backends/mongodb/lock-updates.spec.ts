@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import assert from 'node:assert/strict';
-import { memory } from 'nestjs-interlock';
+import { memory, type BackendError } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { isGrant, type Claim, type Grant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { MongodbFixture } from '../../support/backends/mongodb-fixture.js';
@@ -29,8 +29,11 @@ async function hold(backend: LockBackend, overrides: Partial<Claim> = {}): Promi
 const change = ($set: object) => server.collection().updateOne({ _id: fixture.key }, { $set });
 const times = <T>(length: number, work: (index: number) => Promise<T>) =>
   Promise.all(Array.from({ length }, (_, index) => work(index)));
-const commands = async (name: string) =>
-  (await server.admin({ serverStatus: 1 }))['metrics'].commands[name].total;
+
+async function commands(name: string): Promise<number> {
+  const { metrics } = await server.admin({ serverStatus: 1 });
+  return (metrics as { commands: Record<string, { total: number }> }).commands[name]!.total;
+}
 
 describe('MongoDB lock updates', () => {
   it('behave like the memory backend in random sequences of operations', async () => {
@@ -69,7 +72,7 @@ describe('MongoDB lock updates', () => {
       'evict',
     );
     const observe = async (on: LockBackend, name: keyof typeof operations, claim: Claim) => {
-      const result = await operations[name](on, claim).catch(({ message }) => message);
+      const result = await operations[name](on, claim).catch(({ message }: Error) => message);
       // Queue entries must not expire on a slow machine.
       if (on === backend)
         await server
@@ -118,7 +121,7 @@ describe('MongoDB lock updates', () => {
       backend.claim(fixture.claim()).then(isGrant),
       backend.release({ ...held, claim: fixture.claim() }),
       backend.release(held),
-      backend.claim(late).catch(({ certainty }) => certainty),
+      backend.claim(late).catch(({ certainty }: BackendError) => certainty),
       backend.claim(fixture.claim()).then(isGrant),
     ]);
 
