@@ -48,7 +48,7 @@ const RETENTION_MS = 300_000;
 /** Bounds the document of a hot key. A late claim without its tombstone blocks the key for one TTL at worst. */
 const MAX_TOMBSTONES = 200;
 /** Above the longest heartbeat timeout plus `requestTimeout`. A later expiry means that the clock has stepped back. */
-const MAX_WAITER_TIMEOUT_MS = 35_000;
+const MAX_WAITER_TIMEOUT_MS = 40_000;
 
 /** The fields of `LockDocument`, for reads and for the first stage of an update. */
 export const CURRENT = {
@@ -114,6 +114,15 @@ const WAKE = {
   },
 };
 
+/**
+ * Entries last 100 ms longer per waiter beyond the fifth, up to 4 s, and skip heartbeats for that long. Otherwise the
+ * heartbeats of a long queue would conflict with each other and with every handoff.
+ */
+function entryExpiry(timeoutMs: number): Expression {
+  const extraMs = { $multiply: [{ $subtract: [{ $size: '$queue' }, 5] }, 100] };
+  return { $add: [NOW, timeoutMs, { $min: [{ $max: [extraMs, 0] }, 4_000] }] };
+}
+
 /** Restarts a holder's lease. A request that was overtaken by a later one must not move its start back. */
 function restartedLease(ttlMs: Expression): object {
   const renewedAt = { $max: [NOW, '$$this.renewedAt'] };
@@ -149,7 +158,7 @@ export function acquire(claim: Claim, lockDelayMs: number, channel: string): Loc
     expiresAt: fromNow(ttlMs),
     freeAt: fromNow(ttlMs + lockDelayMs),
   };
-  const entry = { channel, expiresAt: fromNow(WAITER_TIMEOUT_MS) };
+  const entry = { channel, expiresAt: entryExpiry(WAITER_TIMEOUT_MS) };
 
   const renewed = { holders: changeWhere('$holders', isOwn, restartedLease(ttlMs)) };
   const granted = {
@@ -207,10 +216,14 @@ export function renew(claims: readonly Claim[], renewal: string): LockUpdate {
   };
 }
 
-/** Extends the queue entries that still exist. */
+/** Extends the queue entries that would expire within `timeoutMs`. */
 export function heartbeat(claims: readonly Claim[], timeoutMs: number): LockUpdate {
-  const queue = changeWhere(CURRENT.queue, { $gte: [indexIn(claims), 0] }, { expiresAt: fromNow(timeoutMs) });
-  return { query: { _id: keysOf(claims) }, update: [{ $set: { queue, notice: '', deleteAt: DELETE_AT } }] };
+  const isDue = { $and: [{ $gte: [indexIn(claims), 0] }, { $lt: ['$$this.expiresAt', fromNow(timeoutMs)] }] };
+  const queue = changeWhere(CURRENT.queue, isDue, { expiresAt: entryExpiry(timeoutMs) });
+  return {
+    query: { _id: keysOf(claims), $expr: some('$queue', isDue) },
+    update: [{ $set: { queue, notice: '', deleteAt: DELETE_AT } }],
+  };
 }
 
 /** Matches if the owner holds the key, and sets `fence` to the last reserved token. */

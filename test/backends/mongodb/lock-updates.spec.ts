@@ -204,6 +204,23 @@ describe('MongoDB lock updates', () => {
     expect(isGrant(await backend.claim(fixture.claim()))).toBe(true);
   });
 
+  it('let a waiter in a long queue skip heartbeats until its entry is about to expire', async () => {
+    const { backend } = await fixture.client();
+    await hold(backend);
+    const last = fixture.claim({ queue: true });
+    const expiry = async () => (await fixture.document())?.queue?.at(-1)?.expiresAt;
+    const startMs = Date.now();
+    await times(50, (index) => backend.claim(index === 49 ? last : fixture.claim({ queue: true })));
+    const before = (await expiry())!;
+    expect(before).toBeGreaterThanOrEqual(startMs + 5_000);
+
+    expect(await backend.stay!([last])).toEqual([false]);
+    expect(await expiry()).toBe(before);
+
+    await backend.stay!([last], 3_000);
+    expect(await expiry()).toBeGreaterThan(before);
+  });
+
   it('bound the tombstones of a key', async () => {
     const { backend } = await fixture.client();
 
