@@ -9,13 +9,14 @@ import {
   type OnApplicationShutdown,
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import mongoose, { Schema, type Connection } from 'mongoose';
 import { LockModule, LockService, type LockBackend } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { MongodbServer } from '../../support/servers/mongodb-server.js';
 
 const TIMEOUTS = { callTimeout: '5s', wait: '30s', ttl: '10m' } as const;
-const CONNECTION = 'DatabaseConnection';
+const CONNECTION = getConnectionToken();
 
 let server: MongodbServer;
 let connection: Connection;
@@ -47,16 +48,7 @@ afterEach(async () => {
 });
 
 describe('shutdown', () => {
-  /** Has the name, scope and shutdown hook of the module in `@nestjs/mongoose`. */
-  @Global()
-  @Module({ providers: [{ provide: CONNECTION, useFactory: () => connection }], exports: [CONNECTION] })
-  class MongooseCoreModule implements OnApplicationShutdown {
-    constructor(@Inject(CONNECTION) private readonly owned: Connection) {}
-
-    onApplicationShutdown(): Promise<void> {
-      return this.owned.close();
-    }
-  }
+  const mongooseModule = MongooseModule.forRootAsync({ useFactory: () => ({ uri: server.url }) });
 
   @Global()
   @Module({})
@@ -74,9 +66,9 @@ describe('shutdown', () => {
   });
 
   it.each<[string, NonNullable<ModuleMetadata['imports']>]>([
-    ['after the lock module', [lockModule, MongooseCoreModule]],
-    ['before a worker', [MongooseCoreModule, WorkerModule, lockModule]],
-    ['after a worker', [WorkerModule, MongooseCoreModule, lockModule]],
+    ['after the lock module', [lockModule, mongooseModule]],
+    ['before a worker', [mongooseModule, WorkerModule, lockModule]],
+    ['after a worker', [WorkerModule, mongooseModule, lockModule]],
   ])('releases the locks and then closes Mongoose, imported %s', async (_, imports) => {
     @Module({ imports })
     class AppModule {}
@@ -86,7 +78,7 @@ describe('shutdown', () => {
     await app.close();
 
     expect((await (await start()).inspect('held'))?.holders.length).toBeUndefined();
-    expect(connection.readyState).toBe(mongoose.ConnectionStates.disconnected);
+    expect(app.get<Connection>(CONNECTION).readyState).toBe(mongoose.ConnectionStates.disconnected);
   });
 
   it('warns once if a closed connection prevents the release of held locks', async () => {
