@@ -4,6 +4,9 @@ import { candidateKeys } from '../common/key.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import { serializable } from '../common/serializable.js';
 
+/** The console pauses after each page, so a page must hold more than one key. */
+const STEPS_PER_PAGE = 100;
+
 /** Inspects, lists and force-releases the locks on the server, regardless of their holder. */
 export class ServerLocks {
   /** @param evicted called for each key that was, or may have been, evicted */
@@ -35,7 +38,8 @@ export class ServerLocks {
     const { backend } = this;
     const namespace = `${this.prefix}:`;
     const start = namespace + prefix;
-    for await (const page of this.scan(() => backend.keys?.(start) ?? keyPagesOf(backend.list(start))))
+    const keys = backend.keys?.bind(backend, start);
+    for await (const page of keys ? this.scan(keys) : keyPagesOf(this.scan(() => backend.list(start))))
       yield page.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
   }
 
@@ -90,8 +94,13 @@ export class ServerLocks {
 async function* keyPagesOf(
   list: AsyncIterable<LockSnapshot | undefined>,
 ): AsyncGenerator<readonly KeySight[], void, undefined> {
-  for await (const snapshot of list)
-    yield snapshot ? [{ key: snapshot.key, isWaitedFor: snapshot.waiting > 0 }] : [];
+  const page: KeySight[] = [];
+  let steps = 0;
+  for await (const snapshot of list) {
+    if (snapshot) page.push({ key: snapshot.key, isWaitedFor: snapshot.waiting > 0 });
+    if (++steps % STEPS_PER_PAGE === 0) yield page.splice(0);
+  }
+  if (page.length > 0) yield page;
 }
 
 /** Turns a third-party backend's synchronous throw or invalid iterable into a rejection of `next()`. */

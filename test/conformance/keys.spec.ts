@@ -87,3 +87,14 @@ describe.each(Object.keys(TOPOLOGIES))('very many locks on %s', (name) => {
     await shared.release();
   });
 });
+
+it('pages the keys of a backend that can only list locks one by one', async () => {
+  const locks = new Locks(Object.assign(memory(), { keys: undefined }), {});
+  await Promise.all(Array.from({ length: 250 }, (_, index) => locks.acquire(`seat:${index}`)));
+
+  const sizes: number[] = [];
+  for await (const page of locks.onServer.keys('')) sizes.push(page.length);
+  await locks.stop();
+
+  expect(sizes).toEqual([100, 100, 50]);
+});
