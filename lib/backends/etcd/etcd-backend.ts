@@ -1,5 +1,5 @@
 /** The `LockBackend` for etcd. */
-import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
+import { ConnectedBackend, type AdminOperations } from '../shared/connected-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
@@ -32,7 +32,7 @@ const HEALTH_TIMEOUT_MS = 1_000;
 const tombstones = new OwnerTombstones();
 
 /** Stores one entry per holder or waiter, in leases that expire when the process dies. */
-export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBackend {
+export class EtcdBackend extends ConnectedBackend<EtcdRuntime> implements LockBackend {
   readonly traits: BackendTraits = {
     name: 'etcd',
     modes: ['exclusive', 'shared', 'permits'],

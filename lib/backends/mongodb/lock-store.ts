@@ -6,7 +6,7 @@ import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { Claim, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
-import type { AdminOperations } from '../shared/consensus-backend.js';
+import type { AdminOperations } from '../shared/connected-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { blockedPosition, leaseOf, snapshotOf, type LockDocument } from './lock-document.js';

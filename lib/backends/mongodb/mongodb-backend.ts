@@ -13,7 +13,7 @@ import type {
   Place,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
+import { ConnectedBackend, type AdminOperations } from '../shared/connected-backend.js';
 import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
 import { MongodbConnection } from './connection/mongodb-connection.js';
 import { MongodbDocuments } from './mongodb-documents.js';
@@ -24,7 +24,7 @@ const POLL_MS = 300;
 const MAX_POLL_MS = 1_200;
 const HEALTH_LIMIT_MS = 1_000;
 
-export class MongodbBackend extends ConsensusBackend<MongodbRuntime> implements LockBackend {
+export class MongodbBackend extends ConnectedBackend<MongodbRuntime> implements LockBackend {
   readonly traits: BackendTraits;
   private address: string | undefined;
 

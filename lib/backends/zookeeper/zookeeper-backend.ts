@@ -1,5 +1,5 @@
 /** The `LockBackend` for ZooKeeper. */
-import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
+import { ConnectedBackend, type AdminOperations } from '../shared/connected-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { DocumentLink } from '../../spi/document-link.js';
 import { systemClock } from '../../common/clock.js';
@@ -51,7 +51,7 @@ const SIMPLE: BackendTraits = {
 const tombstones = new OwnerTombstones();
 
 /** Stores one node per holder or waiter, in sessions that expire when the process dies. */
-export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements LockBackend {
+export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements LockBackend {
   readonly traits: BackendTraits;
   private readonly where: { readonly servers: string; readonly folder: string };
 

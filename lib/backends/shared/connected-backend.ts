@@ -14,7 +14,7 @@ export interface AdminOperations {
 }
 
 /** The first service to start opens the runtime, and the last one to stop closes it. */
-export abstract class ConsensusBackend<Runtime> {
+export abstract class ConnectedBackend<Runtime> {
   protected readonly users: BackendUsers;
   protected runtime: Runtime | undefined;
   private connection: Lazy<Runtime> | undefined;
