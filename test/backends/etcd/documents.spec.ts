@@ -281,7 +281,8 @@ describe('a cluster that was never compacted', () => {
       return { ...(await call.apply(this, args)), dbSizeInUse: String(2 ** 30 + 1) };
     });
 
-    const write = () => documents.compareAndSet(randomUUID(), undefined, 'text').catch(({ code }) => code);
+    const write = () =>
+      documents.compareAndSet(randomUUID(), undefined, 'text').catch(({ code }: { code: string }) => code);
     await until(async () => (await write()) === 'ETCD_HISTORY_TOO_LARGE', 'a denied write', 10_000);
 
     expect(await backends[0]!.claim(new EtcdFixture(uncompacted).claim())).toHaveProperty('fence');
