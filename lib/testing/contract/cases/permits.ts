@@ -107,7 +107,8 @@ async function enforcesLimitUnderContention(t: ContractFixture): Promise<void> {
     const grant = await t.acquire(take(t, permits, 5, { queue: true }), backend);
     inside += permits;
     most = Math.max(most, inside);
-    await t.sleep(2);
+    // Longer until an overlap is seen, because a slow server spaces its grants.
+    await t.sleep(most > 3 ? 2 : 50);
     inside -= permits;
     await backend.release(grant);
   };

@@ -102,7 +102,8 @@ async function neitherStarves(t: ContractFixture): Promise<void> {
         'a writer must be the only holder',
       );
       together = Math.max(together, inside.readers);
-      await t.sleep(2);
+      // Longer until an overlap is seen, because a slow server spaces its grants.
+      await t.sleep(together > 1 ? 2 : 50);
       inside[who]--;
       await backend.release(grant);
     }
