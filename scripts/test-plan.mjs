@@ -27,8 +27,8 @@ const isExhaustive = matcher(
   'test/conformance/{mysql,postgres,redlock,zookeeper,etcd,mongodb}-locks*',
   'test/conformance/node-redis-{cluster,sentinel}',
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
-  'test/latches/stores/mongodb-replica-set',
-  'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
+  'test/latches/stores/{mongodb-replica-set,zookeeper}',
+  'test/conformance/{etcd-cluster,mongodb-replica-set,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay,mongodb-lock-delay}',
   'test/console/page/accessibility',
   'test/backends/redis/{failover-*,node-redis-cluster}',
@@ -53,6 +53,7 @@ const needsTwoWorkers = matcher('test/{bench,sample,faults/simulator}/*');
 const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
   'test/leadership/processes',
+  'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
 );
 

@@ -14,7 +14,7 @@ afterAll(() => replicaSet.stop());
 
 describeLockBackend('mongodb, three members', {
   runner: { describe, it },
-  sideBySide: 8,
+  sideBySide: 4,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],

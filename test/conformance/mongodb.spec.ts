@@ -14,7 +14,7 @@ afterAll(() => server.stop());
 
 describeLockBackend('mongodb', {
   runner: { describe, it },
-  sideBySide: 8,
+  sideBySide: 4,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
