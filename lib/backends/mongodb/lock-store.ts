@@ -8,6 +8,7 @@ import { settledWithin } from '../../common/timeouts.js';
 import type { Claim, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
 import type { AdminOperations } from '../shared/connected-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
+import type { ReadConcern } from './connection/command-runner.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { blockedPosition, leaseOf, snapshotOf, type LockDocument } from './lock-document.js';
 import * as updates from './lock-updates.js';
@@ -58,10 +59,10 @@ export class LockStore implements AdminOperations {
       const what = 'renew leases';
       const id = randomUUID();
       const matched = await this.updateMany(what, updates.renew(claims, id));
-      if (matched === claims.length || matched === 0)
-        return claims.map(() => (matched > 0 ? 'renewed' : 'gone'));
-      // The server only counts documents, so the leases must be read.
-      const locks = await this.read(what, claims);
+      if (matched === claims.length) return claims.map(() => 'renewed');
+      // The server only counts documents, so the leases must be read. Even a deposed primary acknowledges an update
+      // that matches nothing, but it cannot serve a linearizable read.
+      const locks = await this.read(what, claims, 'linearizable');
       return claims.map(({ owner }, index) => {
         const lock = locks[index];
         const lease = lock && leaseOf(lock, owner);
@@ -179,10 +180,11 @@ export class LockStore implements AdminOperations {
   private async read(
     what: string,
     wanted: readonly { key: string }[],
+    concern: ReadConcern = 'local',
   ): Promise<(LockDocument | undefined)[]> {
     const keys = wanted.map(({ key }) => key);
     const pipeline = [{ $match: { _id: { $in: keys } } }, { $project: updates.CURRENT }];
-    const locks = await this.connection.aggregate<LockDocument>(what, pipeline, 'local');
+    const locks = await this.connection.aggregate<LockDocument>(what, pipeline, concern);
     const byKey = new Map(locks.map((lock) => [lock._id, lock]));
     return keys.map((key) => byKey.get(key));
   }
