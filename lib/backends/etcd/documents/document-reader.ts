@@ -1,4 +1,5 @@
 /** Reads documents in batches, without transferring the texts that the caller already has. */
+import { chunksOf } from '../../../common/chunks.js';
 import type { DocumentRequest, VersionedDocument } from '../../../spi/document-link.js';
 import type { EtcdClient } from '../client/etcd-client.js';
 import type { KeyValue, Operation, TxnResponse } from '../client/messages.js';
@@ -30,8 +31,8 @@ export class DocumentReader {
       key: prefix + name,
     }));
     const documents = new Map<Lookup, VersionedDocument>();
-    for (let at = 0; at < lookups.length; at += MAX_IN_FLIGHT)
-      await this.batcher.run(lookups.slice(at, at + MAX_IN_FLIGHT), async (batch) => {
+    for (const chunk of chunksOf(lookups, MAX_IN_FLIGHT))
+      await this.batcher.run(chunk, async (batch) => {
         const fetched = await this.fetchChanged(batch);
         for (const lookup of batch) {
           const stored = fetched.get(lookup);

@@ -1,3 +1,4 @@
+import { evictOldest } from '../../../common/evict-oldest.js';
 import type { DocumentCollection } from '../../../spi/document-link.js';
 
 /** Bounds the memory for documents that are no longer read, such as those of removed jobs. */
@@ -45,7 +46,7 @@ export class DocumentCache<T> {
   set(name: string, document: CachedDocument<T> | undefined): void {
     this.cached.delete(name);
     if (document) this.cached.set(name, document);
-    if (this.cached.size > MAX_CACHED) this.cached.delete(this.cached.keys().next().value ?? name);
+    evictOldest(this.cached, MAX_CACHED);
   }
 
   retainOnly(names: ReadonlySet<string>): void {

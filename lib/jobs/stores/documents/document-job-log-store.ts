@@ -1,3 +1,4 @@
+import { chunksOf } from '../../../common/chunks.js';
 import type { DocumentLink } from '../../../spi/document-link.js';
 import {
   REPLICA_LOG,
@@ -48,10 +49,7 @@ export class DocumentJobLogStore implements JobLogStore {
   }
 
   async split(wanted: readonly LogPosition[] | 'all'): Promise<LogPosition[][]> {
-    const positions = await this.resolve(wanted);
-    return Array.from({ length: Math.ceil(positions.length / MAX_LOGS_PER_READ) }, (_, index) =>
-      positions.slice(index * MAX_LOGS_PER_READ, (index + 1) * MAX_LOGS_PER_READ),
-    );
+    return chunksOf(await this.resolve(wanted), MAX_LOGS_PER_READ);
   }
 
   close(): Promise<void> {
