@@ -1,7 +1,8 @@
-/** Expands the `{{…}}` placeholders in the SQL files of queues. */
+/** The placeholders in the SQL files of queues. */
 import { DIALECTS, type SqlKind } from '../../dialect.js';
 import { BY_INDEX } from '../../postgres/planner-settings.js';
 import { presence } from '../../postgres/presence.js';
+import { expandPlaceholders, type SqlMacros } from '../placeholders.js';
 import { NEVER, PRIORITY, TIMED_OUT } from './tables.js';
 
 const CONSTANTS: Readonly<Record<string, string>> = {
@@ -15,8 +16,7 @@ const CONSTANTS: Readonly<Record<string, string>> = {
 /** Half the distance between priorities. */
 const HALF_STEP = BigInt(PRIORITY) / 2n;
 
-/** Expressions, where a stored function would cost a call per row and on MySQL need further privileges. */
-const MACROS: Readonly<Record<string, (...args: string[]) => string>> = {
+const MACROS: SqlMacros = {
   /** The time at which a message of a FIFO queue was enqueued: its place without the priority. */
   time_of: (place) => `MOD(${place} + 2 * ${PRIORITY}, ${PRIORITY})`,
   /** The shelf of deliverable messages for the priority of a place. */
@@ -39,10 +39,5 @@ const MACROS: Readonly<Record<string, (...args: string[]) => string>> = {
  * @param names the qualified names of the tables and routines
  */
 export function expand(template: string, kind: SqlKind, names: Readonly<Record<string, string>>): string {
-  const values: Readonly<Record<string, string>> = { ...CONSTANTS, ...names, now: DIALECTS[kind].nowUs };
-  return template.replaceAll(/\{\{(\w+)(?:\((.*?)\))?\}\}/g, (placeholder, name: string, args?: string) => {
-    const text = args === undefined ? values[name] : MACROS[name]?.(...args.split(', '));
-    if (text === undefined) throw new Error(`Unknown SQL placeholder ${placeholder}`);
-    return text;
-  });
+  return expandPlaceholders(template, { ...CONSTANTS, ...names, now: DIALECTS[kind].nowUs }, MACROS);
 }
