@@ -156,7 +156,7 @@ describe.each(
       const { store } = peer;
       // The queue routines have not changed since the newest release.
       if (release === NEWEST) expect(store.warning).toBeUndefined();
-      else expect(store.warning).toMatch(/schema is outdated.*CREATE.*queue_step_v3/s);
+      else expect(store.warning).toMatch(/schema is outdated.*nestjs-interlock sql \w+ .*--name unmigrated/s);
       await peer.push('2', { key: 'k', metadata });
       const first = await peer.take();
       expect(await peer.keep(first!, 60_000)).toBe('renewed');

@@ -1,3 +1,5 @@
+import { PassThrough, Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import pg from 'pg';
@@ -5,6 +7,7 @@ import { LockService, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { QueueService } from 'nestjs-interlock/queues';
+import { runCommandLine } from '../../lib/cli/run.js';
 import { failure } from '../support/failure.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
@@ -55,14 +58,26 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
     expect(await replicas[0]?.inspect('start')).toMatchObject({ waiting: 6 });
   });
 
-  it('print the DDL if their tables are missing and may not be created', async () => {
+  it('name the command that prints the DDL if their tables are missing and may not be created', async () => {
     const locks = new LockService(backend(server.url, { name: 'migrated' }));
     await locks.start();
     await locks.stop();
     const { message } = (await failure(
       replica(backend(server.url, { name: 'migrated', create: false })),
     )) as Error;
-    const [, script = ''] = /If a table or routine is missing, run this: (.*)$/s.exec(message) ?? [];
+    const [, command = ''] =
+      /is missing, run the output of `npx nestjs-interlock (.*)`\.$/.exec(message) ?? [];
+    expect(message.length).toBeLessThan(1_000);
+    const output = new PassThrough();
+    const printed = text(output);
+    await runCommandLine(command.split(' '), {
+      input: Readable.from([]),
+      output,
+      notes: output,
+      environment: {},
+    });
+    output.end();
+    const script = await printed;
     // in the syntax of the command-line clients
     const statements = script.includes('DELIMITER')
       ? script.replace(/DELIMITER \S+/g, '').split('//')

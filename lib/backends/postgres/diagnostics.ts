@@ -8,6 +8,7 @@ import { differenceOf } from './migration.js';
 import { type PostgresClient, rowsOf } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames } from './postgres-names.js';
+import { describeChanges, migrationAdvice } from './skipped-changes.js';
 import { pendingChanges, type TableChange } from './table-changes.js';
 
 type TableLocation = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
@@ -49,9 +50,10 @@ export function warningsAt(url: string, given: TableLocation): Promise<readonly 
       warnings.push(
         `${hidden} connections of other users could not be inspected and may retain old row versions: GRANT pg_read_all_stats TO this user`,
       );
-    if ((await changesOf(client, where)).length > 0)
+    const changes = await changesOf(client, where);
+    if (changes.length > 0)
       warnings.push(
-        'the tables use the slower layout of an older release: run the output of `nestjs-interlock sql postgres --url …`',
+        `${describeChanges(changes)}: ${migrationAdvice(postgresNames(where.schema, where.name), changes)}`,
       );
     const [orm] = await rowsOf(
       client,

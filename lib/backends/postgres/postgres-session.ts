@@ -42,7 +42,8 @@ import { isConflict, isLostStatement, NotCommitted, refusalOf } from './postgres
 import { namedIn, type PostgresNames } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { keepsSession } from './pooler.js';
-import { checkDatabase, START_LIMIT_MS } from './start-check.js';
+import { SkippedChanges } from './skipped-changes.js';
+import { checkDatabase, retryChanges, START_LIMIT_MS } from './start-check.js';
 import { splitReply } from './reply-notifications.js';
 import { RowVersionMonitor } from './row-version-monitor.js';
 import {
@@ -92,6 +93,7 @@ export class PostgresSession implements SqlSession {
   private prepares = true;
   private readonly withRetries: RetryingCall;
   private readonly rows: RowVersionMonitor;
+  private readonly skippedChanges: SkippedChanges;
   /** Only if every connection has a row lock timeout. */
   fastPath: FastPath | undefined;
   private subscription: PostgresSubscription | undefined;
@@ -121,6 +123,11 @@ export class PostgresSession implements SqlSession {
       pageOf: async (key) => (await this.send(page, [key]))[0],
       anchor: (key) => this.send(anchor, [key]),
     });
+    const retry = (): ReturnType<typeof retryChanges> =>
+      connections.using((connection) =>
+        within(context.clock, START_LIMIT_MS, retryChanges(connection, this.names)),
+      );
+    this.skippedChanges = new SkippedChanges(context, settings.create ? retry : undefined);
   }
 
   static async open(
@@ -253,6 +260,7 @@ export class PostgresSession implements SqlSession {
   async close(): Promise<void> {
     this.isClosed = true;
     this.hints.forgetAll();
+    this.skippedChanges.close();
     await settledWithin(this.clock, FLUSH_LIMIT_MS, this.notifier.flush());
     this.subscription?.close();
     await this.connections.close();
@@ -261,8 +269,9 @@ export class PostgresSession implements SqlSession {
   private async begin(source: Source): Promise<void> {
     const { connections, settings } = this;
     const pooled = await connections.using(async (connection) => {
-      const { relayed, names } = await checkDatabase(connection, this.server, settings);
+      const { relayed, names, skipped } = await checkDatabase(connection, this.server, settings);
       if (names.isPrevious) reportWarning(this.context, previousRoutinesWarning(this.server));
+      this.skippedChanges.report(this.server, names, skipped);
       const exposure = await exposureWarning(connection, settings.names);
       if (exposure) reportWarning(this.context, exposure);
       if (source.fallbackPin) await pinLocation(connection, settings.names, source.fallbackPin);

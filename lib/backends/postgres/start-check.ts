@@ -30,6 +30,8 @@ export interface ConnectionTraits {
   readonly relayed: boolean;
   /** The functions to call. */
   readonly names: PostgresNames;
+  /** The table changes that remain pending. Locks are exclusive without them. */
+  readonly skipped: readonly TableChange[];
 }
 
 /**
@@ -80,7 +82,7 @@ async function checkVersion(
       'denied',
       'SQL_TABLES_MISSING',
     );
-  const isNeeded = state.due.some((upgradeTables) => upgradeTables.isNeeded);
+  const isNeeded = state.due.some(isColumn);
   try {
     if (!state.complete) await createSchema(connection, names);
     else if (create && state.due.some(({ isOurs }) => isOurs))
@@ -89,8 +91,9 @@ async function checkVersion(
     if (!isBusy(error)) throw error;
     refuse(`its tables must be altered for this release, but ${messageOf(error)}`, 'unknown');
   }
-  const left = isNeeded ? (await readState(connection, names)).due : [];
-  const lack = left.find((upgradeTables) => upgradeTables.isNeeded);
+  const isCurrent = state.complete && state.due.length === 0;
+  const skipped = isCurrent ? [] : (await readState(connection, names)).due;
+  const lack = skipped.find(isColumn);
   if (lack)
     refuse(
       `the table ${lack.table} is from an older release and lacks a column: have its owner, "${lack.owner}", run the migration, or this: ${lack.sql}`,
@@ -106,8 +109,22 @@ async function checkVersion(
     );
   return {
     names,
+    skipped,
     relayed: typeof connection.processID === 'number' && connection.processID !== state.process,
   };
+}
+
+/** Makes another attempt at the changes that startup skipped, and returns those that remain. */
+export async function retryChanges(
+  connection: PostgresConnection,
+  names: PostgresNames,
+): Promise<readonly TableChange[]> {
+  await upgradeTables(connection, names, false);
+  return (await readState(connection, names)).due;
+}
+
+function isColumn({ purpose }: TableChange): boolean {
+  return purpose === 'column';
 }
 
 async function readState(connection: PostgresConnection, names: PostgresNames): Promise<DatabaseState> {

@@ -2,12 +2,12 @@
 import { SET_BY_INDEX } from './planner-settings.js';
 
 /** Shorter than the caller's timeout, so that a blocked request has a known outcome. */
-const LIMIT_MS = 800;
+export const LOCK_TIMEOUT_MS = 800;
 
 /** For a function body. Keeps a user-defined timeout. */
 export const LOCK_TIMEOUT = `
   IF current_setting('lock_timeout') = '0' THEN
-    PERFORM set_config('lock_timeout', '${LIMIT_MS}', true);
+    PERFORM set_config('lock_timeout', '${LOCK_TIMEOUT_MS}', true);
   END IF;`;
 
 /**
@@ -19,11 +19,11 @@ export const SHORT_LOCK_TIMEOUT = `
 
 /** A FROM clause that applies the settings before a single-row SELECT is evaluated, on unconfigured connections. */
 export const WITH_LOCK_TIMEOUT = `FROM (
-  SELECT CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LIMIT_MS}', true) END, ${SET_BY_INDEX}
+  SELECT CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LOCK_TIMEOUT_MS}', true) END, ${SET_BY_INDEX}
 ) AS limited`;
 
 /** For the rest of a transaction. Overrides a user-defined timeout. */
-export const SET_LOCAL_LOCK_TIMEOUT = `SET LOCAL lock_timeout = '${LIMIT_MS}ms'`;
+export const SET_LOCAL_LOCK_TIMEOUT = `SET LOCAL lock_timeout = '${LOCK_TIMEOUT_MS}ms'`;
 
 /** For a whole session. */
-export const SET_LOCK_TIMEOUT = `SET lock_timeout = '${LIMIT_MS}ms'`;
+export const SET_LOCK_TIMEOUT = `SET lock_timeout = '${LOCK_TIMEOUT_MS}ms'`;

@@ -1,6 +1,7 @@
 /** Creates the missing tables and routines of a feature and verifies access to them. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { SqlLink } from '../../spi/server-link.js';
+import { migrationCommand } from './migration-command.js';
 
 /** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
 export type SchemaCheck = (create: boolean) => Promise<unknown>;
@@ -70,11 +71,16 @@ async function createIfMissing(link: SqlLink, { what, definition, probe }: Requi
     await probe();
   } catch (error) {
     if (!(error instanceof BackendError) || error.certainty === 'unknown') throw error;
-    if (!link.creates)
-      throw new BackendError(`${error.message} If it is missing, run this: ${definition}`, 'denied', {
+    if (!link.creates) {
+      // A routine is too long for a log line.
+      const sql = definition.startsWith('CREATE TABLE')
+        ? `this: ${definition}`
+        : `the output of ${migrationCommand(link)}.`;
+      throw new BackendError(`${error.message} If it is missing, run ${sql}`, 'denied', {
         cause: error,
         code: error.code,
       });
+    }
     // Creation can fail because another process won the race, so the second probe decides.
     const failure = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(
       () => error,

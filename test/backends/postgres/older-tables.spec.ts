@@ -1,8 +1,11 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
+import type { Client } from '../../support/backends/backend-fixture.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, failureOf, granted, waitFor } from '../../support/backends/redis-fixture.js';
+import { until } from '../../support/until.js';
 
 const COLUMN = 'ALTER TABLE interlock_holder DROP COLUMN lingers';
 
@@ -106,6 +109,99 @@ describe('PostgreSQL tables from an older release', () => {
     await reader.query('ROLLBACK');
     await trial.connect();
     expect(await keys()).toBe(0);
+  });
+
+  describe('without the guard trigger', () => {
+    const hasTrigger = async (): Promise<boolean> =>
+      (
+        await trial.server.query(
+          `SELECT FROM pg_trigger WHERE tgname = 'interlock_guards' AND tgenabled = 'O'`,
+        )
+      ).length === 1;
+    const clients: pg.Client[] = [];
+    const open = async (url = trial.server.url): Promise<pg.Client> => {
+      const client = new pg.Client({ connectionString: url });
+      clients.push(client);
+      await client.connect();
+      return client;
+    };
+    const write = async (): Promise<pg.Client> => {
+      const writer = await open();
+      await writer.query('BEGIN; LOCK interlock_lock IN ROW EXCLUSIVE MODE');
+      return writer;
+    };
+    /** Returns the warnings of the migration. */
+    const migrate = async (url?: string): Promise<string[]> => {
+      const warnings: string[] = [];
+      const client = await open(url);
+      client.on('notice', ({ severity, message = '' }) => severity === 'WARNING' && warnings.push(message));
+      await client.query(migration());
+      return warnings;
+    };
+    const warningsOf = ({ reports }: Client): string[] => reports.map(({ message }) => message);
+    beforeEach(async () => {
+      await trial.server.query(migration());
+      await trial.server.query('DROP TRIGGER interlock_guards ON interlock_lock');
+    });
+    afterEach(() => Promise.all(clients.splice(0).map((client) => client.end())));
+
+    it('get it although overlapping requests never leave the table idle', async () => {
+      let isMigrating = true;
+      let writer = await write();
+      const migrating = migrate().finally(() => (isMigrating = false));
+      for (const isWaiting = (): boolean => isMigrating; isWaiting();) {
+        // Only a queued CREATE TRIGGER keeps the next request from beginning before this one ends.
+        const next = write();
+        await Promise.race([next, sleep(200)]);
+        await writer.query('SELECT pg_sleep(0.05); COMMIT');
+        writer = await next;
+      }
+      expect([await migrating, await hasTrigger()]).toEqual([[], true]);
+    });
+
+    it('get it although a long reader blocks another change', async () => {
+      await trial.server.query(
+        'DROP TRIGGER interlock_orphans ON interlock_lock; DROP TRIGGER interlock_all_orphans ON interlock_lock',
+      );
+      await read();
+      expect(await migrate()).toEqual([expect.stringContaining('skipped the trigger interlock_orphans')]);
+      expect(await hasTrigger()).toBe(true);
+    });
+
+    it('are reported by the migration and at startup while a long transaction writes to them', async () => {
+      await write();
+      expect(await migrate()).toEqual([
+        expect.stringMatching(
+          /skipped the trigger interlock_guards .* cost a holder its lock.* run the migration again/,
+        ),
+      ]);
+      expect(warningsOf(await trial.connect(postgres(trial.server.url, { create: false })))).toEqual([
+        expect.stringMatching(/lack the trigger interlock_guards, .* `npx nestjs-interlock sql postgres`\.$/),
+      ]);
+    });
+
+    it('get it in the background once that transaction has ended', async () => {
+      const writer = await write();
+      expect(warningsOf(await trial.connect())).toEqual([
+        expect.stringContaining('tries again in the background'),
+      ]);
+      await writer.query('COMMIT');
+      await until(hasTrigger, 'the trigger exists');
+    });
+
+    it('are reported with their owner to a role that may not alter them', async () => {
+      await trial.server.query('GRANT ALL ON ALL TABLES IN SCHEMA public TO ann');
+      expect(warningsOf(await trial.connect(postgres(trial.server.urlOf('ann'))))).toEqual([
+        expect.stringMatching(/lack the trigger interlock_guards, .* as their owner, "postgres"\.$/),
+      ]);
+    });
+
+    it('get a disabled one enabled', async () => {
+      await migrate();
+      await trial.server.query('ALTER TABLE interlock_lock DISABLE TRIGGER interlock_guards');
+      expect(warningsOf(await trial.connect())).toEqual([]);
+      expect(await hasTrigger()).toBe(true);
+    });
   });
 
   it('delete holders and waiters when lock rows are deleted or truncated', async () => {

@@ -2,13 +2,13 @@
 import { DIALECTS, type SqlDialect, type SqlKind } from '../../../sql/dialect.js';
 import { placeholders, preparedName } from '../../../sql/statements.js';
 import { provide, provideTable } from '../../../sql/schema/feature-table.js';
+import { migrationCommand } from '../../../sql/schema/migration-command.js';
 import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import {
   entryRoutines,
-  queueDefinitions,
   queueRoutineGroups,
   VERSION,
   type EntryKind,
@@ -33,12 +33,6 @@ const CALLS: Readonly<Record<SqlKind, (sql: SqlDialect, routine: EntryRoutine) =
   postgres: (sql, { name, arity }) => `SELECT ${name}(${placeholders(sql, arity + 1)})`,
   mysql: (sql, { name, arity }) =>
     `CALL ${name}(${placeholders(sql, arity)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`,
-};
-
-/** The schema for a command-line client. MySQL's needs a delimiter for procedures. */
-const SCRIPTS: Readonly<Record<SqlKind, (definitions: readonly string[]) => string>> = {
-  postgres: (definitions) => `${definitions.join(';\n')};`,
-  mysql: (definitions) => `\nDELIMITER //\n${definitions.join(' //\n')} //\nDELIMITER ;\n`,
 };
 
 interface PreparedCall {
@@ -70,14 +64,14 @@ export class QueueRoutines {
   get warning(): string | undefined {
     if (!this.fallback) return undefined;
     const { version, serverMessage } = this.fallback;
-    return `The queue schema is outdated, so queues work as in an earlier release: ${LIMITATIONS[version]}. The database reported: ${serverMessage}. Run this, grant access to the new objects and restart: ${this.script}`;
+    return `The queue schema is outdated, so queues work as in an earlier release: ${LIMITATIONS[version]}. The database reported: ${serverMessage}. ${this.upgradeAdvice}`;
   }
 
   /** @throws LockConfigurationError if the database has only the version 1 routines */
   requireComplete(what: string): void {
     if (this.isComplete) return;
     throw new LockConfigurationError(
-      `Could not ${what}: the queue schema is outdated. Run the statements in the startup warning and restart.`,
+      `Could not ${what}: the queue schema is outdated. ${this.upgradeAdvice}`,
     );
   }
 
@@ -99,7 +93,7 @@ export class QueueRoutines {
       if (serverMessageIn(cause) === undefined || message.includes(TRANSIENT_REFUSALS.starting))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
-      const advice = `If a table or routine is missing, run this: ${this.script}`;
+      const advice = `If a table or routine is missing, run the output of ${migrationCommand(link)}.`;
       throw new BackendError(`${message} ${advice}`, 'denied', { cause });
     }
   }
@@ -168,8 +162,8 @@ export class QueueRoutines {
     return { push: prepare(push), step: prepare(step) };
   }
 
-  private get script(): string {
-    return SCRIPTS[this.sql.kind](queueDefinitions(this.link));
+  private get upgradeAdvice(): string {
+    return `Run the output of ${migrationCommand(this.link)}, grant access to the new objects and restart.`;
   }
 }
 
