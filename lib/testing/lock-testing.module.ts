@@ -3,9 +3,10 @@ import { Module, type DynamicModule, type InjectionToken, type Provider, type Ty
 import { resolveSettings } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
-import { companionProviders } from '../module/companion-providers.js';
+import { companionProviders, type CompanionSettings } from '../module/companion-providers.js';
+import { checkOptions, type LockModuleOptions } from '../module/module-options.js';
 import { lockServiceToken, serviceToken } from '../nest/tokens/lock.tokens.js';
-import { LockDriver, type LockDriverSettings } from './lock-driver.js';
+import { LockDriver } from './lock-driver.js';
 import { passThroughLocks } from './pass-through.js';
 
 type NamedProvider = Exclude<Provider, Type>;
@@ -32,8 +33,10 @@ export class LockTestingModule {
    * }).compile();
    */
   static passThrough(options: LockTestingOptions = {}): DynamicModule {
-    const { name } = options;
-    return moduleOf(options, [{ provide: lockServiceToken(name), useFactory: passThroughLocks }]);
+    const { name, leadership } = options;
+    return moduleOf(name, { leadership }, [
+      { provide: lockServiceToken(name), useFactory: passThroughLocks },
+    ]);
   }
 
   /**
@@ -47,11 +50,16 @@ export class LockTestingModule {
    * const driver = app.get(LockDriver);
    * await driver.occupy('order:7');
    */
-  static driven(options: LockDriverSettings & LockTestingOptions = {}): DynamicModule {
-    const { name, leadership: _leadership, ...settings } = options;
+  static driven(
+    options: Omit<LockModuleOptions, 'backend' | 'clock'> & LockTestingOptions = {},
+  ): DynamicModule {
+    const { name, ...moduleOptions } = options;
+    const { leadership, records, requestScope, version, ...settings } = moduleOptions;
+    // Unlike the module's check, this one refuses `backend`.
     resolveSettings(settings);
+    checkOptions(moduleOptions);
     const driver = lockDriverToken(name);
-    return moduleOf(options, [
+    return moduleOf(name, { leadership, records, requestScope, version }, [
       // A factory, so that each application gets its own driver.
       { provide: driver, useFactory: () => new LockDriver(settings, name) },
       { provide: lockServiceToken(name), inject: [driver], useFactory: ({ locks }: LockDriver) => locks },
@@ -60,10 +68,11 @@ export class LockTestingModule {
 }
 
 function moduleOf(
-  { name, leadership }: LockTestingOptions,
+  name: string | undefined,
+  companionSettings: CompanionSettings,
   services: readonly NamedProvider[],
 ): DynamicModule {
-  const settings = { provide: Symbol('leadership'), useValue: { leadership } };
+  const settings = { provide: Symbol('settings'), useValue: companionSettings };
   return {
     module: LockTestingModule,
     global: true,

@@ -7,6 +7,7 @@ import { firstValueFrom, of, Observable } from 'rxjs';
 import {
   currentLease,
   InjectLocks,
+  JobService,
   LeaderGuard,
   LeaderOnly,
   LeaderService,
@@ -430,6 +431,14 @@ describe('driven', () => {
     await billing.free('bill');
     expect(await app.get(Bills).pay()).toBe('paid');
     expect(lockDriverToken()).toBe(LockDriver);
+  });
+
+  test("driven() takes the module's options for jobs and requests", async () => {
+    const locks = LockTestingModule.driven({ records: false, version: '1.2.3', requestScope: false });
+    const jobs = (await boot(locks, ScheduleModule.forRoot())).get(JobService);
+    const registered = jobs.register('sync', { cron: '0 3 * * *', retry: { times: 1 } }, () => undefined);
+    await expect(registered).rejects.toThrow('LockModule has records: false');
+    expect(() => LockTestingModule.driven({ version: '' })).toThrow('version is ""');
   });
 
   test('invalid settings and calls throw descriptive errors', async () => {
