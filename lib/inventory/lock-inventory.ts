@@ -21,6 +21,7 @@ import { checkGuardOrder } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
 import type { JobRuntime } from '../jobs/job-runtime.js';
 import { addDecoratedJobs, jobNamesOf } from './decorated-jobs.js';
+import { guardedSitesOf } from '../nest/discovery/guard-record.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { ShardService } from '../sharding/shard.service.js';
 import { invoke } from '../nest/invocation/invoke.js';
@@ -83,6 +84,8 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     ]);
     for (const warning of warnings) this.logger.warn(warning);
     for (const { type, instances } of classes) if (instances.length > 1) this.jobs.duplicates.expect(type);
+    for (const site of classes.flatMap(({ type }) => guardedSitesOf(type.prototype, this.name)))
+      this.jobs.context.skippableSites?.add(site);
     this.connect(classes);
     this.leaders.onInjected((instance) => this.subscribeLazyInstance(instance));
   }

@@ -172,6 +172,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const onFollower = checkOnFollower(options.onFollower ?? 'skip', 'wrap');
     const site = fn.name || 'a wrapped function';
     this.join(group);
+    this.context.skippableSites?.add(site);
     return (...args) =>
       this.runner.runJob({
         site,

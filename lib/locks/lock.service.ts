@@ -240,6 +240,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       startup: new DeferredStartup(clock, (message) => log.warn(message)),
       startupWaits: this.startupWaits,
       shutdown: new GracefulShutdown(clock, shutdownTimeoutMs),
+      skippableSites: new Set(),
     };
   }
 

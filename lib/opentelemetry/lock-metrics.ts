@@ -2,6 +2,7 @@
 import type { Attributes, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { LockEvent, LockMessage, LockSubject } from '../core/events.js';
 import type { LockService } from '../locks/lock.service.js';
+import { runtimeOf } from '../locks/runtime-of.js';
 import { BoundedLabel, OTHER } from './bounded-label.js';
 import { createDuration, observeGauges, startAtZero, type ReportGauge } from './instruments.js';
 
@@ -163,6 +164,13 @@ export class LockMetrics {
   }
 
   private read(report: ReportGauge<keyof typeof GAUGES>): void {
+    const skippable = [...(runtimeOf(this.locks).context.skippableSites ?? [])];
+    startAtZero(
+      this.skips,
+      this.base,
+      'interlock.site',
+      skippable.map((site) => this.sites.of(site)),
+    );
     const counts = new Map<Attributes, { held: number; waiting: number }>();
     for (const found of this.locks.census) {
       const count = counts.get(this.label(found)) ?? { held: 0, waiting: 0 };

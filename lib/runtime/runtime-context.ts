@@ -20,6 +20,8 @@ export interface RuntimeContext {
   /** Absent in the lock service of an older release. */
   readonly startupWaits?: StartupWaits;
   readonly shutdown: Shutdown;
+  /** The labels of methods that may be skipped, so that their counters can start at 0. Absent in an older release. */
+  readonly skippableSites?: Set<string>;
 }
 
 export interface RuntimeLog {

@@ -1,9 +1,19 @@
 /** The series that alerts rely on: they exist before the event, follow the state, and are bounded. */
 import { describe, expect, it } from '@jest/globals';
-import type { ModuleMetadata } from '@nestjs/common';
+import { Controller, Get, UseInterceptors, type ModuleMetadata } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { MeterProvider, type Histogram } from '@opentelemetry/sdk-metrics';
-import { JobHandler, JobService, LeaderService, OncePerTick, type NodeHealth } from 'nestjs-interlock';
+import {
+  JobHandler,
+  JobService,
+  LeaderService,
+  Locked,
+  LockInterceptor,
+  OncePerKey,
+  OncePerKeyInterceptor,
+  OncePerTick,
+  type NodeHealth,
+} from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { guardedApp } from '../support/apps/guarded-app.js';
@@ -123,6 +133,50 @@ describe('the counters', () => {
     expect(await series('acquisitions', 'outcome')).toMatchObject({ acquired: 1, denied: 0, unknown: 0 });
     expect(await series('renewals.late', 'pattern')).toEqual({ seat: 0 });
     expect(await series('backend.errors')).toEqual({ '': 0 });
+  });
+
+  it('of skips start at 0 before the first call of a decorated or wrapped method', async () => {
+    class Importer {
+      @Locked('import', { wait: 0, onBusy: 'skip' })
+      async run(): Promise<void> {}
+    }
+    class Orders extends Importer {
+      @OncePerKey('order:<id>', { within: '1h' })
+      async place(id: string): Promise<string> {
+        return id;
+      }
+    }
+    const { app, other, series } = await start({ providers: [Orders] });
+    const leaders = app.get(LeaderService);
+    leaders.wrap(function nightly() {});
+    const zeros = { 'Importer.run': 0, 'Orders.place': 0, nightly: 0 };
+    expect(await series('skips', 'site')).toEqual(zeros);
+    await using _held = await other.acquire('import');
+    await app.get(Orders).run();
+    expect(await series('skips', 'site')).toEqual({ ...zeros, 'Importer.run': 1 });
+    await leaders.onModuleDestroy();
+  });
+
+  it('of skips start at 0 with the first call behind an interceptor that can skip', async () => {
+    @Controller()
+    class Hooks {
+      @Get('once')
+      @UseInterceptors(OncePerKeyInterceptor.on('hook', { within: '1h' }))
+      once(): void {}
+
+      @Get('busy')
+      @UseInterceptors(LockInterceptor.on('hook', { onBusy: 'skip' }))
+      busy(): void {}
+
+      @Get('plain')
+      @UseInterceptors(LockInterceptor.on('hook'))
+      plain(): void {}
+    }
+    const { app, locks, series } = await start({ controllers: [Hooks] });
+    await app.listen(0, '127.0.0.1');
+    for (const path of ['once', 'busy', 'plain']) await (await fetch(`${await app.getUrl()}/${path}`)).text();
+    expect(await series('skips', 'site')).toEqual({ 'Hooks.once': 0, 'Hooks.busy': 0 });
+    await locks.clearOnce('hook');
   });
 });
 

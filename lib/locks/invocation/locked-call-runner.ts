@@ -136,7 +136,9 @@ export class LockedCallRunner {
     });
   }
 
-  protected termsOf({ options, site, outage, skips }: GuardedCall): ResolvedLockOptions {
+  protected termsOf({ options, site, outage, skips, once }: GuardedCall): ResolvedLockOptions {
+    // An interceptor learns its handler only from a call.
+    if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
     return { ...this.steps.terms(options), site, failsFast: outage !== undefined, expectsBusy: skips };
   }
 

@@ -1,4 +1,5 @@
 /** Class metadata that records which of this package's decorators guard which methods. */
+import { methodLabel } from './method-label.js';
 import { addRecord, recordsOf } from './method-records.js';
 import type { GuardOptions } from '../../core/options.js';
 import type { BackendTraits } from '../../spi/lock-backend.js';
@@ -51,6 +52,13 @@ export function recordGuard(target: object, record: GuardRecord): void {
 /** Lists the guards of a class, including inherited methods that it does not override. */
 export function guardsOf(prototype: object): readonly GuardRecord[] {
   return Array.from(recordsOf<GuardRecord>(RECORDS, prototype), ([record]) => record);
+}
+
+/** Labels the methods whose calls a lock service guards as its events do: by the class that declares the guard. */
+export function guardedSitesOf(prototype: object, locks: string | undefined): string[] {
+  return [...recordsOf<GuardRecord>(RECORDS, prototype)]
+    .filter(([record]) => record.locks === locks && !record.kind.startsWith('on-'))
+    .map(([{ property }, owner]) => methodLabel(owner, property));
 }
 
 /** Whether the method has a guard with `claimsRuns` in the instance's class. */

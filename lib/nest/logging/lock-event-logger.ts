@@ -130,7 +130,7 @@ export class LockEventLogger implements EventLog {
   /** @param why the evidence that other instances exist */
   warnLocalBackend(why: string): void {
     this.warn(
-      `The locks are stored in this process's memory, and ${why}: other instances do not see them. Configure a backend on LockModule, such as redis(url), unless there is only one replica.`,
+      `The locks are stored in this process's memory, and ${why}: other instances do not see them. Configure a backend on LockModule, such as redis(url), unless there is only one instance.`,
     );
   }
 
