@@ -1,7 +1,8 @@
-/** Combines the acquires and releases of a busy process into `LockBackend.tryBatch` requests. */
+/** Combines the acquires and releases of a busy process into shared requests. */
 import { Batcher } from '../common/batcher.js';
 import { nextTick } from '../common/native-scheduling.js';
 import { BackendError } from '../spi/backend-error.js';
+import type { ContendedBatching, ContendedEntry, ContendedResult } from '../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, LockBackend } from '../spi/lock-backend.js';
 import type { CallRunner, Outcome } from './outcome.js';
 
@@ -16,10 +17,11 @@ const MAX_BATCHES = 4;
  * out or be cancelled.
  */
 export class GroupCommit {
+  private readonly contended: ContendedBatching | undefined;
   private batches = 0;
   private entries = 0;
   private unsent = 0;
-  private readonly batcher = new Batcher<BatchEntry, BatchResult>({
+  private readonly batcher = new Batcher<ContendedEntry, ContendedResult>({
     send: (entries) => this.send(entries),
     batchSize: () => MAX_BATCH_SIZE,
     concurrency: Infinity,
@@ -31,7 +33,14 @@ export class GroupCommit {
     private readonly backend: LockBackend,
     private readonly calls: CallRunner,
     private readonly onBatchEnd: (outcome: Outcome<unknown> | undefined) => void,
-  ) {}
+  ) {
+    this.contended = supportsContendedBatches(backend) ? backend : undefined;
+  }
+
+  /** Whether retries, claims of held keys and releases with a waiter are worth adding. */
+  get takesContendedKeys(): boolean {
+    return this.contended?.batchesContendedKeys === true;
+  }
 
   /** Whether the next entry joins a batch that already has a slot. */
   get isOpen(): boolean {
@@ -48,14 +57,14 @@ export class GroupCommit {
   }
 
   /** Rejects only if the entry's outcome is unknown. */
-  add(entry: BatchEntry): Promise<BatchResult> {
+  add(entry: ContendedEntry): Promise<ContendedResult> {
     if (!this.isOpen) this.batches++;
     this.entries++;
     this.unsent++;
     return this.batcher.add(entry);
   }
 
-  private async send(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+  private async send(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
     this.unsent -= entries.length;
     // A sole entry is better off as a single request, which also handles contention. Beside other batches, it keeps its
     // turn instead: callers whose responses arrive one by one would otherwise never wait, and so never share a batch.
@@ -73,7 +82,8 @@ export class GroupCommit {
     return entries.map(() => 'skipped');
   }
 
-  private async execute(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+  private async execute(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
+    if (this.contended) return this.contended.tryContendedBatch(entries);
     const results = await this.backend.tryBatch?.(entries);
     if (results?.length === entries.length && entries.every((entry, index) => matches(entry, results[index])))
       return results;
@@ -86,10 +96,23 @@ export class GroupCommit {
  * replaces one of them and merely inherits `tryBatch` would be bypassed by batches, and could grant a key twice.
  */
 export function supportsBatches(backend: LockBackend): boolean {
-  const definer = backend.tryBatch && definerOf(backend, 'tryBatch');
+  return backend.tryBatch !== undefined && isDefinedWith(backend, 'tryBatch', ['claim', 'release']);
+}
+
+function supportsContendedBatches(backend: LockBackend): backend is LockBackend & ContendedBatching {
+  return isDefinedWith(backend, 'tryContendedBatch', ['claim', 'release', 'tryBatch']);
+}
+
+/** Whether the backend has the method, and none of the others was replaced after its definition. */
+function isDefinedWith(
+  backend: LockBackend,
+  method: string,
+  others: readonly (keyof LockBackend)[],
+): boolean {
+  const definer = definerOf(backend, method);
   if (!definer) return false;
   // Descriptors, unlike property reads, see past the `get` trap of a proxy.
-  return (['claim', 'release'] as const).every(
+  return others.every(
     (name) => backend[name] === Object.getOwnPropertyDescriptor(definerOf(definer, name) ?? {}, name)?.value,
   );
 }

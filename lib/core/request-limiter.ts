@@ -25,7 +25,7 @@ export interface QueuedRequest {
   /** Called once the deadline has passed. */
   expireIfDue?(): void;
   /** Whether it can be a batch entry at this moment. */
-  readonly isBatchable?: boolean;
+  isBatchable?(batch: GroupCommit): boolean;
   /** Replaces `dispatch` and adds one entry to the batch. The batch owns the slot, so `leave` must not be called. */
   dispatchInBatch?(batch: GroupCommit, nowMs: number): void;
   /** True if a batch has skipped it, so that it has already waited in the queue once. */
@@ -171,7 +171,8 @@ export class RequestLimiter {
     const { groupCommit } = this;
     if (!groupCommit || this.isUnresponsive) return undefined;
     const demand = this.inFlight + groupCommit.savedSlots + this.waiting;
-    return (groupCommit.isOpen || demand > this.capacity) && request.isBatchable ? groupCommit : undefined;
+    const isWanted = groupCommit.isOpen || demand > this.capacity;
+    return isWanted && request.isBatchable?.(groupCommit) ? groupCommit : undefined;
   }
 
   private hasRoom(batch: GroupCommit | undefined, capacity: number): boolean {

@@ -59,8 +59,13 @@ export class QueueEntry implements PendingClaim, WakeupListener {
   retry(): Promise<Grant | PendingClaim> {
     const grant = this.takeOver();
     if (grant) return Promise.resolve(grant);
-    this.hasRetried = true;
+    this.recordRetry();
     return this.backend.ask(this.claim, this);
+  }
+
+  /** Call before sending the claim again. */
+  recordRetry(): void {
+    this.hasRetried = true;
   }
 
   /**

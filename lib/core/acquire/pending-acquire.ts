@@ -6,8 +6,8 @@ import {
   type Grant,
   type LockMode,
   type PendingClaim,
-  type BatchResult,
 } from '../../spi/lock-backend.js';
+import type { ContendedResult } from '../../spi/contended-batch.js';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { QueuedRequest, RequestLimiter, QueueTicket } from '../request-limiter.js';
 import type { Timer } from '../../common/clock.js';
@@ -56,7 +56,9 @@ export class PendingAcquire
   role: WaiterRole = 'claiming';
   wasSkipped = false;
   hadToWait = false;
-  /** Set after the first attempt, and behind a local waiter, where a batch would probably skip the claim. */
+  /** Set after the first attempt, and behind a local waiter. */
+  private isContended = false;
+  /** Set from a batch that has skipped the claim until the claim is sent. */
   private sendsSingly = false;
   /** Links in the context's list of pending acquisitions. */
   before: AcquireRequest | undefined;
@@ -213,33 +215,40 @@ export class PendingAcquire
   }
 
   dispatch(nowMs: number): void {
-    this.sendsSingly = true;
-    this.wasSkipped = false;
-    this.ticket = undefined;
-    this.notified = false;
-    this.releasedLocally = false;
+    this.beginAttempt();
     this.context.calls.run(this, nowMs, this.timeoutMs(nowMs));
   }
 
-  get isBatchable(): boolean {
-    return !this.sendsSingly && this.mode === 'exclusive' && !this.waitQueue.isHeld;
+  isBatchable({ takesContendedKeys }: GroupCommit): boolean {
+    // After a failure, a request of its own keeps the claim from failing others.
+    if (this.sendsSingly || this.failure || this.mode !== 'exclusive') return false;
+    return takesContendedKeys || (!this.isContended && !this.waitQueue.isHeld);
   }
 
   dispatchInBatch(batch: GroupCommit, nowMs: number): void {
-    this.sendsSingly = true;
-    this.ticket = undefined;
-    const call: Call<BatchResult> = {
-      send: () => batch.add({ type: 'claim', claim: this.claim }),
+    this.beginAttempt();
+    const call: Call<ContendedResult> = {
+      send: () => batch.add({ type: 'claim', claim: this.claim, place: this.place }),
       onOutcome: (outcome) => this.onBatchOutcome(outcome),
     };
     this.context.calls.run(call, nowMs, this.timeoutMs(nowMs));
   }
 
-  private onBatchOutcome(outcome: Outcome<BatchResult>): void {
+  private beginAttempt(): void {
+    this.isContended = true;
+    this.sendsSingly = false;
+    this.wasSkipped = false;
+    this.ticket = undefined;
+    this.notified = false;
+    this.releasedLocally = false;
+  }
+
+  private onBatchOutcome(outcome: Outcome<ContendedResult>): void {
     if (!outcome.ok) return this.onResponse(outcome);
     if (typeof outcome.value === 'object') return this.onResponse({ ok: true, value: outcome.value });
     this.inFlight = false;
     this.wasSkipped = true;
+    this.sendsSingly = outcome.value !== 'postponed';
     this.attempt();
   }
 
@@ -274,7 +283,7 @@ export class PendingAcquire
     if (this.waitMs === 0) return this.attempt(this.startMs);
     this.role = this.waitQueue.join(this);
     if (this.role === 'parked') {
-      this.sendsSingly = this.hadToWait = true;
+      this.isContended = this.hadToWait = true;
       this.armDeadline();
       if (this.waitQueue.headFailure) this.onHeadFailure(this.waitQueue.headFailure);
     } else if (this.waitQueue.isHeld && handoffWindowMs(this.options) > 0) {

@@ -2,7 +2,8 @@
 import { backoffMs } from '../../common/backoff.js';
 import { sleep } from '../../common/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { LockBackend, BatchResult } from '../../spi/lock-backend.js';
+import type { ContendedResult } from '../../spi/contended-batch.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
 import { LockUnavailableError, quote } from '../../common/errors.js';
@@ -31,6 +32,7 @@ interface ReleaseHost {
 /** The first attempt to release a lock. */
 class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
   wasBatched = false;
+  private sendsSingly = false;
 
   constructor(
     readonly hold: HeldLock,
@@ -49,9 +51,10 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     this.host.calls.watch(response, this, nowMs);
   }
 
-  get isBatchable(): boolean {
+  isBatchable({ takesContendedKeys }: GroupCommit): boolean {
     const { grant, lingerMs, isAwaited } = this.hold;
-    return !this.wasBatched && grant.claim.mode === 'exclusive' && lingerMs === 0 && !isAwaited;
+    if (this.sendsSingly || grant.claim.mode !== 'exclusive' || lingerMs > 0) return false;
+    return takesContendedKeys || !isAwaited;
   }
 
   dispatchInBatch(batch: GroupCommit, nowMs: number): void {
@@ -62,10 +65,11 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     this.host.calls.watch(response, { onOutcome: (outcome) => this.onBatchOutcome(outcome) }, nowMs);
   }
 
-  private onBatchOutcome(outcome: Outcome<BatchResult>): void {
-    if (!outcome.ok) this.host.settleFirst(this, outcome);
-    else if (outcome.value === 'released') this.host.settleFirst(this, { ok: true, value: 'released' });
-    else this.limiter.enter(this, true, this.host.clock.now());
+  private onBatchOutcome(outcome: Outcome<ContendedResult>): void {
+    if (!outcome.ok) return this.host.settleFirst(this, outcome);
+    if (outcome.value === 'released') return this.host.settleFirst(this, { ok: true, value: 'released' });
+    this.sendsSingly = outcome.value !== 'postponed';
+    this.limiter.enter(this, true, this.host.clock.now());
   }
 
   send(): Promise<'released' | 'gone'> {

@@ -170,8 +170,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/lease/releaser.ts',
-        find: "else if (outcome.value === 'released')",
-        replace: 'else if (outcome.value)',
+        find: "if (outcome.value === 'released')",
+        replace: 'if (outcome.value)',
       },
     ],
   },

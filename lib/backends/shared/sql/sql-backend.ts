@@ -1,6 +1,7 @@
 /** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
 import { chunksOf } from '../../../common/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
+import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../spi/contended-batch.js';
 import { withLegacyTraits } from '../../../spi/renamed-members.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
@@ -28,24 +29,19 @@ import { BlockedClaims } from './blocked-claims.js';
 import { GuardedRenewals } from './guarded-renewals.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { REFUSALS } from './sql-error.js';
-import { keyOf, readClaim, readKeyEntry, readSnapshot, readBatch } from './sql-reply.js';
+import { SqlBatches } from './sql-batches.js';
+import { SqlListing } from './sql-listing.js';
+import { readClaim } from './sql-reply.js';
 import type { OpenSqlSession, SqlSession } from './sql-session.js';
 import { Sweeper } from './sweeper.js';
-import type { ClaimTerms, SqlRequest, BatchRow } from './sql-request.js';
+import type { ClaimTerms, SqlRequest } from './sql-request.js';
 import { BRIEF_FAILOVER_MS } from '../../../spi/failover.js';
 
 /** The maximum number of leases or queue entries refreshed per statement. */
 const BATCH = 1_000;
 /** How long a tombstone rejects the late claims of an abandoned owner. */
 const ABANDONED_MS = 60_000;
-const PAGE = 250;
-/** For listing keys only, which is a hundred times faster. */
-const LARGE_PAGE = 10_000;
 const HEALTH_LIMIT_MS = 1_000;
-/** Sorts below every key character, and above the space with which MySQL pads shorter strings. */
-const NEXT = '!';
-/** Sorts above every key character. */
-const LAST = '\x7f';
 
 const RENEWALS: Readonly<Record<string, RenewOutcome>> = { 0: 'gone', 1: 'renewed' };
 
@@ -59,7 +55,7 @@ export interface SqlTraits extends Pick<BackendTraits, 'name' | 'wakeUp' | 'maxC
 }
 
 /** Stores locks in database tables. Each operation is one atomic statement. */
-export class SqlBackend implements LockBackend {
+export class SqlBackend implements LockBackend, ContendedBatching {
   readonly traits: BackendTraits & SqlTraits;
   private readonly users: BackendUsers;
   private opening: Promise<SqlSession> | undefined;
@@ -75,6 +71,8 @@ export class SqlBackend implements LockBackend {
   /** The number of each claim's requests that have had no reply, and so may still reach the server. */
   private readonly unanswered = new WeakMap<Claim, number>();
   private readonly blocked = new BlockedClaims();
+  private readonly listing = new SqlListing((request) => this.execute(request));
+  private readonly batches: SqlBatches;
 
   constructor(
     traits: SqlTraits,
@@ -92,6 +90,19 @@ export class SqlBackend implements LockBackend {
       failoverMs: BRIEF_FAILOVER_MS,
     });
     this.users = new BackendUsers(traits.name);
+    this.batches = new SqlBatches({
+      lockDelayMs: traits.lockDelayMs,
+      session: () => this.opened,
+      send: (request) => {
+        this.releases.flush();
+        return this.watch(request());
+      },
+      channelOf: (claim) => this.termsOf(claim).channel,
+      onClaimSent: (claim) => this.countUnanswered(claim, 1),
+      onClaimSkipped: (claim) => this.countUnanswered(claim, -1),
+      onClaimReply: (claim, reply, sentAtMs, place) => this.toOutcome(claim, reply, sentAtMs, place),
+      onReleased: ({ key }) => this.poller?.freed(key),
+    });
   }
 
   async start(context: BackendContext): Promise<void> {
@@ -160,36 +171,17 @@ export class SqlBackend implements LockBackend {
       : send();
   }
 
-  async tryBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
-    const sentAtMs = this.opened.clock.now();
-    const rows = this.batchRowsOf(entries);
-    const { lockDelayMs } = this.traits;
-    const [reply = ''] = rows.length > 0 ? await this.execute({ verb: 'batch', rows, lockDelayMs }) : [];
-    const fences = readBatch(reply);
-    return entries.map((entry) => {
-      const claim = claimOf(entry);
-      const fence = fences.get(claim.key);
-      if (fence === undefined) return 'skipped';
-      // Only the first entry of a key was sent.
-      fences.delete(claim.key);
-      if (entry.type === 'release') return 'released';
-      this.sweeper?.granted(claim.key);
-      return { claim, fence: BigInt(fence), sentAtMs };
-    });
+  tryBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    return this.batches.applyUncontended(entries);
   }
 
-  /** Selects each key's first entry unless the key is known to be contended, in the order in which rows are locked. */
-  private batchRowsOf(entries: readonly BatchEntry[]): BatchRow[] {
-    const rows = new Map<string, BatchRow>();
-    for (const entry of entries) {
-      const { key, owner, ttlMs } = claimOf(entry);
-      if (rows.has(key)) continue;
-      rows.set(key, { key, owner, ttlMs: entry.type === 'claim' ? ttlMs : 0 });
-    }
-    const { fastPath } = this.opened;
-    return [...rows.values()]
-      .filter(({ key }) => !fastPath?.isContended(key))
-      .sort((a, b) => (a.key < b.key ? -1 : 1));
+  get batchesContendedKeys(): boolean {
+    return this.session?.contendedBatch !== undefined;
+  }
+
+  tryContendedBatch(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
+    const execute = this.session?.contendedBatch;
+    return execute ? this.batches.applyContended(entries, execute) : this.tryBatch(entries);
   }
 
   async reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
@@ -197,41 +189,20 @@ export class SqlBackend implements LockBackend {
     return first === '' ? undefined : BigInt(first);
   }
 
-  async inspect(key: string): Promise<LockSnapshot | null> {
-    const [row] = await this.execute({ verb: 'list', key, lastKey: key, limit: 1 });
-    return row === undefined ? null : readSnapshot(row);
+  inspect(key: string): Promise<LockSnapshot | null> {
+    return this.listing.inspect(key);
   }
 
-  async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
-    const rows = keys.length > 0 ? await this.execute({ verb: 'inspect', keys }) : [];
-    const found = new Map(rows.map((row) => [keyOf(row), readSnapshot(row)]));
-    return keys.map((key) => found.get(key) ?? null);
+  inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
+    return this.listing.inspectAll(keys);
   }
 
-  async *list(prefix: string): AsyncGenerator<LockSnapshot> {
-    for await (const rows of this.pages('list', prefix, PAGE, keyOf))
-      for (const snapshot of rows.map(readSnapshot)) if (snapshot) yield snapshot;
+  list(prefix: string): AsyncGenerator<LockSnapshot> {
+    return this.listing.list(prefix);
   }
 
-  async *keys(prefix: string): AsyncGenerator<readonly KeySummary[]> {
-    for await (const rows of this.pages('keys', prefix, LARGE_PAGE, (row) => readKeyEntry(row).key))
-      yield rows.map(readKeyEntry);
-  }
-
-  private async *pages(
-    verb: 'keys' | 'list',
-    prefix: string,
-    size: number,
-    keyIn: (row: string) => string,
-  ): AsyncGenerator<readonly string[]> {
-    let from = prefix;
-    for (;;) {
-      const rows = await this.execute({ verb, key: from, lastKey: prefix + LAST, limit: size });
-      yield rows;
-      const last = rows.at(-1);
-      if (last === undefined || rows.length < size) return;
-      from = keyIn(last) + NEXT;
-    }
+  keys(prefix: string): AsyncGenerator<readonly KeySummary[]> {
+    return this.listing.keys(prefix);
   }
 
   evict(key: string): Promise<boolean> {
@@ -284,7 +255,7 @@ export class SqlBackend implements LockBackend {
   async ask(claim: Claim, place?: QueueEntry): Promise<Grant | PendingClaim> {
     assertPossible(claim);
     const sentAtMs = this.opened.clock.now();
-    this.unanswered.set(claim, (this.unanswered.get(claim) ?? 0) + 1);
+    this.countUnanswered(claim, 1);
     const release = this.releases.takeFor(claim);
     if (release) return this.toOutcome(claim, await this.releaseAndClaim(release, claim), sentAtMs, place);
     const [reply = ''] = await this.execute({ verb: 'claim', ...this.termsOf(claim) });
@@ -316,13 +287,17 @@ export class SqlBackend implements LockBackend {
     return grant;
   }
 
+  private countUnanswered(claim: Claim, change: 1 | -1): void {
+    this.unanswered.set(claim, (this.unanswered.get(claim) ?? 0) + change);
+  }
+
   private toOutcome(
     claim: Claim,
     reply: string,
     sentAtMs: number,
     place: QueueEntry | undefined,
   ): Grant | PendingClaim {
-    this.unanswered.set(claim, (this.unanswered.get(claim) ?? 1) - 1);
+    this.countUnanswered(claim, -1);
     const read = readClaim(reply);
     if (read === 'abandoned') throw abandoned(claim);
     if ('busy' in read) {
@@ -384,7 +359,10 @@ export class SqlBackend implements LockBackend {
   }
 
   private send(request: SqlRequest): Promise<readonly string[]> {
-    const rows = this.opened.execute(request);
+    return this.watch(this.opened.execute(request));
+  }
+
+  private watch(rows: Promise<readonly string[]>): Promise<readonly string[]> {
     return this.recovery?.watch(rows) ?? rows;
   }
 
@@ -395,10 +373,6 @@ export class SqlBackend implements LockBackend {
       'denied',
     );
   }
-}
-
-function claimOf(entry: BatchEntry): Claim {
-  return entry.type === 'claim' ? entry.claim : entry.grant.claim;
 }
 
 function guardedRenewalsOf(session: SqlSession, poolSize = 1): GuardedRenewals | undefined {

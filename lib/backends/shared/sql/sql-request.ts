@@ -23,6 +23,13 @@ export interface BatchRow {
   readonly ttlMs: number;
 }
 
+/** An entry of a contended batch: an exclusive claim, or a release. */
+export interface ContendedRow extends BatchRow {
+  readonly queue: boolean;
+  /** As in {@link ClaimTerms}. */
+  readonly channel: string;
+}
+
 /** One atomic operation. Most verbs are the names of stored routines: `stay` is a heartbeat and `turn` a poll. */
 export type SqlRequest =
   | LockRequest
