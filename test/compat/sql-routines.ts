@@ -3,6 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Locks } from '../../lib/core/locks.js';
 import type { SqlDatabase } from '../support/backends/sql-databases.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
+import { grantedInBatch } from '../support/backends/batches.js';
 import { granted, waitFor } from '../support/backends/redis-fixture.js';
 import { beforeExpiry } from '../support/before-expiry.js';
 import { until } from '../support/until.js';
@@ -64,11 +65,15 @@ export function describeSqlRoutines(
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        // The lock routines have not changed since the newest release.
-        const warnings = release === NEWEST ? [] : [expect.stringContaining('Run the migration')];
+        // PostgreSQL's lock routines have not changed since the newest release.
+        const isCurrent = release === NEWEST && database.kind === 'postgres';
+        const warnings = isCurrent ? [] : [expect.stringContaining('Run the migration')];
         expect(reports.map(({ message }) => message)).toEqual(warnings);
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
+        // That release had no batch procedure on MySQL.
+        if (release !== 'ae6d43f')
+          await backend.release(await grantedInBatch(backend, fixture.claim({ key: `${name}:batched` })));
         const first = await granted(backend, claim());
         for (let repeat = 0; repeat < 2; repeat++) expect(await backend.release(first)).toBe('released');
 

@@ -6,7 +6,6 @@ import * as postgresSchema from '../../lib/backends/postgres/migration.js';
 import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
 import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
 import { featureObjects } from '../../lib/sql/schema/registry.js';
-import { batchProcedure } from '../../lib/backends/mysql/procedures/batch.js';
 
 const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
 const mysql = (): string => mysqlSchema.scriptOf(mysqlSchema.migrationOf(mysqlNames()));
@@ -15,7 +14,7 @@ const fingerprintOf = (text: string): string => createHash('sha256').update(text
 describe('the tables and routines of a database', () => {
   it.each([
     ['PostgreSQL', postgres, 'v6', 'e96233976aa34bc0'],
-    ['MySQL and MariaDB', mysql, 'v8', '8d8b5cad9ddfe2f8'],
+    ['MySQL and MariaDB', mysql, 'v9', '3aa1953b2d62d573'],
   ])(
     'of %s change only with their version, because existing objects are never replaced',
     (_, migration, number, fingerprint) => {
@@ -48,12 +47,4 @@ describe('the tables and routines of a database', () => {
     const [table, write, apply = ''] = own.map(({ definition }) => definition);
     expect([fingerprintOf(`${table}\n${write}`), fingerprintOf(apply)]).toEqual([fingerprint, ofApply]);
   });
-});
-
-it('the MySQL batch procedure keeps its text while it keeps its version', () => {
-  const names = mysqlNames();
-  expect([names.batch, fingerprintOf(batchProcedure(names))]).toEqual([
-    '`interlock_batch_v1`',
-    '29908caeda7d1423',
-  ]);
 });

@@ -5,7 +5,8 @@ import { createOwnPool, mysqlConfig } from './connection-config.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import { type MysqlPool, rowsOf } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { mysqlNames, proceduresOf, TABLES } from './mysql-names.js';
+import { mysqlNames, TABLES } from './mysql-names.js';
+import { proceduresOf } from './routines/versions.js';
 import { unqualified, pendingChanges } from './table-changes.js';
 import { optionsOf, coreOf } from './driver-internals.js';
 

@@ -3,7 +3,8 @@ import type { SqlLink } from '../../spi/server-link.js';
 import { hasAffectedRows } from '../../sql/dialect.js';
 import { NOW } from '../../sql/mysql/fragments.js';
 import type { MysqlNames } from './mysql-names.js';
-import { FREE } from './procedures/procedure.js';
+
+const FREE = 'owner = NULL, lease_until = 0, closed_until = 0';
 
 /**
  * Evicts one holder, which is in one of two tables, as if its lease had expired: the next waiter polls, and the summary

@@ -1,7 +1,6 @@
 /** The single UPDATE statements of the MySQL fast path. */
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import type { MysqlNames } from './mysql-names.js';
-import { keyRange } from './procedures/procedure.js';
+import { procedureName, type MysqlNames } from './mysql-names.js';
 import { NOW } from '../../sql/mysql/fragments.js';
 
 /** The driver would round a larger insert ID. */
@@ -20,6 +19,14 @@ export function reserveSql({ lock }: MysqlNames): string {
 export function releaseClause(key: string, owner: string): string {
   return `released = IF(crowded, owner, released), lease_until = 0 * LAST_INSERT_ID(crowded),
        closed_until = 0 WHERE ${rowOf(key)} AND ${heldBy(owner)}`;
+}
+
+/**
+ * Selects a key's row in an UPDATE that must not wait for it unless its committed version matches. InnoDB checks that
+ * only under READ COMMITTED, and not in a lookup by unique key. No key character sorts below the exclamation mark.
+ */
+export function keyRange(key: string): string {
+  return `\`key\` >= ${key} AND \`key\` < CONCAT(${key}, '!')`;
 }
 
 /** A session without autocommit would keep the change in an open transaction. */
@@ -43,7 +50,7 @@ export function fastPathSql(names: MysqlNames): Readonly<Record<FastVerb, string
        lease_until = ${NOW} + CAST(? AS SIGNED), closed_until = ${NOW} + CAST(? AS SIGNED)`;
   const update = (verb: FastVerb): string =>
     // The comment identifies the statement in the process list.
-    `UPDATE /* ${names[verb].replaceAll('`', '')} */ ${lock} SET`;
+    `UPDATE /* ${procedureName(names, verb).replaceAll('`', '')} */ ${lock} SET`;
   return {
     claim: `${update('claim')} ${take} WHERE ${keyRange('?')} AND @@autocommit = 1 AND crowded = 0
    AND (closed_until = 0 OR (lingers AND closed_until <= ${NOW})) AND ${EXACT} LIMIT 1`,

@@ -34,7 +34,7 @@ import {
   type MysqlPool,
 } from './mysql-client.js';
 import { cannotPrepare, isConflict, refusalOf, cannotCall } from './mysql-error.js';
-import { namedIn, namesIn, type MysqlNames } from './mysql-names.js';
+import { namedIn, namesIn, procedureName, VERSION, type MysqlNames } from './mysql-names.js';
 import { MysqlRequest, type MysqlStatement, type RequestContext } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { WakeupConnection } from './wakeup-connection.js';
@@ -118,7 +118,7 @@ export class MysqlSession implements SqlSession {
       this.fastPath = this.createFastPath();
       this.wakeups = new WakeupConnection(
         context.clock,
-        () => `CALL ${this.names.sleep}(?, ?)`,
+        () => `CALL ${procedureName(this.names, 'sleep')}(?, ?)`,
         reading,
         () => connect(1),
         (name) => this.query({ sql: TRY_NAMED_LOCK, values: [name] }),
@@ -153,7 +153,7 @@ export class MysqlSession implements SqlSession {
     if (isOldDriver(this.core)) reportWarning(this.context, untestedDriver('mysql2', '3.9'));
     try {
       await this.checkSchema(this.settings.create);
-      if (this.names.isPrevious) reportWarning(this.context, previousRoutinesWarning(this.server));
+      if (this.names.version < VERSION) reportWarning(this.context, previousRoutinesWarning(this.server));
     } catch (error) {
       await this.close();
       if (error instanceof BackendError) throw error;
@@ -205,7 +205,8 @@ export class MysqlSession implements SqlSession {
   }
 
   async renewGuarded({ key, owner, ttlMs }: Claim, waitS: number): Promise<string> {
-    if (this.names.isPrevious) return '';
+    // Version 7 has no such procedure.
+    if (this.names.version < 8) return '';
     const [reply = ''] = await this.withRetries(`renew ${key}`, () =>
       this.call('renew_guarded', [key, owner, ttlMs, waitS]),
     );
@@ -240,7 +241,8 @@ export class MysqlSession implements SqlSession {
 
   /** Never prepared: ProxySQL drops the result of a prepared CALL. */
   private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
-    const sql = (this.calls[verb] ??= `CALL ${this.names[verb]}(${values.map(placeholderOf).join(', ')})`);
+    const sql = (this.calls[verb] ??=
+      `CALL ${procedureName(this.names, verb)}(${values.map(placeholderOf).join(', ')})`);
     return [procedureReply(await this.query({ sql, values })) ?? ''];
   }
 
@@ -254,7 +256,7 @@ export class MysqlSession implements SqlSession {
       if (this.batchRetryAtMs === undefined)
         this.context.warn?.(
           new BackendError(
-            `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. Run the migration, and grant EXECUTE on ${this.names.batch}.`,
+            `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. Run the migration, and grant EXECUTE on ${procedureName(this.names, 'batch')}.`,
             'denied',
           ),
         );
@@ -276,7 +278,10 @@ export class MysqlSession implements SqlSession {
     this.expectsWaiters = crowded === '1';
     if (crowded !== '1') return crowded || undefined;
     this.fastPath?.markContended(key);
-    if (!inOneCall) this.query({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
+    if (!inOneCall)
+      this.query({ sql: `CALL ${procedureName(this.names, 'wake')}(?)`, values: [key] }).catch(
+        () => undefined,
+      );
     return crowded;
   }
 
@@ -345,12 +350,12 @@ export class MysqlSession implements SqlSession {
       const query: MysqlConnection['query'] = (given) =>
         connection.query({ ...given, ...this.requestContext.reading });
       const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
-      const { schema, isPrevious } = await within(this.clock, START_LIMIT_MS, check);
+      const { schema, version } = await within(this.clock, START_LIMIT_MS, check);
       // The check may have recreated the batch procedure.
       this.batchRetryAtMs &&= -Infinity;
       // Other users of a shared connection may change its default database.
       this.database = schema;
-      this.names = namesIn(this.connect ? this.names.schema : schema, this.names.name, isPrevious);
+      this.names = namesIn(this.connect ? this.names.schema : schema, this.names.name, version);
       this.calls = {};
       const warning = await within(this.clock, START_LIMIT_MS, cachedLoginWarning(this.core, query));
       if (warning) reportWarning(this.context, warning);

@@ -4,17 +4,17 @@ import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { namesIn, proceduresOf, TABLES, type MysqlNames } from './mysql-names.js';
+import { namesIn, PREVIOUS_VERSIONS, TABLES, type MysqlNames } from './mysql-names.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { unqualified, changeTables, pendingChanges } from './table-changes.js';
-import { batchProcedure } from './procedures/batch.js';
+import { proceduresOf } from './routines/versions.js';
 
 const MIN_VERSIONS = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
 /** How long to wait for another process that is creating the schema. */
 const MIGRATION_LOCK_TIMEOUT_S = 10;
 
 /**
- * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to the previous
+ * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to older
  * procedures if the current ones can be neither used nor installed.
  *
  * @returns the names to use, qualified with their database
@@ -66,8 +66,7 @@ export async function checkDatabase(
     throw error;
   });
   await checkPrivileges(connection, names);
-  if (create) await addBatchProcedure(connection, names, where);
-  return namesIn(where, names.name, usable.isPrevious);
+  return namesIn(where, names.name, usable.version);
 }
 
 /** Undefined if no version is complete and `create` is false. A user sees only the procedures that it may execute. */
@@ -78,27 +77,29 @@ async function usableNames(
   create: boolean,
 ): Promise<MysqlNames | undefined> {
   if (await isComplete(connection, names, schema)) return names;
-  const previous = namesIn(names.schema, names.name, true);
-  if (!create) return (await isComplete(connection, previous, schema)) ? previous : undefined;
+  if (!create) return previousNames(connection, names, schema);
   try {
     await createSchema(connection, migrationOf(names), `${schema}.${names.name}`);
     return names;
   } catch (error) {
-    if (refusalOf(error) === 'permission' && (await isComplete(connection, previous, schema)))
-      return previous;
+    // An application that could start before the upgrade must still start, whatever the server's reason.
+    const previous = refusalOf(error) && (await previousNames(connection, names, schema));
+    if (previous) return previous;
     throw error;
   }
 }
 
-/** Tolerates a refusal: an account that could use an older schema must still start. The first batch warns of it. */
-async function addBatchProcedure(connection: Queryable, names: MysqlNames, schema: string): Promise<void> {
-  const sql = 'SELECT 1 FROM information_schema.routines WHERE routine_schema = ? AND routine_name = ?';
-  if ((await rowsOf(connection, sql, [schema, unqualified(names.batch)])).length > 0) return;
-  await createSchema(connection, [batchProcedure(names)], `${schema}.${names.name}`).catch(
-    (error: unknown) => {
-      if (refusalOf(error) === undefined) throw error;
-    },
-  );
+/** Finds the newest complete version among those of older releases. */
+async function previousNames(
+  connection: Queryable,
+  names: MysqlNames,
+  schema: string,
+): Promise<MysqlNames | undefined> {
+  for (const version of PREVIOUS_VERSIONS) {
+    const previous = namesIn(names.schema, names.name, version);
+    if (await isComplete(connection, previous, schema)) return previous;
+  }
+  return undefined;
 }
 
 /** Uses SHOW, which does not fail on servers without these variables. */

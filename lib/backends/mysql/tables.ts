@@ -1,8 +1,11 @@
 /** The definitions of the MySQL lock tables. */
 import type { MysqlNames } from './mysql-names.js';
 
+/** A queue entry expires after this long without a heartbeat. */
+export const WAITER_TTL_US = 1_000_000;
+
 /** Keys and owners are ASCII and compared bytewise. */
-export const TEXT = (length: number): string => `VARCHAR(${length}) CHARACTER SET ascii COLLATE ascii_bin`;
+const TEXT = (length: number): string => `VARCHAR(${length}) CHARACTER SET ascii COLLATE ascii_bin`;
 
 /** A table definition, used to create a table and to upgrade an older one. */
 export interface Table {
@@ -30,8 +33,11 @@ const FLAG = 'TINYINT NOT NULL DEFAULT 0';
  * - `gone`: tombstones of abandoned owners, whose late claims are rejected.
  * - `floor`: the highest fencing token of any swept row.
  *
- * A lock is `crowded` while its key has holders, waiters or recent tombstones; otherwise those tables need not be read.
- * The fast path could not read them: an UPDATE's subquery runs before the row is locked.
+ * A lease ends at `lease_until`, and its key stays closed until `closed_until`, which is later under a lock delay.
+ * `lingers` marks a released lease that keeps the key closed, and `released` is the last owner that released the key.
+ *
+ * A lock is `crowded` (contended) while its key has holders, waiters or recent tombstones; otherwise those tables need
+ * not be read. The fast path could not read them: an UPDATE's subquery runs before the row is locked.
  */
 export function tablesOf({ lock, holder, waiter, gone, floor }: MysqlNames): readonly Table[] {
   const withLock = `FOREIGN KEY (\`key\`) REFERENCES ${lock} (\`key\`) ON DELETE CASCADE`;

@@ -67,22 +67,22 @@ describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ sta
   }
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'leave_v8 releases a key that is %s only for its holder, and keeps the wait queue',
+    'leave_v9 releases a key that is %s only for its holder, and keeps the wait queue',
     async (lock) => {
       const waiters = ['A', 'z'];
-      const [, [row] = [], entries] = (await outcomeOf(`leave_v8(@key, 'nobody')`, lock, waiters, '')).sets;
+      const [, [row] = [], entries] = (await outcomeOf(`leave_v9(@key, 'nobody')`, lock, waiters, '')).sets;
       const [, lease_until, closed_until] = LOCKS[lock];
       expect(row).toMatchObject({ lease_until, closed_until });
       const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
-      expect((await outcomeOf(`leave_v8(@key, 'holder')`, lock, waiters, '')).sets).toEqual(
+      expect((await outcomeOf(`leave_v9(@key, 'holder')`, lock, waiters, '')).sets).toEqual(
         lock === 'held' ? [[{ reply: '1' }], [opened], entries] : [[{ reply: '' }], [row], entries],
       );
     },
   );
 
   describe.each([
-    ['enter_v8(', 'claim_v8('],
-    ["rejoin_v8('holder', ", "pass_v8('holder', "],
+    ['enter_v9(', 'claim_v9('],
+    ["rejoin_v9('holder', ", "pass_v9('holder', "],
   ])('%s…) is equivalent to %s…)', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
       'for a key that is %s, with any waiters and tombstones',

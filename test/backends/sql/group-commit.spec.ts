@@ -68,7 +68,7 @@ const MYSQL = [...new Set([MARIADB, ...MYSQL_FLAVORS])].map(({ name, start }) =>
   guard: mysqlGuard,
   protocol: MysqlProxyConnection,
   key: '`key`',
-  sweep: `CALL interlock_sweep_v8('', 100)`,
+  sweep: `CALL interlock_sweep_v9('', 100)`,
   rejectBadKey: `CREATE TRIGGER bad BEFORE INSERT ON interlock_lock FOR EACH ROW
     IF NEW.key = 'trial:bad' THEN SIGNAL SQLSTATE '45000'; END IF`,
   acceptBadKey: 'DROP TRIGGER bad',
@@ -475,8 +475,7 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     return;
   }
 
-  it('works without its procedure, warns once, and starts batching after the migration', async () => {
-    await fixture.server.query('DROP PROCEDURE interlock_batch_v1');
+  it('works when its procedure is dropped, warns once, and resumes batching after the migration', async () => {
     const warnings: string[] = [];
     let offsetMs = 0;
     const old = mysql(fixture.server.url, { create: false });
@@ -487,11 +486,12 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     };
     const log = ({ message }: Error): void => void warnings.push(message);
     await old.start({ clock, identity: 'old', doubt: () => undefined, report: log, warn: log });
-    expect(warnings).toEqual([]);
+    const locks = await service(mysql(fixture.server.url, { create: false, connectionLimit: 2 }));
+    await fixture.server.query('DROP PROCEDURE interlock_batch_v9');
     for (; offsetMs < 120_000; offsetMs += 60_000)
       expect(await batch(old, [claim('a')])).toEqual(['skipped']);
     expect(warnings).toEqual([expect.stringContaining('Run the migration')]);
-    await compete([await service(mysql(fixture.server.url, { create: false, connectionLimit: 2 }))]);
+    await compete([locks]);
     for (const sql of migrationStatements()) await fixture.server.query(sql);
     await grantedInBatch(old, claim('a'));
   });
@@ -509,15 +509,5 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(await batch(own, [claim('a')])).toEqual(['skipped']);
     await expect(own.claim(claim('a'))).rejects.toThrow();
     await until(async () => (await outcomes(own, [claim('a')]))[0] === 'granted', 'a batched grant', 30_000);
-  });
-
-  it('adds its procedure to an older schema, but also starts without the privilege to do so', async () => {
-    await fixture.server.query('DROP PROCEDURE interlock_batch_v1');
-    await fixture.server.query('CREATE USER interlock_batch');
-    closers.push(() => fixture.server.query('DROP USER interlock_batch'));
-    await fixture.server.query('GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON * TO interlock_batch');
-    const limited = await fixture.connect(mysql(fixture.server.urlOf('interlock_batch')));
-    expect(await batch(limited.backend, [claim('a')])).toEqual(['skipped']);
-    await grantedInBatch((await fixture.connect()).backend, claim('a'));
   });
 });

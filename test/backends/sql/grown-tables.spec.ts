@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { mysqlNames } from '../../../lib/backends/mysql/mysql-names.js';
+import { mysqlNames, procedureName } from '../../../lib/backends/mysql/mysql-names.js';
 import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
 import { SqlJobLogStore } from '../../../lib/jobs/records/stores/sql/sql-job-log-store.js';
 import { SqlScheduleStore } from '../../../lib/jobs/stored/stores/sql/sql-schedule-store.js';
@@ -105,7 +105,7 @@ function fillers({ key, now, later, extra }: (typeof DIALECTS)[keyof typeof DIAL
 function locks(backend: LockBackend, link: SqlLink, trial: BackendFixture): Workload {
   const sweep = {
     postgres: `SELECT ${postgresNames().sweep}('', 5)`,
-    mysql: `CALL ${mysqlNames().sweep}('', 5)`,
+    mysql: `CALL ${procedureName(mysqlNames(), 'sweep')}('', 5)`,
   }[link.kind];
   let round = 0;
   return async (step) => {

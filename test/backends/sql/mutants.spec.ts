@@ -71,8 +71,8 @@ const MUTANTS: readonly SqlMutant[] = [
         replace: 'AND NOT t.lingers AND t.lease_until > clock_timestamp()\n    RETURNING',
       },
       mysql: {
-        find: 'IF l_owner = p_owner AND l_lease > v_now THEN',
-        replace: 'IF l_owner IS NOT NULL AND l_lease > v_now THEN',
+        find: 'IF v_owner = p_owner AND v_lease_until > v_now THEN',
+        replace: 'IF v_owner IS NOT NULL AND v_lease_until > v_now THEN',
       },
       fastMysql: {
         find: 'owner = ? AND lingers = 0',
@@ -94,7 +94,7 @@ const MUTANTS: readonly SqlMutant[] = [
         find: 'greatest(l.fence + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)',
         replace: 'l.fence',
       },
-      mysql: { find: 'SET l_fence = GREATEST(l_fence + 1, v_now);', replace: 'SET l_fence = l_fence + 0;' },
+      mysql: { find: 'SET v_fence = GREATEST(v_fence + 1, v_now);', replace: 'SET v_fence = v_fence + 0;' },
       fastMysql: { find: 'LAST_INSERT_ID(GREATEST(fence + 1, ', replace: 'LAST_INSERT_ID(LEAST(fence, ' },
       fastPostgres: { find: 'greatest(fence + 1, ', replace: 'least(fence, ' },
     },
@@ -107,7 +107,10 @@ const MUTANTS: readonly SqlMutant[] = [
         find: 'IF v_room AND (ahead.heads = 0 OR (',
         replace: 'IF v_room AND (ahead.heads >= 0 OR (',
       },
-      mysql: { find: 'IF v_room AND (v_ahead = 0 OR (', replace: 'IF v_room AND (v_ahead >= 0 OR (' },
+      mysql: {
+        find: 'IF v_fits_holders AND (v_ahead = 0 OR (',
+        replace: 'IF v_fits_holders AND (v_ahead >= 0 OR (',
+      },
       fastMysql: { find: ' AND crowded = 0', replace: '' },
       fastPostgres: { find: ' AND NOT crowded', replace: '' },
     },
@@ -142,7 +145,7 @@ const MUTANTS: readonly SqlMutant[] = [
         replace: 'AND t.key = a.key AND t.owner IS NOT NULL',
       },
       mysql: {
-        find: 'AND t.owner = CONVERT(a.o USING ascii) COLLATE ascii_bin',
+        find: 'AND t.owner = e.owner',
         replace: 'AND t.owner IS NOT NULL',
       },
     },
@@ -164,8 +167,8 @@ const MUTANTS: readonly SqlMutant[] = [
         replace: 'AND NOT l.crowded',
       },
       mysql: {
-        find: 'SET v_room = l_closed <= v_now AND',
-        replace: 'SET v_room =',
+        find: 'SET v_fits_holders = v_closed_until <= v_now AND',
+        replace: 'SET v_fits_holders =',
         // A non-waiting claim is answered by an earlier read.
         caughtBy: ['retry-decides'],
       },
@@ -205,7 +208,7 @@ const POSTGRES = {
 const MARIADB = {
   open: () => MysqlFixture.open(),
   statements: (name: string) => migrationStatements({ name }),
-  sweep: (name: string) => `CALL ${name}_sweep_v8('', 100)`,
+  sweep: (name: string) => `CALL ${name}_sweep_v9('', 100)`,
 };
 
 const DATABASES: readonly Database[] = [

@@ -253,9 +253,9 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       { file: 'backends/postgres/batch-sql.ts', find: ' AND l.marked_until <= ${NOW}', replace: '' },
       {
-        file: 'backends/mysql/procedures/batch.ts',
-        find: 'l.crowded = 0 AND IF(${ttl} > 0, l.closed_until <= v_now,',
-        replace: 'IF(${ttl} > 0, l.closed_until <= v_now, l.crowded = 0 AND',
+        file: 'backends/mysql/routines/definitions.ts',
+        find: 'l.crowded = 0 AND IF(${ttlMs} > 0, l.closed_until <= v_now,',
+        replace: 'IF(${ttlMs} > 0, l.closed_until <= v_now, l.crowded = 0 AND',
       },
     ],
   },
