@@ -156,6 +156,24 @@ describe('dead letters', () => {
     expect(apps.log).toContain('20 more messages were dead-lettered');
   });
 
+  it('are logged with their cause in plain words', async () => {
+    const { queues } = await apps.start([], { queues: { maxDeliveries: 1 } });
+    await queues.pushAll('q', [...range(4).map((data) => ({ data })), { data: 4, ttl: 100 }]);
+    await (await queues.take('q'))?.nack({ error: 'no such address' });
+    await (await queues.take('q'))?.reject();
+    await (await queues.take('q'))?.reject('spam');
+    await queues.take('q', { visibility: 100, renew: false });
+    await apps.clock.advance(300);
+    await queues.take('q');
+    expect(apps.warnings.flatMap((line) => /was dead-lettered (.*)\. Fix/.exec(line)?.[1] ?? [])).toEqual([
+      'because its only attempt failed: "no such address"',
+      'because a consumer rejected it',
+      'because a consumer rejected it as "spam"',
+      'because its consumer crashed or exceeded the visibility timeout in its only attempt',
+      'because its ttl ended before a consumer received it',
+    ]);
+  });
+
   it('can be listed, retried and deleted one by one', async () => {
     const { queues } = await apps.start([], { queues: { maxLength: 1 } });
     const ids: string[] = [];

@@ -45,11 +45,28 @@ export class MessageLogger {
   }
 }
 
+/** Any other reason is the text that a consumer passed to `reject`. */
+function causeOf({ reason, deliveries }: Extract<LoggedEvent, { type: 'message-dead' }>): string {
+  const attempt = deliveries === 1 ? 'its only attempt' : `the last of its ${deliveries} attempts`;
+  switch (reason) {
+    case 'nack':
+      return `${attempt} failed`;
+    case 'timeout':
+      return `its consumer crashed or exceeded the visibility timeout in ${attempt}`;
+    case 'expired':
+      return 'its ttl ended before a consumer received it';
+    case 'rejected':
+      return 'a consumer rejected it';
+    default:
+      return `a consumer rejected it as ${quote(reason)}`;
+  }
+}
+
 function describe(event: LoggedEvent): string {
   const message = `message ${event.id} of queue ${event.queue}`;
   switch (event.type) {
     case 'message-dead':
-      return `The ${message} was dead-lettered (reason ${quote(event.reason)}, deliveries ${event.deliveries})${event.error === undefined ? '' : `: ${quote(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
+      return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quote(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
     case 'message-lost':
       return `${event.site ?? 'A consumer'} was interrupted. ${event.error.message}`;
     case 'message-held-long':
