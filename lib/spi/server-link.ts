@@ -120,7 +120,8 @@ export interface SqlLink<K extends 'postgres' | 'mysql' = 'postgres' | 'mysql'> 
   /**
    * Sends notifications about changes that have been committed, batched with those of other callers, in a statement
    * that waits for no disk flush. A statement that writes must not call `pg_notify` itself, because such commits run
-   * one at a time across the server. Resolves when they are sent or dropped, and never rejects. Absent on MySQL.
+   * one at a time across the server. Await it, because the process may exit after the call that caused them. Resolves
+   * when they are sent or dropped, or after half the call timeout, and never rejects. Absent on MySQL.
    */
   readonly notify?: (notifications: readonly SqlNotification[]) => Promise<void>;
 }

@@ -97,10 +97,7 @@ export class PostgresSession implements SqlSession {
   /** Only if every connection has a row lock timeout. */
   fastPath: FastPath | undefined;
   private subscription: PostgresSubscription | undefined;
-  private readonly notifier = new PostgresNotifier(
-    (step) => this.ask(step),
-    (reason) => this.reportDropped(reason),
-  );
+  private readonly notifier: PostgresNotifier;
 
   private constructor(
     private readonly connections: PostgresConnections,
@@ -116,6 +113,11 @@ export class PostgresSession implements SqlSession {
     };
     this.withRetries = retrying(this.server, isRetryable, refusalOf);
     this.hints = new NotificationRouter(context);
+    this.notifier = new PostgresNotifier(
+      (step) => this.ask(step),
+      (reason) => this.reportDropped(reason),
+      context,
+    );
     this.names = settings.names;
     this.statements = statementsOf(settings.names, false);
     const { page, anchor } = rowStatementsOf(settings.names);
@@ -210,16 +212,18 @@ export class PostgresSession implements SqlSession {
   }
 
   /** Sends the notifications at the end of a function's reply, and returns the rest. */
-  private readonly dispatchNotifications = (rows: readonly string[]): readonly string[] => {
+  private readonly dispatchNotifications = (
+    rows: readonly string[],
+  ): readonly string[] | Promise<string[]> => {
     const [first] = rows;
     // Listings are JSON, which escapes line breaks.
     if (!first?.includes('\n')) return rows;
     const { reply, notifications } = splitReply(first);
     const isLocal = ({ channel }: SqlNotification): boolean =>
       channel === this.channel || channel === this.handoffChannel;
-    void this.notifier.notify(notifications.filter((notification) => !isLocal(notification)));
+    const sent = this.notifier.notify(notifications.filter((notification) => !isLocal(notification)));
     for (const { payload } of notifications.filter(isLocal)) this.hints.receive(payload);
-    return [reply];
+    return sent.then(() => [reply]);
   };
 
   private async evict(request: Extract<SqlRequest, { verb: 'evict' }>): Promise<readonly string[]> {

@@ -1,4 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
+import { ManualClock } from 'nestjs-interlock/testing';
+import { Gate } from '../../../test/support/gate.js';
 import type { SqlStep } from '../../spi/server-link.js';
 import { PostgresNotifier } from './notifier.js';
 
@@ -9,7 +11,12 @@ function setUp(respond: () => Promise<readonly string[]> = () => Promise.resolve
     statements.push((JSON.parse(String(values[0])) as string[][]).map(([, payload = '']) => payload));
     return respond();
   };
-  return { notifier: new PostgresNotifier(ask, (reason) => dropped.push(reason)), statements, dropped };
+  const clock = new ManualClock();
+  const notifier = new PostgresNotifier(ask, (reason) => dropped.push(reason), {
+    clock,
+    callTimeoutMs: 1_000,
+  });
+  return { notifier, statements, dropped, clock };
 }
 
 const to = (...payloads: string[]) => payloads.map((payload) => ({ channel: 'c', payload }));
@@ -39,6 +46,27 @@ describe('PostgresNotifier', () => {
     await notifier.notify(to('b'));
     expect(statements).toEqual([['a'], ['b']]);
     expect(dropped).toEqual([error, error]);
+  });
+
+  it('holds callers for at most half their time limit while a statement stalls, and again after it', async () => {
+    let statement = new Gate();
+    const { notifier, clock } = setUp(() => statement.opened.then(() => []));
+    const resolved: string[] = [];
+    const notify = (payload: string): void =>
+      void notifier.notify(to(payload)).then(() => resolved.push(payload));
+    notify('a');
+    await clock.advance(499);
+    expect(resolved).toEqual([]);
+    await clock.advance(1);
+    notify('b');
+    await clock.settle();
+    expect(resolved).toEqual(['a', 'b']);
+    statement.open();
+    statement = new Gate();
+    await clock.settle();
+    notify('c');
+    await clock.settle();
+    expect(resolved).toEqual(['a', 'b']);
   });
 
   it('bounds its backlog and the size of a statement', async () => {

@@ -79,7 +79,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
         const untilMs = Math.ceil(Math.min(document?.untilMs ?? 0, Number.MAX_SAFE_INTEGER));
         const write = { name, expectedVersion, version, state: document?.state, untilMs };
         const isWritten = await this.table.write(what, write, projection);
-        if (isWritten && subscribers) this.wake([...subscribers], version);
+        if (isWritten && subscribers) await this.wake([...subscribers], version);
         return isWritten;
       },
     };
@@ -92,10 +92,10 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     return new LatchProjection(members, DIALECTS[this.link.kind]);
   }
 
-  private wake(subscribers: readonly string[], version: string): void {
+  private wake(subscribers: readonly string[], version: string): Promise<void> {
     // A subscriber without a channel can still be notified if it is in this process.
     for (const subscriber of subscribers)
       if (subscriber.startsWith('|')) this.emitter.emit(subscriber.slice(1));
-    void this.notify(subscribers.map((subscriber) => notificationTo(subscriber, ` ${version}`)));
+    return this.notify(subscribers.map((subscriber) => notificationTo(subscriber, ` ${version}`)));
   }
 }

@@ -152,7 +152,7 @@ export class SqlQueueStore implements QueueStore {
     const step = { what: `look for commits to the queue ${queue}`, values: [this.nameOf(queue)] };
     // In this order, so that the second snapshot includes every transaction that the first statement found ended.
     const open = await this.link.ask({ ...step, ...commits.findOpen });
-    this.wake(await this.link.ask({ ...step, ...commits.findWaiter }));
+    await this.wake(await this.link.ask({ ...step, ...commits.findWaiter }));
     return open.length > 0;
   }
 
@@ -178,7 +178,7 @@ export class SqlQueueStore implements QueueStore {
       rows,
     );
     rejectIfLate(response);
-    this.wake(wakeups.split(' '));
+    await this.wake(wakeups.split(' '));
     this.sweeper.record(countDeduplicated(batches.flat()));
     this.notifyLocal(name);
     // The routine ends every pair with a space.
@@ -353,16 +353,16 @@ export class SqlQueueStore implements QueueStore {
     rejectIfLate(rows[0]);
     this.sweeper.record(0);
     const result = decodeStepResult(rows);
-    this.wake(result.wakeups);
+    await this.wake(result.wakeups);
     return result;
   }
 
   /** Notifies waiting consumers of a committed change. The suffix tells the notifications apart, since equal ones are merged. */
-  private wake(addresses: readonly string[]): void {
+  private async wake(addresses: readonly string[]): Promise<void> {
     const notifications = addresses
       .filter((address) => address !== '')
       .map((address) => notificationTo(address, `#${this.nonce}${++this.notifications}`));
-    if (notifications.length > 0) void this.notify(notifications);
+    if (notifications.length > 0) await this.notify(notifications);
   }
 
   private commonArguments(queue: string, { sender, number }: RequestId): readonly RoutineValue[] {
