@@ -40,6 +40,9 @@ export function withLatency(inner: LockBackend, maxMs: number): LockBackend {
     yield* inner.list(prefix);
   };
 
+  const evictHolder = inner.evictHolder?.bind(inner);
+  const reports = inner.reports?.bind(inner);
+
   return {
     traits: { ...inner.traits, remote: true },
     start: (context: BackendContext) => {
@@ -54,6 +57,13 @@ export function withLatency(inner: LockBackend, maxMs: number): LockBackend {
     inspect: (key) => send(() => inner.inspect(key)),
     list,
     evict: (key) => send(() => inner.evict(key)),
+    ...(evictHolder && { evictHolder: (key, holder) => send(() => evictHolder(key, holder)) }),
+    ...(reports && {
+      reports: () => ({
+        write: (...report) => send(() => reports().write(...report)),
+        read: (topic, limit) => send(() => reports().read(topic, limit)),
+      }),
+    }),
     nodes: (limitMs) => inner.nodes(limitMs),
     stop: () => inner.stop(),
   };

@@ -67,5 +67,6 @@ async function leftoversOn(primaries: readonly RedisServer[]): Promise<string[]>
   const names = await Promise.all(
     primaries.map(async (server) => (await server.call('KEYS', '*')) as string[]),
   );
-  return names.flat().filter((name) => !name.endsWith(':fence') && !name.includes(':gone:'));
+  // fencing tokens stay, and tombstones and holder reports expire
+  return names.flat().filter((name) => !/:fence$|:gone:|:reports-1/.test(name));
 }
