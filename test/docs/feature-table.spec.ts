@@ -85,26 +85,24 @@ function inApplication(use: (app: TestingModule) => unknown, ...modules: Dynamic
   };
 }
 
+/** By the names in the table's first column, in lower case. A row lists several. */
 const FEATURES: Record<string, Probe> = {
-  'Mutex with fencing tokens': inApplication(async (app) => {
+  'mutex with fencing tokens': inApplication(async (app) => {
     const nextToken = (): Promise<bigint> => app.get(LockService).using('mutex', ({ fence }) => fence);
     expect(await nextToken()).toBeLessThan(await nextToken());
   }),
-  'Leader election': inApplication((app) => app.get(LeaderService).waitForLeadership()),
+  'leader election': inApplication((app) => app.get(LeaderService).waitForLeadership()),
   // The conformance suite checks that each backend behaves as its traits declare.
-  'FIFO wait queue': (create) => create().traits.wakeUp === 'queue',
-  'Read-write locks': (create) => create().traits.modes.includes('shared'),
-  Semaphores: (create) => create().traits.modes.includes('permits'),
-  '`@Sharded`': inApplication((app) => app.get(ShardService).join({ group: 'outbox', shards: 2 })),
-  'Job history, `retry`, `misfire`': inApplication((app) => app.get(JobService).list()),
-  Queues: inApplication((app) => app.get(QueueService).push('mail', 1), QueueModule.forRoot()),
-  Signals: inApplication((app) => app.get(SignalService).broadcast('done', 1), SignalModule.forRoot()),
-  'Latches, barriers, counters': inApplication(
-    (app) => app.get(CounterService).next('id'),
-    LatchModule.forRoot(),
-  ),
-  '`lockDelay`': (create) => create({ lockDelay: 500 }).traits.lockDelayMs === 500,
-  'Local handoff (`localHandoff`)': (create) => create().reserve !== undefined,
+  'fifo waiting': (create) => create().traits.wakeUp === 'queue',
+  'read-write locks': (create) => create().traits.modes.includes('shared'),
+  semaphores: (create) => create().traits.modes.includes('permits'),
+  sharding: inApplication((app) => app.get(ShardService).join({ group: 'outbox', shards: 2 })),
+  'job history': inApplication((app) => app.get(JobService).list()),
+  queues: inApplication((app) => app.get(QueueService).push('mail', 1), QueueModule.forRoot()),
+  signals: inApplication((app) => app.get(SignalService).broadcast('done', 1), SignalModule.forRoot()),
+  latches: inApplication((app) => app.get(CounterService).next('id'), LatchModule.forRoot()),
+  '`lockdelay`': (create) => create({ lockDelay: 500 }).traits.lockDelayMs === 500,
+  '`localhandoff`': (create) => create().reserve !== undefined,
 };
 
 async function isSupported(probe: Probe, create: BackendFactory): Promise<boolean> {
@@ -128,9 +126,12 @@ test('the feature table has a column for every backend', () => {
 
 test.each(Object.entries(BACKENDS))('the feature table matches what %s supports', async (name, start) => {
   const create = await start();
-  const actual: string[][] = [];
+  const actual: Record<string, string> = {};
   for (const [feature, probe] of Object.entries(FEATURES))
-    actual.push([feature, (await isSupported(probe, create)) ? 'yes' : 'no']);
+    actual[feature] = (await isSupported(probe, create)) ? 'yes' : 'no';
+  const stated = rows.flatMap((row) =>
+    (row[0] ?? '').split(', ').map((feature) => [feature.toLowerCase(), row[header.indexOf(name)]]),
+  );
 
-  expect(rows.map((row) => [row[0], row[header.indexOf(name)]])).toEqual(actual);
+  expect(Object.fromEntries(stated)).toEqual(actual);
 });

@@ -1,12 +1,21 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { entries } from '../../scripts/build/entries.mjs';
 import { compile } from '../../scripts/ts-hooks.mjs';
 import type { CompiledLibrary } from '../support/processes/compiled-library.js';
-import { root, textOf } from './pages.js';
+import { blocksOf, root, textOf } from './pages.js';
+import { generatePrismaClient } from './prisma-client.js';
 
 /** A running program of the project. */
 export interface Program {
@@ -15,12 +24,6 @@ export interface Program {
   readonly exitCode: Promise<number | null>;
   readonly hasExited: () => boolean;
   kill(signal: NodeJS.Signals): void;
-}
-
-/** The code blocks of one language in a text. */
-export function blocksOf(text: string, language: string): string[] {
-  const blocks = text.matchAll(new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\`$`, 'gms'));
-  return [...blocks].map(([, code = '']) => code);
 }
 
 /** A user's project, into which the blocks that start with a comment such as `// src/main.ts` are pasted. */
@@ -62,14 +65,15 @@ export class GuideProject {
     symlinkSync(folder, join(this.folder, 'node_modules/nestjs-interlock'));
   }
 
-  /** Compiles `src`, except for its tests, into `dist`. */
+  /** Generates the Prisma client, and compiles `src`, except for its tests, into `dist`. */
   async build(): Promise<void> {
-    mkdirSync(join(this.folder, 'dist'));
-    for (const [path, source] of this.files) {
-      const name = /^src\/(.*)(?<!\.spec)\.ts$/.exec(path)?.[1];
-      if (name === undefined) continue;
-      const code = await compile(pathToFileURL(join(this.folder, path)).href, source);
-      writeFileSync(join(this.folder, 'dist', `${name}.js`), code);
+    await generatePrismaClient(this.folder);
+    const paths = readdirSync(join(this.folder, 'src'), { recursive: true, encoding: 'utf8' });
+    for (const path of paths.filter((name) => /(?<!\.spec)\.ts$/.test(name))) {
+      const source = join(this.folder, 'src', path);
+      const target = join(this.folder, 'dist', path.replace(/ts$/, 'js'));
+      mkdirSync(dirname(target), { recursive: true });
+      writeFileSync(target, await compile(pathToFileURL(source).href, readFileSync(source, 'utf8')));
     }
   }
 

@@ -1,14 +1,15 @@
 /** Pastes the main example of every guide into one project, runs two instances, and checks what the guides promise. */
-import { readdirSync } from 'node:fs';
+import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { WebSocketServer } from 'ws';
 import { freePort } from '../support/network/ports.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until, untilReady } from '../support/until.js';
-import { blocksOf, GuideProject, type Program } from './guide-project.js';
-import { root, sectionOf, textOf } from './pages.js';
+import { GuideProject, type Program } from './guide-project.js';
+import { blocksOf, guides, root, sectionOf, textOf } from './pages.js';
 
 interface Instance extends Program {
   readonly url: string;
@@ -17,35 +18,63 @@ interface Instance extends Program {
 
 const SETUP = 'docs/getting-started.md';
 const START_LIMIT_MS = 180_000;
-const GUIDES = readdirSync(join(root, 'docs/guides')).map((file) => `docs/guides/${file}`);
+/** The modules whose failure the guides show, by file name. */
+const RACING_MODULES = /(webhooks|checkout|stock)\.module/;
 /** Leaves the library to Node.js, like an installed package, and allows for a busy machine. */
 const VITEST_CONFIG = `export default {
   test: { server: { deps: { external: [/library-/] } }, isolate: false, maxWorkers: 1, testTimeout: 60_000, hookTimeout: 60_000 },
 };`;
 
-const project = new GuideProject([SETUP, ...GUIDES]);
+const project = new GuideProject([SETUP, ...guides()]);
 let library: CompiledLibrary;
 let redis: RedisServer;
 let postgres: PostgresServer;
+let feed: WebSocketServer;
 let env: Record<string, string>;
 let instances: readonly [Instance, Instance];
 
-/** Adds the module of each guide to the `imports` of a root module, as the guides say. */
-function withGuideModules(rootModule: string): string {
-  const modules = [...project.files].flatMap(([path, code]) => {
-    const name = /^export class (?!AppModule)(\w+Module) /m.exec(code)?.[1];
+/** Adds the modules of these files to the `imports` of a root module, as the guides say. */
+function withModules(rootModule: string, paths: readonly string[]): string {
+  const modules = paths.flatMap((path) => {
+    const name = /^export class (?!AppModule)(\w+Module) /m.exec(project.files.get(path) ?? '')?.[1];
     return name === undefined ? [] : [{ name, from: path.replace(/^src(.*)ts$/, '.$1js') }];
   });
   const imports = modules.map(({ name, from }) => `import { ${name} } from '${from}';\n`).join('');
   return imports + rootModule.replace('imports: [', `imports: [${modules.map(({ name }) => name).join()},`);
 }
 
-function addApplication(name: string, rootModule = ''): void {
-  project.write(`src/${name}.app.ts`, withGuideModules(rootModule));
+function addApplication(name: string, paths: readonly string[], rootModule = ''): void {
+  project.write(`src/${name}.app.ts`, withModules(rootModule, paths));
   project.write(
     `src/${name}.ts`,
     project.files.get('src/main.ts')?.replace('app.module', `${name}.app`) ?? '',
   );
+}
+
+/** Copies a module without this package's decorators, and returns the path of the copy. */
+function withoutGuards(path: string): string {
+  const copy = path.replace('src/', 'src/unguarded-');
+  project.write(copy, project.files.get(path)?.replaceAll(/^ *@(Locked|OncePerKey)\(.*\n/gm, '') ?? '');
+  return copy;
+}
+
+async function startFeed(port: number): Promise<void> {
+  feed = new WebSocketServer({ host: '127.0.0.1', port });
+  await once(feed, 'listening');
+}
+
+async function stopFeed(): Promise<void> {
+  for (const client of feed.clients) client.terminate();
+  await new Promise((resolve) => feed.close(resolve));
+}
+
+/** Runs the command line on the guides' server and prefix, and returns its output. */
+async function cli(...args: string[]): Promise<string> {
+  const program = project.start([library.pathOf('lib/cli/main'), ...args, '--prefix', 'shop'], {
+    INTERLOCK_URL: redis.url,
+  });
+  await program.exitCode;
+  return program.output();
 }
 
 async function startInstance(name: string): Promise<Instance> {
@@ -69,17 +98,27 @@ const linesOf = (program: Program, start: string): string[] =>
     .split('\n')
     .filter((line) => line.startsWith(start));
 const allLines = (start: string): string[] => instances.flatMap((instance) => linesOf(instance, start));
-const post = async (url: string): Promise<number> => (await fetch(url, { method: 'POST' })).status;
+const post = async (url: string, form = ''): Promise<number> =>
+  (await fetch(url, { method: 'POST', body: new URLSearchParams(form) })).status;
 const ascending = (numbers: number[]): number[] => numbers.toSorted((a, b) => a - b);
 
 beforeAll(async () => {
   redis = await RedisServer.start();
   postgres = await PostgresServer.start();
-  env = { REDIS_URL: redis.url, DATABASE_URL: postgres.url, NO_COLOR: '1' };
+  await startFeed(await freePort());
+  const FEED_URL = `ws://127.0.0.1:${feed.options.port}`;
+  env = { REDIS_URL: redis.url, DATABASE_URL: postgres.url, FEED_URL, NO_COLOR: '1' };
   for (const page of ['transactions', 'protect-a-write'])
     for (const sql of blocksOf(textOf(`docs/guides/${page}.md`), 'sql')) await postgres.query(sql);
-  addApplication('plain', project.files.get('src/app.module.ts'));
-  addApplication('configured', blocksOf(sectionOf(SETUP, 'Async configuration'), 'ts')[0]);
+  const paths = [...project.files.keys()];
+  const rootModule = project.files.get('src/app.module.ts');
+  addApplication('plain', paths, rootModule);
+  addApplication('configured', paths, blocksOf(sectionOf(SETUP, 'Async configuration'), 'ts')[0]);
+  addApplication(
+    'unguarded',
+    paths.filter((path) => RACING_MODULES.test(path)).map(withoutGuards),
+    rootModule,
+  );
   library = await CompiledLibrary.make();
   project.install(library);
   await project.build();
@@ -88,7 +127,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await project.remove();
-  await Promise.all([redis.stop(), postgres.stop(), library[Symbol.asyncDispose]()]);
+  await Promise.all([stopFeed(), redis.stop(), postgres.stop(), library[Symbol.asyncDispose]()]);
 });
 
 test('lock a method: one request gets the seat and the other a 409', async () => {
@@ -99,42 +138,70 @@ test('lock a method: one request gets the seat and the other a 409', async () =>
   }, 'one 201 and one 409');
 });
 
-test('once per key: concurrent and later deliveries are handled once', async () => {
-  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"id":"evt_9"}' };
+test('without their decorators, the examples fail as the guides say', async () => {
+  await postgres.query(`INSERT INTO stock VALUES ('cup', 3)`);
+  const unguarded = await startInstance('unguarded');
+  const repeat = (times: number, path: string, form?: string): Promise<number[]> =>
+    Promise.all(Array.from({ length: times }, () => post(`${unguarded.url}/${path}`, form)));
+
+  expect(await repeat(2, 'checkout/1')).toEqual([201, 201]);
+  await repeat(2, 'webhooks/payments', 'id=evt_1');
+  await until(() => linesOf(unguarded, 'Payment evt_1').length === 2, 'two payments');
+  // Repeated, because the orders may not overlap on a stalled machine.
+  await until(async () => {
+    await postgres.query(`UPDATE stock SET units = 3 WHERE sku = 'cup'`);
+    return (await repeat(5, 'stock/cup')).every((status) => status === 201);
+  }, 'five orders for three cups');
+  unguarded.kill('SIGKILL');
+});
+
+test('webhook: concurrent and later deliveries are handled once', async () => {
   const deliver = (): Promise<number[]> =>
-    Promise.all(instances.map(async ({ url }) => (await fetch(`${url}/webhooks/payments`, request)).status));
+    Promise.all(instances.map(({ url }) => post(`${url}/webhooks/payments`, 'id=evt_9')));
 
   expect([...(await deliver()), ...(await deliver())]).toEqual([201, 201, 201, 201]);
   await until(() => allLines('Payment evt_9').length > 0, 'the payment is logged');
   expect(allLines('Payment evt_9')).toHaveLength(1);
 });
 
-test('single flight: both instances get the rate from one load', async () => {
-  const rates = [...instances, ...instances].map(async ({ url }) => (await fetch(`${url}/rates/EUR`)).text());
+test('double click: one request orders, and the other is refused as a duplicate', async () => {
+  const clicks = instances.map(async ({ url }) => {
+    const response = await fetch(`${url}/checkout/7`, { method: 'POST' });
+    return `${response.status} ${await response.text()}`;
+  });
 
-  expect(await Promise.all(rates)).toEqual(['1.08', '1.08', '1.08', '1.08']);
-  expect(allLines('Loading rate:EUR')).toHaveLength(1);
+  expect((await Promise.all(clicks)).toSorted()).toEqual([
+    '201 Ordered cart 7',
+    expect.stringMatching(/^409 .*"code":"LOCK_DUPLICATE"/),
+  ]);
 });
 
-test('locks and transactions: three mugs are sold three times', async () => {
+test('token refresh: both instances get the token from one refresh', async () => {
+  const syncs = [...instances, ...instances].map(({ url }) => post(`${url}/sync/ada`));
+
+  expect(await Promise.all(syncs)).toEqual([201, 201, 201, 201]);
+  await until(() => allLines('Refreshing').length > 0, 'the refresh is logged');
+  expect(allLines('Refreshing')).toEqual(['Refreshing the token']);
+});
+
+test('Prisma transaction: three mugs are sold three times', async () => {
   const statuses = await Promise.all(
     [...instances, ...instances, instances[0]].map(({ url }) => post(`${url}/stock/mug`)),
   );
 
   expect(ascending(statuses)).toEqual([201, 201, 201, 400, 400]);
-  expect(await postgres.query('SELECT units FROM stock')).toEqual([{ units: 0 }]);
+  expect(await postgres.query(`SELECT units FROM stock WHERE sku = 'mug'`)).toEqual([{ units: 0 }]);
 });
 
 test('a schedule per customer: each tick is reported once', async () => {
   const [first, second] = instances;
-  const body = JSON.stringify({ cron: '*/2 * * * * *' });
-  const headers = { 'content-type': 'application/json' };
-  expect((await fetch(`${first.url}/reports/42`, { method: 'PUT', headers, body })).status).toBe(200);
+  const subscribe = async (cron: string): Promise<number> =>
+    (await fetch(`${first.url}/reports/42`, { method: 'PUT', body: new URLSearchParams({ cron }) })).status;
+  expect(await subscribe('*/2 * * * * *')).toBe(200);
   await until(() => allLines('Report for 42').length >= 2, 'two reports');
   for (const { url } of [second, first])
     expect((await fetch(`${url}/reports/42`, { method: 'DELETE' })).status).toBe(200);
-  const invalid = { method: 'PUT', headers, body: JSON.stringify({ cron: '0 10 * * ? *' }) };
-  expect((await fetch(`${first.url}/reports/42`, invalid)).status).toBe(400);
+  expect(await subscribe('0 10 * * ? *')).toBe(400);
 
   expect([...new Set(allLines('Report for 42'))]).toEqual(allLines('Report for 42'));
 });
@@ -167,13 +234,42 @@ test('scripts: a second run is refused, and both exit', async () => {
 
 test('testing and fencing tokens: their tests pass under Vitest', async () => {
   project.write('vitest.config.mjs', VITEST_CONFIG);
-  project.write('tsconfig.json', JSON.stringify({ extends: join(root, 'tsconfig.base.json') }));
   const vitest = project.start([join(root, 'test/companions/node_modules/vitest/vitest.mjs'), 'run'], env);
   await vitest.exitCode;
 
   const files = [...project.files.keys()].filter((path) => path.endsWith('.spec.ts'));
   expect(vitest.output()).toContain(`Test Files  ${files.length} passed (${files.length})`);
   expect(await vitest.exitCode).toBe(0);
+});
+
+test('nightly job: a trigger leads to three attempts and one alert', async () => {
+  await cli('trigger', 'Exports.nightly');
+  await until(() => allLines('ALERT Exports').length > 0, 'an alert');
+
+  expect(allLines('ALERT Exports')).toEqual(['ALERT Exports.nightly failed: disk full']);
+  expect((await cli('runs', 'Exports.nightly')).match(/disk full/g)).toHaveLength(3);
+});
+
+test('stuck lock: the command line and the log name its holder, and the release frees it', async () => {
+  const [holding, waiting] = instances;
+  const holder = new AbortController();
+  const held = fetch(`${holding.url}/pay`, { method: 'POST', signal: holder.signal }).catch(() => undefined);
+  const isHeld = async (): Promise<boolean> => String(await redis.call('KEYS', '*invoice:42*')) !== '';
+  await until(isHeld, 'the lock is held');
+  const [refusal = '', report = ''] = blocksOf(textOf('docs/guides/monitoring.md'), 'text');
+  // Three timeouts of 5 s each, as long as the guide waits.
+  for (let call = 0; call < 3; call++)
+    expect(await (await fetch(`${waiting.url}/pay`, { method: 'POST' })).text()).toBe(refusal.trim());
+
+  const output = await cli('contention');
+  const withoutFigures = (text: string): string =>
+    text.replace(/ on \S+/, '').replaceAll(/\d+( timeouts?)?/g, 'N');
+  expect(withoutFigures(output)).toContain(withoutFigures(report));
+  await until(() => /is stuck.*PayController\.pay/.test(waiting.output()), 'the log names the holder');
+  const fence = /fence (\d+)/.exec(output)?.[1] ?? '';
+  expect(await cli('release', 'invoice:42', '--fence', fence, '--yes')).toBe('"invoice:42" was released.\n');
+  holder.abort();
+  await held;
 });
 
 test('cron jobs: each tick runs on one instance', async () => {
@@ -188,6 +284,33 @@ test('sharding: each instance gets four of the eight shards', async () => {
   await until(() => owned().every((shards) => shards.length === 4), 'four shards on each instance');
 
   expect(ascending(owned().flat())).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
+});
+
+test('WebSocket client: one instance connects, and again after a socket error, a close and an outage', async () => {
+  const failures = (): string[] =>
+    instances.flatMap(({ output }) => output().match(/Feed\.follow failed.*/g) ?? []);
+  const expectDelivery = async (message: string): Promise<void> => {
+    await until(() => feed.clients.size > 0, 'a connection');
+    for (const client of feed.clients) client.send(message);
+    await until(() => allLines(`Received ${message}`).length > 0, 'the message arrives');
+    expect(feed.clients.size).toBe(1);
+  };
+  await expectDelivery('first');
+
+  for (const client of feed.clients) client.send(Buffer.from([0xff]), { binary: false });
+  await until(() => failures().length > 0 && feed.clients.size === 0, 'invalid text fails the client');
+  await expectDelivery('after the error');
+
+  await stopFeed();
+  await until(() => failures().length >= 3, 'a refused connection');
+  await startFeed(feed.options.port ?? 0);
+  await expectDelivery('after the outage');
+
+  expect(failures().slice(0, 3)).toEqual(
+    ['invalid UTF-8', 'The feed closed the connection', 'ECONNREFUSED'].map((cause) =>
+      expect.stringContaining(cause),
+    ),
+  );
 });
 
 test('leader election: one instance polls, and the other takes over when it stops', async () => {

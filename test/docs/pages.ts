@@ -18,8 +18,18 @@ export function pages(): string[] {
   ];
 }
 
+export function guides(): string[] {
+  return readdirSync(join(root, 'docs/guides')).map((file) => `docs/guides/${file}`);
+}
+
 export function textOf(page: string): string {
   return readFileSync(join(root, page), 'utf8');
+}
+
+/** The code blocks of one language in a text. */
+export function blocksOf(text: string, language: string): string[] {
+  const blocks = text.matchAll(new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\`$`, 'gms'));
+  return [...blocks].map(([, code = '']) => code);
 }
 
 /** The text under a second-level heading. */

@@ -1,71 +1,236 @@
+/** Runs the guides' recipes, as they are printed, under concurrency, failure and a crash. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
-import { Test } from '@nestjs/testing';
-import { LockModule, LockService, trackTransaction } from 'nestjs-interlock';
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { Redis } from 'ioredis';
+import { LockService, trackTransaction } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
+import { LockDriver, provideLocks } from 'nestjs-interlock/testing';
+import { sleep } from '../../lib/common/timeouts.js';
+import type { Instance } from '../jobs/model/cluster.js';
+import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { root, sectionOf } from './pages.js';
+import { blocksOf, root, sectionOf } from './pages.js';
+
+interface Tokens {
+  accessToken(account: string): Promise<string>;
+  exchange(refreshToken: string | null): Promise<{ access: string; refresh: string; expiresIn: number }>;
+  onApplicationShutdown(): void;
+}
+
+interface PartnerApi {
+  get(url: string): Promise<unknown>;
+}
 
 mkdirSync(join(root, '.tmp'), { recursive: true });
 const folder = mkdtempSync(join(root, '.tmp', 'recipes-'));
 
-/** Imports the first snippet of a section. */
-function importSnippet(page: string, heading: string): Promise<unknown> {
-  const code = /^```ts\n(.*?)^```$/ms.exec(sectionOf(page, heading))?.[1];
-  if (code === undefined) throw new Error(`${page} has no snippet under "${heading}".`);
+/** Imports the first snippet of a guide's section. */
+function importSnippet<Exports>(guide: string, heading: string): Promise<Exports> {
+  const [code] = blocksOf(sectionOf(`docs/guides/${guide}.md`, heading), 'ts');
+  if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
   const file = join(folder, `${heading.replace(/\W+/g, '-')}.ts`);
   writeFileSync(file, code);
-  return import(file);
+  return import(file) as Promise<Exports>;
 }
 
-let server: RedisServer;
-beforeAll(async () => {
-  server = await RedisServer.start();
-});
-afterAll(async () => {
-  rmSync(folder, { recursive: true, force: true });
-  await server.stop();
-});
+const { Tokens } = await importSnippet<{ Tokens: new (locks: LockService) => Tokens }>(
+  'single-flight',
+  'Refresh an OAuth token without a race',
+);
+const { rates } = await importSnippet<{
+  rates: (locks: LockService, cache: Redis, query: () => Promise<string>) => Promise<string>;
+}>('single-flight', 'Prevent a cache stampede');
+const { remind } = await importSnippet<{
+  remind: (locks: LockService, customer: string) => Promise<string | undefined>;
+}>('once-per-key', 'At most once an hour');
+const { PartnerApi } = await importSnippet<{ PartnerApi: Type<PartnerApi> }>(
+  'recipes',
+  'Rate limit calls to a partner API',
+);
 
-test('the token recipe refreshes an expiring token once for two instances', async () => {
-  const { accessToken } = (await importSnippet('docs/guides/single-flight.md', 'Refresh a token')) as {
-    accessToken: (locks: LockService, tokens: object, account: string) => Promise<{ value: string }>;
-  };
-  const instances = [1, 2].map(() => new LockService(redis(server.url), { callTimeout: '20s' }));
-  let token = { value: 'old', expiresAt: Date.now() };
-  const refreshAndStore = jest.fn(async () => (token = { value: 'new', expiresAt: Infinity }));
-  const tokens = { find: async () => token, refreshAndStore };
-  try {
-    const calls = instances.flatMap((locks) =>
-      Array.from({ length: 10 }, () => accessToken(locks, tokens, 'ada')),
-    );
-    expect(new Set((await Promise.all(calls)).map(({ value }) => value))).toEqual(new Set(['new']));
-    expect(refreshAndStore).toHaveBeenCalledTimes(1);
-  } finally {
-    await Promise.all(instances.map((locks) => locks.stop()));
+const times = <T>(length: number, call: () => T): T[] => Array.from({ length }, call);
+const inTransaction = <T>(work: () => Promise<T>): Promise<T> =>
+  trackTransaction({ connection: root, transaction: (run) => run(undefined) }, work);
+
+/** The shortest time in which six calls have started. */
+function shortestSpanOfSix(startsMs: readonly number[]): number {
+  return Math.min(...startsMs.slice(5).map((ms, index) => ms - (startsMs[index] ?? NaN)));
+}
+
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+describe('on Redis', () => {
+  let server: RedisServer;
+  const cleanups: (() => unknown)[] = [];
+
+  beforeAll(async () => {
+    server = await RedisServer.start();
+    process.env['REDIS_URL'] = server.url;
+  });
+  afterEach(() => Promise.all(cleanups.splice(0).map((cleanup) => cleanup())));
+  afterAll(() => server.stop());
+
+  function startLocks(): LockService {
+    const locks = new LockService(redis(server.url), { strict: true, callTimeout: '20s' });
+    cleanups.push(() => locks.stop());
+    return locks;
   }
+
+  test('the token recipe sends each refresh token once, and recovers from a failed refresh', async () => {
+    const sent: (string | null)[] = [];
+    let isDown = false;
+    const instances = times(2, () => new Tokens(startLocks()));
+    for (const tokens of instances) {
+      cleanups.push(() => tokens.onApplicationShutdown());
+      tokens.exchange = async (refreshToken) => {
+        if (isDown) throw new Error('the provider is down');
+        const count = sent.push(refreshToken);
+        return { access: `access-${count}`, refresh: `refresh-${count}`, expiresIn: 3_600 };
+      };
+    }
+    const afterExpiry = async (): Promise<string[]> => {
+      await server.call('DEL', 'access:ada');
+      const calls = instances.flatMap((tokens) => times(10, () => tokens.accessToken('ada').catch(String)));
+      return [...new Set(await Promise.all(calls))];
+    };
+    await server.call('SET', 'refresh:ada', 'refresh-0');
+
+    expect(await afterExpiry()).toEqual(['access-1']);
+    isDown = true;
+    expect(await afterExpiry()).toEqual(['Error: the provider is down']);
+    isDown = false;
+    expect(await afterExpiry()).toEqual(['access-2']);
+    expect(sent).toEqual(['refresh-0', 'refresh-1']);
+  });
+
+  test('the cache recipe queries once for two instances, and also while the lock server is down', async () => {
+    const cache = new Redis(server.url);
+    const driver = new LockDriver();
+    cleanups.push(
+      () => cache.disconnect(),
+      () => driver.locks.stop(),
+    );
+    const query = jest.fn(async () => '1.08');
+    const calls = times(2, startLocks).flatMap((locks) => times(10, () => rates(locks, cache, query)));
+    expect([...new Set(await Promise.all(calls))]).toEqual(['1.08']);
+    expect(query).toHaveBeenCalledTimes(1);
+
+    await cache.del('rates');
+    driver.goDown();
+    expect(await rates(driver.locks, cache, async () => '1.09')).toBe('1.09');
+    driver.comeUp();
+  });
+
+  test('the once-an-hour recipe skips a second call, in the same transaction and after a restart', async () => {
+    const remindOnNewInstance = async (...customers: string[]): Promise<unknown[]> => {
+      const locks = startLocks();
+      const results: unknown[] = [];
+      await inTransaction(async () => {
+        for (const customer of customers) results.push(await remind(locks, customer));
+      });
+      await locks.stop();
+      return results;
+    };
+
+    expect(await remindOnNewInstance('7', '7')).toEqual(['Reminded 7', undefined]);
+    expect(await remindOnNewInstance('7', '8')).toEqual([undefined, 'Reminded 8']);
+  });
+
+  test('the partner recipe spreads the calls of two instances', async () => {
+    jest.spyOn(globalThis, 'fetch').mockImplementation(async () => Response.json('ok'));
+    const apis = times(2, () => provideLocks(new PartnerApi(), startLocks()));
+    const startMs = performance.now();
+
+    const results = await Promise.all(apis.flatMap((api) => times(6, () => api.get('/'))));
+
+    expect(results).toEqual(times(12, () => 'ok'));
+    // A lower bound, which a slow machine cannot break: the eleventh call starts in the third second.
+    expect(performance.now() - startMs).toBeGreaterThan(1_950);
+  });
 });
 
-test('the once-an-hour recipe skips a second call, in the same transaction and after a restart', async () => {
-  const { Reminders } = (await importSnippet('docs/guides/once-per-key.md', 'At most once an hour')) as {
-    Reminders: new () => { remind(customer: string): Promise<string | undefined> };
-  };
-  const remindInNewApplication = async (...customers: string[]): Promise<unknown[]> => {
-    const locks = LockModule.forRoot({ strict: true, backend: redis(server.url), callTimeout: '20s' });
-    const app = await Test.createTestingModule({ imports: [locks], providers: [Reminders] }).compile();
-    await app.init();
-    try {
-      return await trackTransaction({ connection: app, transaction: (run) => run(undefined) }, async () => {
-        const results = [];
-        for (const customer of customers) results.push(await app.get(Reminders).remind(customer));
-        return results;
-      });
-    } finally {
-      await app.close();
-    }
-  };
+describe('the partner recipe, on a manual clock', () => {
+  const fixture = new ClusterFixture();
 
-  expect(await remindInNewApplication('7', '7')).toEqual(['Reminded 7', undefined]);
-  expect(await remindInNewApplication('7', '8')).toEqual([undefined, 'Reminded 8']);
+  /** Replaces the partner, which takes 200 ms and fails for the URL `/broken`. Returns the times of its calls. */
+  function mockPartner(instances: readonly Instance[]): number[] {
+    const startsMs: number[] = [];
+    jest.spyOn(globalThis, 'fetch').mockImplementation(async (url) => {
+      const caller = instances.find(({ name }) => url === name) ?? instances[0];
+      startsMs.push(Date.now());
+      if (caller) await sleep(caller, 200);
+      return Response.json('ok', { status: url === '/broken' ? 500 : 200 });
+    });
+    return startsMs;
+  }
+
+  const startTwo = async (): Promise<[Instance, Instance]> => [
+    await fixture.start(() => [PartnerApi]),
+    await fixture.start(() => [PartnerApi]),
+  ];
+  const burst = (instance: Instance, count: number, url = instance.name): Promise<unknown[]> =>
+    Promise.all(times(count, () => instance.app.get(PartnerApi).get(url).catch(String)));
+
+  test('serves a burst of 300 callers within a minute, five per second', async () => {
+    const instances = await startTwo();
+    const startsMs = mockPartner(instances);
+
+    const results = Promise.all(instances.map((instance) => burst(instance, 150)));
+    await fixture.pass(61_000);
+
+    expect(startsMs).toHaveLength(300);
+    expect((await results).flat()).toEqual(times(300, () => 'ok'));
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+    expect(fixture.logged).toEqual([]);
+  });
+
+  test('counts failed calls, and fails only their callers', async () => {
+    const instances = await startTwo();
+    const startsMs = mockPartner(instances);
+
+    const results = Promise.all([burst(instances[0], 10, '/broken'), burst(instances[1], 10)]);
+    await fixture.pass(5_000);
+
+    expect(await results).toEqual([
+      times(10, () => 'Error: The partner responded with 500'),
+      times(10, () => 'ok'),
+    ]);
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+  });
+
+  test('serves the other instance after a crash of the one that holds all permits', async () => {
+    const instances = await startTwo();
+    const [crashing, surviving] = instances;
+    const startsMs = mockPartner([surviving, crashing]);
+    void burst(crashing, 20);
+    await fixture.pass(100);
+    expect(startsMs).toHaveLength(5);
+
+    crashing.crash();
+    const results = burst(surviving, 20);
+    await fixture.pass(40_000);
+
+    expect(startsMs).toHaveLength(25);
+    expect(await results).toEqual(times(20, () => 'ok'));
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+  });
+
+  test('counts each call of a transaction', async () => {
+    const driver = new LockDriver({ strict: true });
+    const api = provideLocks(new PartnerApi(), driver.locks);
+    const fetched = jest.spyOn(globalThis, 'fetch').mockImplementation(async () => Response.json('ok'));
+
+    const done = inTransaction(async () => {
+      for (let call = 0; call < 8; call++) await api.get('/');
+    });
+    await driver.advance(900);
+    expect(fetched).toHaveBeenCalledTimes(5);
+    await driver.advance(200);
+
+    await done;
+    await driver.locks.stop();
+  });
 });

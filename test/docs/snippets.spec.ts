@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, test } from '@jest/globals';
 import { pages, root, textOf } from './pages.js';
+import { generatePrismaClient } from './prisma-client.js';
 
 // from there, imports resolve to the companions' packages as well
 const parent = join(root, 'test/companions/.tmp');
@@ -18,16 +19,17 @@ interface Snippet {
 }
 
 /**
- * The TypeScript blocks of a page, in one folder per page. A block is named after its line, unless it starts
- * with a comment such as `// src/main.ts`, which lets other blocks import it.
+ * The TypeScript blocks of a page. A block is named after its page and line, unless it starts with a comment such as
+ * `// src/main.ts`, which lets the other blocks of that page, or of all guides, import it.
  */
 function snippetsOf(page: string): Snippet[] {
   const text = textOf(page);
+  const id = page.replaceAll(/[^a-zA-Z0-9]+/g, '-');
+  const project = page.startsWith('docs/guides/') ? 'guides' : id;
   return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match) => {
     const line = text.slice(0, match.index).split('\n').length;
-    const name = /^\/\/ src\/([\w.-]+\.ts)\n/.exec(match[1] ?? '')?.[1] ?? `line-${line}.ts`;
-    const file = join(page.replaceAll(/[^a-zA-Z0-9]+/g, '-'), name);
-    return { file, code: `${match[1] ?? ''}\nexport {};\n` };
+    const name = /^\/\/ src\/([\w.-]+\.ts)\n/.exec(match[1] ?? '')?.[1] ?? `${id}-line-${line}.ts`;
+    return { file: join(project, 'src', name), code: `${match[1] ?? ''}\nexport {};\n` };
   });
 }
 
@@ -38,6 +40,7 @@ test('every TypeScript snippet of README and docs compiles as it stands', async 
     mkdirSync(dirname(join(folder, file)), { recursive: true });
     writeFileSync(join(folder, file), code);
   }
+  await generatePrismaClient(join(folder, 'guides'));
   const config = {
     extends: join(root, 'tsconfig.json'),
     compilerOptions: {
@@ -46,7 +49,7 @@ test('every TypeScript snippet of README and docs compiles as it stands', async 
       noUnusedParameters: false,
       noPropertyAccessFromIndexSignature: false,
     },
-    include: ['*/*.ts'],
+    include: ['*/src/*.ts'],
     exclude: [],
   };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));

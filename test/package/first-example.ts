@@ -10,22 +10,21 @@ import { freePort } from '../support/network/ports.js';
 
 const START_LIMIT_MS = 60_000;
 
-/** The README's controller and `main.ts` as one program, with the test's Redis URL and port. */
+/** The README's `main.ts`, with the test's Redis URL and port. */
 export async function firstExample(redisUrl: string): Promise<string> {
   const readme = await readFile(join(root, 'README.md'), 'utf8');
-  const files = [...readme.matchAll(/^```ts\n\/\/ src\/\S+\n(.*?)^```$/gms)].map(([, code]) => code);
-  assert.equal(files.length, 2, 'README.md must have two TypeScript blocks that start with "// src/…"');
+  const example = /^```ts\n\/\/ src\/main\.ts\n(.*?)^```$/ms.exec(readme)?.[1];
+  assert(example, 'README.md must have a TypeScript block that starts with "// src/main.ts"');
   const replace = (text: string, before: string, after: string): string => {
     assert.equal(text.split(before).length, 2, `the first example must contain exactly one ${before}`);
     return text.replace(before, after);
   };
-  const example = replace(files.join('\n'), "import { SeatsController } from './seats.controller.js';", '');
   const elsewhere = replace(example, 'redis://localhost:6379', redisUrl);
   return replace(elsewhere, 'listen(3000)', "listen(Number(process.env['PORT']))");
 }
 
-/** Starts the example and sends two concurrent requests and a later one for one seat, of which only one may succeed. */
-export async function sellOneSeat(folder: string, program: string): Promise<void> {
+/** Starts the example and sends two concurrent requests and a later one for one cart, of which only one may succeed. */
+export async function checkOutOnce(folder: string, program: string): Promise<void> {
   const port = await freePort();
   const env = { ...process.env, PORT: String(port) };
   const app = spawn(process.execPath, [program], { cwd: folder, env, stdio: ['ignore', 'pipe', 'pipe'] });
@@ -33,9 +32,9 @@ export async function sellOneSeat(folder: string, program: string): Promise<void
   for (const stream of [app.stdout, app.stderr])
     stream.on('data', (chunk: Buffer) => (output += String(chunk)));
   const closed = once(app, 'close');
-  const url = `http://127.0.0.1:${port}/seats`;
-  const buy = async (seat: string): Promise<number> =>
-    (await fetch(`${url}/${seat}`, { method: 'POST' })).status;
+  const url = `http://127.0.0.1:${port}/checkout`;
+  const buy = async (cart: string): Promise<number> =>
+    (await fetch(`${url}/${cart}`, { method: 'POST' })).status;
   const isUp = (): Promise<boolean> =>
     fetch(url).then(
       () => true,
@@ -44,8 +43,8 @@ export async function sellOneSeat(folder: string, program: string): Promise<void
   try {
     const untilMs = performance.now() + START_LIMIT_MS;
     while (!(await isUp()) && app.exitCode === null && performance.now() < untilMs) await sleep(50);
-    const seat = randomUUID();
-    const answers = [...(await Promise.all([buy(seat), buy(seat)])), await buy(seat)];
+    const cart = randomUUID();
+    const answers = [...(await Promise.all([buy(cart), buy(cart)])), await buy(cart)];
     assert.deepEqual(
       answers.toSorted((a, b) => a - b),
       [201, 409, 409],

@@ -16,7 +16,7 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { IS_SAMPLED } from '../support/variants.js';
-import { firstExample, sellOneSeat } from './first-example.js';
+import { checkOutOnce, firstExample } from './first-example.js';
 import { checkStarter } from './starter.js';
 
 const LIMIT_BYTES = 9_500_000;
@@ -249,8 +249,8 @@ async function checkProject(
   await probe(folder, env);
   await compile(folder, line);
   const programs = await buildExample(folder, example);
-  await Promise.all(programs.map((program) => sellOneSeat(folder, program)));
-  log(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
+  await Promise.all(programs.map((program) => checkOutOnce(folder, program)));
+  log(`${folder.slice(-7)}: the first example refuses a double click: ${programs.join(', ')}`);
 }
 
 /** An existing Nest 10 application, whose other packages are too old for this one to use. */
@@ -274,8 +274,8 @@ async function checkNest10(folder: string, tarball: string, prepared: Promise<Pr
     files: ['example.cts'],
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
-  await sellOneSeat(folder, 'example.cjs');
-  log('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a busy seat');
+  await checkOutOnce(folder, 'example.cjs');
+  log('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a double click');
 }
 
 interface Prepared {

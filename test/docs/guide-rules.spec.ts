@@ -1,0 +1,24 @@
+/** The rules for guides in docs/contributing/tests.md. */
+import { expect, test } from '@jest/globals';
+import { FENCED } from './links.js';
+import { blocksOf, guides, textOf } from './pages.js';
+
+/** These pages are collections, in which each section has its own failure and limits. */
+const COLLECTIONS = new Set(['docs/guides/recipes.md', 'docs/guides/migrating.md']);
+const TASK_GUIDES = guides().filter((page) => !COLLECTIONS.has(page));
+
+test.each(TASK_GUIDES)('%s shows the failure before the code, and ends with its limits', (page) => {
+  const text = textOf(page);
+
+  expect(/^```(\w+)/m.exec(text)?.[1]).toBe('text');
+  expect(text.match(/^## .*/gm)?.at(-1)).toBe('## Limits');
+});
+
+test.each(guides())('%s has at most 900 words of prose, and uses strict', (page) => {
+  const text = textOf(page);
+  const words = text.replace(FENCED, '').replaceAll(/^\|.*/gm, '').match(/\S+/g) ?? [];
+  const setups = blocksOf(text, 'ts').filter((code) => code.includes('LockModule.forRoot'));
+
+  expect(words.length).toBeLessThanOrEqual(900);
+  expect(setups.filter((code) => !code.includes('strict: true'))).toEqual([]);
+});
