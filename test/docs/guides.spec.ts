@@ -65,7 +65,9 @@ async function startFeed(port: number): Promise<void> {
 
 async function stopFeed(): Promise<void> {
   for (const client of feed.clients) client.terminate();
-  await new Promise((resolve) => feed.close(resolve));
+  const closed = once(feed, 'close');
+  feed.close();
+  await closed;
 }
 
 /** Runs the command line on the guides' server and prefix, and returns its output. */
