@@ -23,7 +23,7 @@ export interface ElectionSettings {
   readonly retry?: Duration;
   /**
    * How long stepping down waits for running guarded methods, and again for `@OnDeposed`, before releasing the
-   * lock. Default: `ttl` minus `renewDeadline`.
+   * lock. Default: `ttl` minus `renewDeadline`, and at most 10 minutes.
    */
   readonly stepDownTimeout?: Duration;
 }
@@ -165,7 +165,7 @@ function resolveElection(settings: ElectionSettings, label: string): ResolvedEle
       `renewDeadline of ${label} (${renewDeadlineMs} ms) leaves no room for a late renewal: it must be longer than ${MIN_DEADLINE_RATIO} times retry (${retryMs} ms). Make it several times as long.`,
     );
   }
-  const { stepDownTimeout = Math.round(marginMs) } = settings;
+  const { stepDownTimeout = Math.min(Math.round(marginMs), STEP_DOWN.maxMs) } = settings;
   const stepDownMs = durationMs(`stepDownTimeout of ${label}`, stepDownTimeout, STEP_DOWN);
   return { candidate, ttlMs, retryMs, marginMs, stepDownMs };
 }
