@@ -645,12 +645,12 @@ describe('the command line', () => {
     await waits;
     await waiter.stop();
     await holder.stop();
-    expect(withoutNumbers(shownInDocs(0))).toEqual(
+    expect(withoutNumbers(shownInDocs())).toEqual(
       withoutNumbers(seen.replace(/(\S+ \()?command-line\.spec\.ts:\d+\)?/g, 'Seats.sell')),
     );
   });
 
-  it('matches the documented doctor output for each backend', async () => {
+  it('prints the findings of doctor for each backend', async () => {
     const others = worlds.map(([name]) => name).filter((name) => name !== 'redis');
     const seen: string[] = [];
     for (const name of others) {
@@ -661,14 +661,15 @@ describe('the command line', () => {
       const { output, notes } = await runHere(['doctor', '--url', url]);
       seen.push(`$ npx nestjs-interlock doctor --url ${url}\n${notes}${output}\n`);
     }
-    expect(withoutNumbers(shownInDocs(1))).toEqual(withoutNumbers(seen.join('')));
+    const expected = readFileSync(join(import.meta.dirname, 'doctor-output.txt'), 'utf8');
+    expect(withoutNumbers(expected)).toEqual(withoutNumbers(seen.join('')));
   });
 });
 
-/** Returns the nth transcript in the docs. */
-function shownInDocs(nth: number): string {
+/** Returns the transcript in the docs. */
+function shownInDocs(): string {
   const page = readFileSync(join(root, 'docs/reference/command-line.md'), 'utf8');
-  return [...page.matchAll(/```console\n(.*?)```/gs)][nth]?.[1] ?? '';
+  return /```console\n(.*?)```/s.exec(page)?.[1] ?? '';
 }
 
 /** Normalizes numbers, versions, owners, column widths and the order of `watch` lines. */
