@@ -34,18 +34,21 @@ test('docs/operations/troubleshooting.md indexes exactly the error codes of the 
   const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(
     (code) => !NOT_AN_ERROR_CODE.test(code),
   );
-  const headingsAndFirstCells = captures(page, /^(#.*|\|[^|]*)/gm).join('\n');
+  const headingsAndLabels = captures(page, /^(#.*|- \*\*.*?\*\*)/gm).join('\n');
   expect(defined).toContain('LOCK_TIMEOUT');
-  expect(new Set(captures(headingsAndFirstCells, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
+  expect(new Set(captures(headingsAndLabels, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
 });
 
 test('every message of docs/operations/troubleshooting.md occurs in the library', () => {
   const ours = sources();
-  // The message column is the first one, or follows the code.
-  const messages = captures(page, /^(?:\| `[A-Z_]+` +)?\| (`[^|]+)/gm).flatMap((cell) =>
-    captures(cell, /`([^`]+)`/g),
+  const entries = captures(page.slice(page.indexOf('## Errors and messages')), /^- (.*)/gm);
+  // An entry has an optional code, its messages, an optional server, and after a colon the remedy.
+  const quoted = entries.flatMap((entry) =>
+    captures(entry, /^(?:\*\*`[A-Z_]+`\*\* )?((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g),
   );
-  expect(messages.length).toBeGreaterThan(80);
+  expect(quoted).toHaveLength(entries.length);
+  const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));
+  expect(messages.length).toBeGreaterThan(250);
   const foreign = messages.filter((message) =>
     message.split('…').some((part) => !ours.includes(part.trim())),
   );
