@@ -1,3 +1,4 @@
+import { openReportStore } from '../../lib/reports/open-report-store.js';
 import {
   isGrant,
   type BackendContext,
@@ -41,7 +42,6 @@ export function withLatency(inner: LockBackend, maxMs: number): LockBackend {
   };
 
   const evictHolder = inner.evictHolder?.bind(inner);
-  const reports = inner.reports?.bind(inner);
 
   return {
     traits: { ...inner.traits, remote: true },
@@ -58,12 +58,13 @@ export function withLatency(inner: LockBackend, maxMs: number): LockBackend {
     list,
     evict: (key) => send(() => inner.evict(key)),
     ...(evictHolder && { evictHolder: (key, holder) => send(() => evictHolder(key, holder)) }),
-    ...(reports && {
-      reports: () => ({
-        write: (...report) => send(() => reports().write(...report)),
-        read: (topic, limit) => send(() => reports().read(topic, limit)),
-      }),
-    }),
+    reports: () => {
+      const store = openReportStore(inner)!;
+      return {
+        write: (...report) => send(() => store.write(...report)),
+        read: (topic, limit) => send(() => store.read(topic, limit)),
+      };
+    },
     nodes: (limitMs) => inner.nodes(limitMs),
     stop: () => inner.stop(),
   };
