@@ -4,6 +4,14 @@ const { TestEnvironment } = require('jest-environment-node');
 const { AsyncLocalStorage } = asyncHooks;
 
 /**
+ * Replaces the export, which Node.js 24 defines as a getter that cannot be assigned to.
+ * @param {typeof AsyncLocalStorage} value
+ */
+function exportStorageClass(value) {
+  Object.defineProperty(asyncHooks, 'AsyncLocalStorage', { value, writable: true });
+}
+
+/**
  * Disables the AsyncLocalStorage instances of a test file when it ends. Each file loads Jest and the library anew, and
  * before Node.js 24 every instance that was ever used slows down each promise of the worker: 200 of them, 25-fold.
  */
@@ -22,12 +30,12 @@ module.exports = class extends TestEnvironment {
         return storage;
       },
     });
-    Object.assign(asyncHooks, { AsyncLocalStorage: tracked });
+    exportStorageClass(tracked);
   }
 
   /** @override */
   async teardown() {
-    Object.assign(asyncHooks, { AsyncLocalStorage });
+    exportStorageClass(AsyncLocalStorage);
     for (const storage of this.#storages) storage.disable();
     await super.teardown();
   }
