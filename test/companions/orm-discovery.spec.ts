@@ -1,5 +1,6 @@
-import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { createRequire } from 'node:module';
+import { isProxy } from 'node:util/types';
 import { Logger, Scope, type INestApplicationContext, type Provider } from '@nestjs/common';
 import { ContextIdFactory, NestFactory, REQUEST } from '@nestjs/core';
 import { sql } from 'drizzle-orm';
@@ -8,8 +9,10 @@ import { drizzle as overProxy } from 'drizzle-orm/sqlite-proxy';
 import { drizzle as overSqlJs } from 'drizzle-orm/sql-js';
 import knex from 'knex';
 import { MongoClient } from 'mongodb';
+import { createConnection } from 'mongoose';
 import { LockModule, LockService, memory, trackTransactionsOf } from 'nestjs-interlock';
 import type { LibraryHooks } from '../../lib/nest/libraries/library-hooks.js';
+import { startObserve } from './observe-collector.js';
 
 /** No client here connects. */
 const URL = 'postgres://127.0.0.1/shop';
@@ -127,6 +130,34 @@ describe('finding clients', () => {
       libraries: [],
       warnings: [expect.stringContaining('cannot track the transactions of this version of Prisma')],
     });
+  });
+});
+
+describe('under @nestjs/observe, which replaces every provider with a proxy', () => {
+  let observe: Awaited<ReturnType<typeof startObserve>>;
+  beforeAll(async () => {
+    observe = await startObserve();
+  });
+  afterAll(() => observe.close());
+
+  test.each<[string, () => unknown, string[]]>([
+    ['an object', () => overPg(URL), ['Drizzle']],
+    ['a function', () => knex({ client: 'pg' }), ['Knex']],
+    ['a connection', () => createConnection(), ['Mongoose']],
+    ['a field', () => ({ db: overPg(URL) }), ['Drizzle']],
+    ['a field of an object with its own valueOf', () => ({ db: overPg(URL), valueOf: () => 1 }), ['Drizzle']],
+  ])('finds %s', async (_, useFactory, libraries) => {
+    const { instrument } = observe;
+    const imports = [LockModule.forRoot({ strict: true, backend: memory() })];
+    const root = { module: class App {}, imports, providers: [{ provide: 'client', useFactory }] };
+    app = await NestFactory.createApplicationContext(root, {
+      logger: false,
+      abortOnError: false,
+      instrument,
+    });
+    expect(isProxy(app.get('client'))).toBe(true);
+    const hooks = app.get<LibraryHooks>(Symbol.for('nestjs-interlock.libraries'));
+    expect(hooks.transactionLibraries).toEqual(libraries);
   });
 });
 

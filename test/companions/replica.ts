@@ -1,4 +1,4 @@
-import { Injectable, type ModuleMetadata } from '@nestjs/common';
+import { Injectable, type ModuleMetadata, type NestApplicationOptions } from '@nestjs/common';
 import { NestFactory, type AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { createInterface } from 'node:readline';
@@ -40,6 +40,7 @@ export async function startReplica(
   { imports = [], providers = [], ...metadata }: ModuleMetadata,
   adapter: AbstractHttpAdapter = new ExpressAdapter(),
   options: LockModuleOptions = {},
+  nestOptions: NestApplicationOptions = {},
 ): Promise<Replica> {
   const root = {
     ...metadata,
@@ -47,7 +48,11 @@ export async function startReplica(
     imports: [LockModule.forRoot({ backend, wait: '1m', ...options }), ...imports],
     providers: [Work, ...providers],
   };
-  const app = await NestFactory.create(root, adapter, { logger: ['error'], abortOnError: false });
+  const app = await NestFactory.create(root, adapter, {
+    logger: ['error'],
+    abortOnError: false,
+    ...nestOptions,
+  });
   app.enableShutdownHooks();
   await app.listen(0, '127.0.0.1');
   return {
@@ -68,9 +73,10 @@ export async function serveReplica(
   metadata: ModuleMetadata,
   adapter?: AbstractHttpAdapter,
   options?: LockModuleOptions,
+  nestOptions?: NestApplicationOptions,
 ): Promise<void> {
   const backend = serverUrl.startsWith('postgres') ? postgres(serverUrl) : redis(serverUrl);
-  const { url, finish } = await startReplica(backend, metadata, adapter, options);
+  const { url, finish } = await startReplica(backend, metadata, adapter, options, nestOptions);
   const input = createInterface(process.stdin);
   input.on('line', finish);
   input.on('close', () => process.exit(1));

@@ -1,6 +1,7 @@
 /** Intercepts the dispatch of @nestjs/event-emitter and @nestjs/cqrs, which call listeners in the emitter's context. */
 import { dispatchAwaitable, dispatchDetached, dispatchTracked } from '../../core/event-dispatch.js';
 import { confine, contextCheckpoint } from '../../core/scope-storage.js';
+import { targetOf } from '../internals/instrumented-providers.js';
 import { hasMethods, patchMethod } from './patch-method.js';
 
 type Dispatch = (this: object, ...args: unknown[]) => unknown;
@@ -72,15 +73,16 @@ function intercept(
 ): (original: Dispatch) => Dispatch {
   return (original) =>
     function (...args) {
-      const isStrict = strictness.get(this);
+      const emitter = targetOf(this);
+      const isStrict = strictness.get(emitter);
       if (isStrict === undefined) return original.apply(this, args);
       return (isStrict ? withStrict : withoutStrict)(() => {
-        const outer = checkpoints.get(this);
-        checkpoints.set(this, contextCheckpoint());
+        const outer = checkpoints.get(emitter);
+        checkpoints.set(emitter, contextCheckpoint());
         try {
           return original.apply(this, args);
         } finally {
-          checkpoints.set(this, outer);
+          checkpoints.set(emitter, outer);
         }
       });
     };

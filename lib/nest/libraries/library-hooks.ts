@@ -1,5 +1,6 @@
 import { isProxy } from 'node:util/types';
 import type { NestProviders } from '../discovery/nest-providers.js';
+import { isInstrumented, unwrapProvider } from '../internals/instrumented-providers.js';
 import { onFirstFactoryResult } from '../internals/provider-factories.js';
 import { nestLogSink } from '../logging/log-sink.js';
 import { trackEventsOf } from './event-libraries.js';
@@ -35,19 +36,27 @@ export class LibraryHooks {
 
   /** Covers the clients and workers that services create in their own `onModuleInit`. */
   onApplicationBootstrap(): void {
-    for (const instance of this.providers.instances()) trackWorkersIn(instance);
+    for (const { instance } of this.candidates()) trackWorkersIn(instance);
     this.trackTransactions();
   }
 
   private install(): void {
-    for (const { prototype, instance } of this.providers) {
+    for (const { prototype, instance } of this.candidates()) {
       trackHandlersOf(prototype);
       trackEventsOf(prototype, instance, this.isStrict);
     }
     this.trackTransactions();
   }
 
-  private trackTransactions(roots: Iterable<Candidate> = this.providers): void {
+  private candidates(): Iterable<Candidate> {
+    if (!isInstrumented(this.providers.modules)) return this.providers;
+    return [...this.providers].map(({ prototype, instance }) => ({
+      prototype,
+      instance: unwrapProvider(instance),
+    }));
+  }
+
+  private trackTransactions(roots: Iterable<Candidate> = this.candidates()): void {
     for (const [name, tracking] of trackClients(roots)) {
       if (tracking === 'unsupported' && this.libraries.get(name) !== tracking)
         nestLogSink('LockModule').warn(

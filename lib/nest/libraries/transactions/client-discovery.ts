@@ -2,6 +2,7 @@
 import { isProxy } from 'node:util/types';
 import { LockConfigurationError } from '../../../common/errors.js';
 import { enableManualTransactions } from '../../../core/boundaries/transaction-tracking.js';
+import { targetOf } from '../../internals/instrumented-providers.js';
 import { drizzle } from './adapters/drizzle.js';
 import { knex } from './adapters/knex.js';
 import { kysely } from './adapters/kysely.js';
@@ -43,7 +44,7 @@ const FIELD_DEPTH = 2;
  * export const db = trackTransactionsOf(drizzle(url));
  */
 export function trackTransactionsOf<Client extends object>(client: Client): Client {
-  const found = trackClients([{ prototype: classOf(client), instance: client }]);
+  const found = trackClients([{ prototype: classOf(client), instance: targetOf(client) }]);
   if ([...found.values()].includes('tracked')) return client;
   throw new LockConfigurationError(
     'trackTransactionsOf() received no client of a library and version that it can track. Pass a connected client of TypeORM, MikroORM, Prisma, Drizzle, Sequelize, Knex, Kysely, Mongoose or MongoDB, or describe its transactions to trackTransaction().',

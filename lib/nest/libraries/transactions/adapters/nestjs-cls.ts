@@ -3,6 +3,7 @@
  * transaction, and reports the details.
  */
 import { activeTransactions, runTransaction } from '../../../../core/boundaries/transaction-tracking.js';
+import { targetOf } from '../../../internals/instrumented-providers.js';
 import { patchMethod } from '../../patch-method.js';
 import { onSettled } from '../on-settled.js';
 import { hasRealMethods, trackingOf, type Method, type TransactionLibrary } from '../transaction-library.js';
@@ -29,8 +30,9 @@ export const nestjsCls: TransactionLibrary = {
 
 function trackCallback(original: Run): Run {
   return function (options, work) {
-    return runTransaction({ connection: this, isActive: () => this.isTransactionActive() }, (call) =>
-      original.call(this, options, () => call.run(this.tx, work)),
+    return runTransaction(
+      { connection: targetOf(this), isActive: () => this.isTransactionActive() },
+      (call) => original.call(this, options, () => call.run(this.tx, work)),
     );
   };
 }
@@ -38,7 +40,7 @@ function trackCallback(original: Run): Run {
 function trackSavepoint(original: Method<Host>): Method<Host> {
   return function (...args) {
     const savepoint = activeTransactions()
-      .find(({ adapter }) => adapter.connection === this)
+      .find(({ adapter }) => adapter.connection === targetOf(this))
       // An older copy of this package may be the one that tracks it.
       ?.savepoint?.();
     return onSettled(

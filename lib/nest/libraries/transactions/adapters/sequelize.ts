@@ -2,6 +2,7 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
 import { beginTransaction } from '../../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../../core/scope-storage.js';
+import { targetOf } from '../../../internals/instrumented-providers.js';
 import { hasMethods, patchMethod } from '../../patch-method.js';
 import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
@@ -57,7 +58,7 @@ function trackBegin(original: Method<Sequelize, Promise<Tx>>): Method<Sequelize,
     const withCallback = (callback: Work<Tx>): Promise<Tx> =>
       original.apply(this, args.with(index, callback));
     if (isSavepoint) return index < 0 ? original.apply(this, args) : withCallback(inCallerContext(work));
-    const database = { connection: this, dialect: dialectOf(this.getDialect()) };
+    const database = { connection: targetOf(this), dialect: dialectOf(this.getDialect()) };
     if (index < 0) return beginManually(database, () => original.apply(this, args));
     return runSqlTransaction(database, (transaction, run) =>
       withCallback(inCallerContext((tx) => run(bind(tx, transaction), () => work(tx)))),
