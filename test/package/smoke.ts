@@ -17,6 +17,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { IS_SAMPLED } from '../support/variants.js';
 import { checkOutOnce, firstExample } from './first-example.js';
+import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 import { checkStarter } from './starter.js';
 
 const LIMIT_BYTES = 9_500_000;
@@ -104,7 +105,7 @@ async function makeProject(
     `mongodb@${mongodb}`,
     '@opentelemetry/api@1',
   ];
-  await install(folder, source, ...ofNest, ...others);
+  assertSilentInstall(await install(folder, source, ...ofNest, ...others));
 }
 
 async function checkFiles(folder: string): Promise<void> {
@@ -119,6 +120,8 @@ async function checkFiles(folder: string): Promise<void> {
     [],
     'the package carries more than it should',
   );
+  assert(files.includes('dist/index.js'), 'the package was not built');
+  await assertNoInstallScripts(installed);
   assert.deepEqual(linksLeaving(files, installed), [], 'the package has dead links');
   const sizes = await Promise.all(files.map(async (file) => (await stat(join(installed, file))).size));
   const bytes = sizes.reduce((sum, size) => sum + size, 0);
@@ -267,7 +270,7 @@ async function checkNest10(folder: string, tarball: string, prepared: Promise<Pr
     'mysql2@2',
     '@opentelemetry/api@1.8',
   );
-  await install(folder, tarball, 'ioredis');
+  assertSilentInstall(await install(folder, tarball, 'ioredis'));
   await writeFile(join(folder, 'example.cts'), (await prepared).example);
   await writeJson(join(folder, 'tsconfig.json'), {
     compilerOptions: { ...COMPILER_OPTIONS, module: 'node16' },

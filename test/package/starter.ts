@@ -7,6 +7,7 @@ import { freePort } from '../support/network/ports.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
+import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 
 const INSTALL = ['install', '--prefer-offline', '--no-audit', '--no-fund'];
 const NPM_TIMEOUT_MS = 600_000;
@@ -44,7 +45,8 @@ export async function checkStarter(tarball: string, scratchFolder: string): Prom
   await cp(join(folder, '.env.example'), join(folder, '.env'));
 
   const options = { cwd: folder, timeout: NPM_TIMEOUT_MS };
-  await run('npm', INSTALL, options);
+  assertSilentInstall(await run('npm', INSTALL, options));
+  await assertNoInstallScripts(join(folder, 'node_modules/nestjs-interlock'));
   for (const script of ['build', 'test', 'test:e2e'])
     await run('npm', ['run', script], { ...options, env: { ...process.env, ...OVERRIDES } });
 
