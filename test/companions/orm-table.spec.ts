@@ -46,7 +46,26 @@ interface Database {
   readonly kind: Kind;
   readonly start: () => Promise<{ readonly url: string; stop(): Promise<void> }>;
   readonly setups: readonly SetupName[];
+  readonly isObserved?: boolean;
 }
+
+/** These need a process of their own, in which no earlier row has wrapped the library. */
+const OBSERVED: Database[] = [
+  {
+    name: 'PostgreSQL under @nestjs/observe',
+    kind: 'postgres',
+    start: () => PostgresServer.start('max_connections=300'),
+    setups: [...SQL, 'Prisma 8', 'nestjs-cls on TypeORM'],
+    isObserved: true,
+  },
+  {
+    name: 'MongoDB under @nestjs/observe',
+    kind: 'mongodb',
+    start: () => MongodbServer.startReplicated(),
+    setups: ['Mongoose', 'MongoDB 8'],
+    isObserved: true,
+  },
+];
 
 // The pools of all rows stay open.
 const DATABASES: Database[] = [
@@ -71,6 +90,7 @@ const DATABASES: Database[] = [
     start: () => MongodbServer.startReplicated(),
     setups: ['Mongoose', 'Mongoose 8', 'MongoDB', 'MongoDB 8', 'nestjs-cls on Mongoose'],
   },
+  ...(IS_SAMPLED ? [] : OBSERVED),
 ];
 
 let library: CompiledLibrary;
@@ -114,7 +134,7 @@ class Table {
   }
 }
 
-describe.each(DATABASES)('on $name', ({ kind, start, setups }) => {
+describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false }) => {
   let server: Awaited<ReturnType<typeof start>>;
   let table: Table | undefined;
   beforeAll(async () => {
@@ -133,7 +153,12 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups }) => {
     const expected = Object.entries(expectations).flatMap(([name, one]) =>
       one ? [{ name: name as ShapeName, ...one }] : [],
     );
-    const row: Row = { setup, strict, shapes: expected.map(({ name, callers }) => [name, callers]) };
+    const row: Row = {
+      setup,
+      strict,
+      isObserved,
+      shapes: expected.map(({ name, callers }) => [name, callers]),
+    };
     if (!table?.isRunning) table = new Table(server.url);
     const cells = await table.run(row);
     expect(cells).toMatchObject(Object.fromEntries(expected.map(({ name, cell }) => [name, cell])));
@@ -149,6 +174,7 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups }) => {
     );
   });
 
+  if (isObserved) return;
   const lenient = setups.filter((setup) => !/\d|,| on /.test(setup));
   test.each(kind === 'mysql' ? variants(lenient) : lenient)(
     '%s: without strict, an early release warns',

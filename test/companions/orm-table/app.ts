@@ -12,6 +12,7 @@ import { postgres } from '../../../lib/backends/postgres/index.js';
 import { currentTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import { Locked, LockModule, LockService } from '../../../lib/index.js';
 import { QueueModule, QueueService } from '../../../lib/queues/index.js';
+import { startObserve } from '../observe-collector.js';
 import type { Client } from './client.js';
 import { recreateSchema, kind, mongoAdmin, takeCount, url } from './database.js';
 import { SETUPS, type SetupName } from './setups.js';
@@ -20,6 +21,8 @@ import { SHAPES, type ShapeName, type Tools } from './shapes.js';
 export interface Row {
   readonly setup: SetupName;
   readonly strict: boolean;
+  /** Whether `@nestjs/observe` instruments the application. */
+  readonly isObserved: boolean;
   readonly shapes: readonly (readonly [name: ShapeName, callers: number])[];
 }
 
@@ -122,14 +125,16 @@ async function stateOfKey(locks: LockService): Promise<Cell['key']> {
   return locks.using<Cell['key']>('stock', { wait: '30s' }, () => 'freed later').catch(() => 'held' as const);
 }
 
-async function runRow({ setup, strict, shapes }: Row): Promise<Record<string, Cell>> {
+async function runRow({ setup, strict, isObserved, shapes }: Row): Promise<Record<string, Cell>> {
   const { module, client: clientOf } = await SETUPS[setup]();
   const backend = kind === 'postgres' ? postgres(url) : kind === 'mysql' ? mysql(url) : mongodb(url);
+  const observe = isObserved ? await startObserve() : undefined;
   const root = {
     module: class Shop {},
     imports: [
       LockModule.forRoot({ backend, strict }),
       ...(kind === 'mongodb' ? [] : [QueueModule.forRoot()]),
+      ...(observe ? [observe.module] : []),
       ...(module.imports ?? []),
     ],
     controllers: [Api],
@@ -137,7 +142,12 @@ async function runRow({ setup, strict, shapes }: Row): Promise<Record<string, Ce
   };
   const record = (line: unknown): void => void warnings.push(String(line));
   const logger = { log: () => undefined, warn: record, error: record };
-  const app = await NestFactory.create(root, { logger, abortOnError: false, forceCloseConnections: true });
+  const app = await NestFactory.create(root, {
+    logger,
+    abortOnError: false,
+    forceCloseConnections: true,
+    ...(observe && { instrument: observe.instrument }),
+  });
   await app.listen(0, '127.0.0.1');
   const client = await clientOf(app);
   // those about the test server's settings
