@@ -47,13 +47,19 @@ export interface LibraryResult {
   readonly firstViolation: string | null;
 }
 
-/** Maps stored field names to the names that runs report. */
+/** Maps stored field names to the names that runs report. They are milliseconds; negative means early. */
 const FIGURES = {
+  /** From the fault, or its end, to the next acquisition. */
   takeover: 'take-over',
+  /** Until every process can lock again. */
   recovery: 'recovery',
+  /** How long a wanted key stayed free. */
   idleGap: 'I4 gap',
+  /** The CPU starvation during that gap. */
   starvation: 'starved',
+  /** From the end of a lease to its holder's notification. */
   lossDetection: 'told late',
+  /** How long there were two holders, which is allowed only where the server lost state. */
   overlap: 'overlap',
 };
 

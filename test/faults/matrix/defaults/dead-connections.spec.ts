@@ -1,3 +1,4 @@
+/** Calls with the default `wait` must succeed after all connections are dropped silently. */
 import { describe, expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';

@@ -1,3 +1,7 @@
+/**
+ * Kills or pauses the primary, or restarts a single server. Every tick, message and latch count must arrive once, no
+ * running work may be aborted, and the leader and shard owners must stay.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import type { INestApplicationContext } from '@nestjs/common';
