@@ -6,3 +6,5 @@ export const SITE = join(root, 'site');
 export const PAGES = join(SITE, '.tmp/pages');
 /** The finished site: static files that need no network. */
 export const OUTPUT = join(SITE, '.tmp/html');
+/** A file in `PAGES`, through which the API reference hands its sidebars to the configuration. */
+export const API_SIDEBARS = 'api/sidebars.json';

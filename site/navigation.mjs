@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { root } from '../scripts/run.mjs';
-import { ENTRY_POINTS } from './api-reference.mjs';
+import { API_SIDEBARS, PAGES } from './folders.mjs';
 import { pagesIn, sitePathOf } from './pages.mjs';
 
 /** The first sections. Any other folder follows, collapsed. */
@@ -23,15 +23,20 @@ function itemOf(page) {
 }
 
 /**
- * Orders pages as the README's last links to them, which are its table of contents; the others by name.
+ * Orders pages as the list under the README's "Documentation" heading does, and the others by name after them.
  * @param {string[]} pages
  */
 function inReadingOrder(pages) {
   const readme = read('README.md');
+  const list = readme.split(/^## /m).find((section) => section.startsWith('Documentation\n'));
+  if (!list) throw new Error('README.md needs the section "Documentation", whose links order the sidebar.');
   const rank = (/** @type {string} */ page) => {
     if (/(README|getting-started)\.md$/.test(page)) return 0;
-    const position = readme.lastIndexOf(`](${page})`);
-    return position === -1 ? readme.length : position;
+    const position = list.indexOf(`](${page})`);
+    if (position !== -1) return position;
+    // The backends may be linked only from the README's feature table.
+    const elsewhere = readme.lastIndexOf(`](${page})`);
+    return list.length + (elsewhere === -1 ? readme.length : elsewhere);
   };
   return pages.toSorted().toSorted((a, b) => rank(a) - rank(b));
 }
@@ -47,7 +52,6 @@ export function navigation() {
       ...pages.filter((page) => posix.dirname(page) === folder).map(itemOf),
     ],
   }));
-  const entryPoints = ENTRY_POINTS.map(({ name, page }) => ({ text: name, link: linkTo(page) }));
   return {
     nav: [
       { text: 'Manual', link: '/docs/getting-started', activeMatch: '^/docs/' },
@@ -55,15 +59,6 @@ export function navigation() {
       { text: 'Samples', link: '/sample/', activeMatch: '^/sample/' },
       { text: 'Changelog', link: '/CHANGELOG' },
     ],
-    sidebar: {
-      '/api/': [
-        {
-          text: 'API reference',
-          link: '/api/',
-          items: entryPoints.toSorted((a, b) => a.text.localeCompare(b.text)),
-        },
-      ],
-      '/': sections,
-    },
+    sidebar: { ...JSON.parse(readFileSync(join(PAGES, API_SIDEBARS), 'utf8')), '/': sections },
   };
 }

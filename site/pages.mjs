@@ -32,7 +32,6 @@ export function pagesIn(folder) {
  * @param {string} path
  */
 export function sitePathOf(path) {
-  if (IMAGE.test(path)) return path;
   if (path.endsWith('.md')) return path.replace(/README\.md$/, 'index.md');
   // VitePress skips hidden files.
   const visible = path.replaceAll(/(?<=^|\/)\.(?=\w)/g, '_');
@@ -47,7 +46,7 @@ export async function writePages() {
   // Iterating a Set also visits the entries added meanwhile.
   for (const path of paths) {
     if (IMAGE.test(path)) {
-      await write(path, readFileSync(join(root, path)));
+      await writePage(`public/${path}`, readFileSync(join(root, path)));
       continue;
     }
     const linked = markdownOf(path).replace(LINK, (match, ...rest) => {
@@ -59,9 +58,10 @@ export async function writePages() {
         return '](#';
       }
       paths.add(to);
+      if (IMAGE.test(to)) return `](/${to}`;
       return `](./${posix.relative(posix.dirname(sitePathOf(path)), sitePathOf(to))}`;
     });
-    await write(sitePathOf(path), await withDiagrams(linked, (why) => problems.push(`${path}: ${why}`)));
+    await writePage(sitePathOf(path), await withDiagrams(linked, (why) => problems.push(`${path}: ${why}`)));
   }
   return problems;
 }
@@ -102,7 +102,7 @@ async function withDiagrams(text, report) {
     if (language !== 'mermaid') continue;
     const id = `diagram-${++diagramCount}`;
     try {
-      await write(`public/${id}.svg`, (await mermaid.render(id, source)).svg);
+      await writePage(`public/${id}.svg`, (await mermaid.render(id, source)).svg);
       const image = `<a class="diagram" href="/${id}.svg" target="_blank"><img src="/${id}.svg" alt="Diagram"></a>`;
       result = result.replace(block, () => `${indent}<p>${image}</p>`);
     } catch (error) {
@@ -117,8 +117,12 @@ function isFolder(path) {
   return statSync(join(root, path)).isDirectory();
 }
 
-/** @param {string} path @param {string | Buffer} content */
-async function write(path, content) {
+/**
+ * Adds a file to the input of VitePress.
+ * @param {string} path
+ * @param {string | Buffer} content
+ */
+export async function writePage(path, content) {
   await mkdir(dirname(join(PAGES, path)), { recursive: true });
   await writeFile(join(PAGES, path), content);
 }

@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { slug } from 'github-slugger';
 import { root } from '../../scripts/run.mjs';
 import { OUTPUT, PAGES, SITE } from '../folders.mjs';
+import { labelTableCells, renderAsStaticHtml } from '../markdown.mjs';
 import { navigation } from '../navigation.mjs';
+import { searchOptions } from '../search/options.mjs';
 
 const { name, version, description } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
@@ -15,39 +17,37 @@ export default {
   outDir: OUTPUT,
   cacheDir: join(SITE, '.tmp/cache'),
   head: [['link', { rel: 'icon', href: 'data:,' }]],
+  // Otherwise every page embeds all sidebars and the list of all pages.
+  metaChunk: true,
   // dead-links.mjs checks them, with their anchors.
   ignoreDeadLinks: true,
   markdown: {
     // The pages are written for GitHub: the same anchors, and braces are text.
     anchor: { slugify: (heading) => slug(heading) },
     attrs: { disable: true },
-    config(markdown) {
-      for (const rule of ['text', 'code_inline']) {
-        const render = markdown.renderer.rules[rule];
-        markdown.renderer.rules[rule] = (...given) => render(...given).replaceAll('{{', '&#123;&#123;');
-      }
-    },
+    config: (markdown) => markdown.use(labelTableCells).use(renderAsStaticHtml),
   },
   vite: {
     build: {
       chunkSizeWarningLimit: Infinity,
       reportCompressedSize: false,
+      // A page is one string, so transforming its two scripts takes time and gains nothing.
+      minify: false,
+      target: 'esnext',
     },
+    // The server's bundle is discarded after rendering.
+    plugins: [
+      {
+        name: 'quick-server-bundle',
+        config: (_, { isSsrBuild }) =>
+          isSsrBuild ? { build: { rollupOptions: { treeshake: false } } } : undefined,
+      },
+    ],
   },
   themeConfig: {
     ...navigation(),
     siteTitle: `${name} ${version}`,
     outline: [2, 3],
-    search: {
-      provider: 'local',
-      options: {
-        detailedView: true,
-        // The index needs only the text, and highlighting is the slowest part of the build.
-        _render(source, environment, markdown) {
-          const html = markdown.render(source.replace(/^( *[`~]{3,})\w+/gm, '$1'), environment);
-          return environment.frontmatter?.search === false ? '' : html;
-        },
-      },
-    },
+    search: { provider: 'local', options: searchOptions },
   },
 };
