@@ -118,7 +118,7 @@ it.each<[string, Iterable<string>]>([
 
 // Creating a backend does not connect it.
 it.each<[string, () => LockBackend]>([
-  ['Redis Sentinel', () => redis({ sentinels: ['localhost:26379'], name: 'locks' })],
+  ['Redis Sentinel', () => redis({ sentinels: [{ host: 'localhost', port: 26379 }], name: 'locks' })],
   ['Redis Cluster', () => redis({ cluster: ['localhost:7000'] })],
   ['Single Redis', () => redis('redis://localhost')],
   ['MongoDB', () => mongodb('mongodb://localhost/locks')],
