@@ -2,7 +2,7 @@
 import type { Clock } from '../../common/clock.js';
 import { afterPartialWrite } from '../../documents/partial-write.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { BatchEntry, BatchResult, Claim, Grant } from '../../spi/lock-backend.js';
+import type { BatchEntry, BatchResult, Claim } from '../../spi/lock-backend.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { DUPLICATE_KEY, type WriteReply } from './connection/mongodb-error.js';
 import { keysOf, NOW } from './expressions.js';
@@ -86,17 +86,19 @@ export class LockBatches {
     );
   }
 
+  /**
+   * A grant can be gone before it is read, because its caller has aborted or it was force-released. No caller has seen
+   * it, so its claim counts as skipped.
+   */
   private async update(claims: readonly Claim[], sentAtMs: number): Promise<Applied> {
     if (claims.length === 0) return [];
     const count = await this.connection.updateMany(ACQUIRE, fastUpdates.acquireAll(claims, this.lockDelayMs));
     if (count === 0) return [];
     const after = await this.readBack(ACQUIRE, claims);
-    const grants = claims.flatMap((claim): Grant[] => {
+    return claims.flatMap((claim): Applied => {
       const holder = holderOf(after, claim);
-      return holder ? [{ claim, fence: BigInt(holder.fence), sentAtMs }] : [];
+      return holder ? [[claim, { claim, fence: BigInt(holder.fence), sentAtMs }]] : [];
     });
-    if (grants.length !== count) throw overtaken(ACQUIRE);
-    return grants.map((grant) => [grant.claim, grant]);
   }
 
   private async release(claims: readonly Claim[]): Promise<Applied> {
@@ -107,14 +109,15 @@ export class LockBatches {
     return released.map((claim) => [claim, 'released']);
   }
 
-  /** A lease that is gone was released or had been lost. The next update of its key erases the record of which. */
+  /**
+   * A lease that is gone was released or had been lost, and the next update of its key erases the record of which. All
+   * such leases then count as released, as does one that is gone after a release with an unknown outcome.
+   */
   private async findReleased(claims: readonly Claim[], count: number): Promise<Claim[]> {
     const after = await this.readBack(RELEASE, claims);
     const gone = claims.filter((claim) => !holderOf(after, claim));
-    if (gone.length === count) return gone;
     const recorded = gone.filter(({ key, owner }) => after.get(key)?.released?.includes(owner));
-    if (recorded.length === count) return recorded;
-    throw overtaken(RELEASE);
+    return recorded.length === count ? recorded : gone;
   }
 
   private async readBack(what: string, claims: readonly Claim[]): Promise<Map<string, StoredLock>> {
@@ -144,11 +147,4 @@ async function appliedOf(...parts: Promise<Applied>[]): Promise<Applied> {
 function skipIfDenied(error: unknown): Applied {
   if (error instanceof BackendError && error.certainty === 'denied') return [];
   throw error;
-}
-
-function overtaken(what: string): BackendError {
-  return new BackendError(
-    `The request to ${what} has an unknown outcome, because other requests changed its keys before they were read.`,
-    'unknown',
-  );
 }

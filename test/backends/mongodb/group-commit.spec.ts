@@ -167,15 +167,34 @@ describe('a MongoDB batch', () => {
     }
   });
 
-  it('has an unknown outcome if its keys change or cannot be read after the write', async () => {
-    for (const name of ['a', 'b', 'c']) await other.release(await hold(name));
+  it('skips only the claims that are abandoned or force-released before their grants are read', async () => {
+    for (const name of ['abandoned', 'evicted', 'kept']) await other.release(await hold(name));
+    const abandoned = claimOf('abandoned');
     const held = proxy.holdReply(inBatch(isClaim));
-    const evicted = batch(backend, [claimOf('a'), claimOf('b')]);
+    const results = outcomes(backend, [abandoned, claimOf('evicted'), claimOf('kept')]);
     await held.arrived;
-    await other.evict(keyOf('a'));
-    held.release();
-    await expect(evicted).rejects.toMatchObject({ certainty: 'unknown' });
 
+    await Promise.all([other.abandon(abandoned), other.evict(keyOf('evicted'))]);
+    held.release();
+
+    expect(await results).toEqual(['skipped', 'skipped', 'granted']);
+  });
+
+  it('keeps its other results if a lost lease cannot be told from a release whose key was used again', async () => {
+    const [lost, reused, kept] = [await hold('lost'), await hold('reused'), await hold('kept')];
+    await other.evict(lost.claim.key);
+    const held = proxy.holdReply(inBatch(isRelease));
+    const results = outcomes(backend, [reused, kept, claimOf('new'), lost]);
+    await held.arrived;
+
+    await other.release(await hold('reused'));
+    held.release();
+
+    expect((await results).slice(0, 3)).toEqual(['released', 'released', 'granted']);
+  });
+
+  it('has an unknown outcome if its keys cannot be read after the write', async () => {
+    await other.release(await hold('c'));
     const data = { failCommands: ['aggregate'], errorCode: 13 };
     const restore = await server.failPoint('failCommand', data, { skip: 1 });
     await expect(batch(backend, [claimOf('c')]).finally(restore)).rejects.toMatchObject({
