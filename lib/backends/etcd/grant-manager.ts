@@ -1,5 +1,6 @@
 /** Renews, releases and adopts locks held on etcd. */
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
+import { outcomesAfter } from '../shared/renewal-parts.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Operation } from './client/messages.js';
 import { entryOf, unchanged, type Entry, type Timed } from './entry.js';
@@ -41,11 +42,7 @@ export class GrantManager {
     const confirmed = this.extendLeases(held).then((alive) =>
       this.queues.batcher.run(held, (batch) => this.confirm(batch, alive, outcomes)),
     );
-    const results = await Promise.allSettled([confirmed, ...others]);
-    const failure = results.find((result) => result.status === 'rejected');
-    // One failure must not discard the outcomes of the other locks.
-    if (failure && outcomes.every((outcome) => outcome === 'unknown')) throw failure.reason;
-    return outcomes;
+    return outcomesAfter([confirmed, ...others], outcomes);
   }
 
   /** Returns whether the lock was held. */

@@ -1,3 +1,4 @@
+import { settledWithin } from '../../common/timeouts.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';
@@ -5,6 +6,9 @@ import type { Lease } from './lease.js';
 import type { QueueView } from './wait-queues.js';
 import type { PiggybackedRelease } from './piggybacked-release.js';
 import type { ClaimHost } from './claim-host.js';
+
+/** How long a removal waits for the response to a join. Half of the default `callTimeout`. */
+const RESPONSE_WAIT_MS = 500;
 
 /**
  * Creates and deletes the queue entry of one claim, safely even if responses are lost.
@@ -20,6 +24,7 @@ export class QueueEntryWriter {
   /** A request that used the name has an unknown outcome. */
   private hasUnknownOutcome = false;
   private inFlight = 0;
+  private onLastResponse: (() => void) | undefined;
   /** The epoch of the latest request whose response was lost. */
   private lostAtEpoch: string | undefined;
 
@@ -73,12 +78,13 @@ export class QueueEntryWriter {
       }
       throw error;
     } finally {
-      this.inFlight--;
+      if (--this.inFlight === 0) this.onLastResponse?.();
     }
   }
 
   /** Returns whether an entry was deleted. */
   async remove(): Promise<boolean> {
+    if (this.inFlight > 0) await this.awaitResponses();
     const { entry, name } = this;
     const { epochKey, queues } = this.host;
     if (!this.isSettled && name !== undefined) {
@@ -92,6 +98,14 @@ export class QueueEntryWriter {
     if (!entry || !(await queues.removeOwn(entry))) return false;
     this.recycleName(entry);
     return true;
+  }
+
+  /** Advancing the epoch makes every claim of the process start again, so frequent aborts would starve the others. */
+  private async awaitResponses(): Promise<void> {
+    const responded = new Promise<void>((resolve) => {
+      this.onLastResponse = resolve;
+    });
+    await settledWithin(this.host.clock, RESPONSE_WAIT_MS, responded);
   }
 
   /** @param removed the entry whose deletion etcd confirmed; omitted if none was created */

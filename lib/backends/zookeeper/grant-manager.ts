@@ -1,5 +1,6 @@
 /** Renews, releases and adopts locks held on ZooKeeper. */
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
+import { outcomesAfter } from '../shared/renewal-parts.js';
 import { check, multi, setData, type Request } from './client/requests.js';
 import { textOf, type LockTree } from './lock-tree.js';
 import { ownerIdOf, type LockNode } from './node-name.js';
@@ -42,8 +43,7 @@ export class GrantManager {
     const size = Math.min(MAX_BATCH_SIZE, Math.ceil(MAX_BATCH_PATH_BYTES / pathBytes));
     for (let at = 0; at < held.length; at += size)
       batches.push(this.confirm(held.slice(at, at + size), outcomes));
-    await Promise.all([...batches, ...others]);
-    return outcomes;
+    return outcomesAfter([...batches, ...others], outcomes);
   }
 
   /** Releases an untracked lock: one acquired elsewhere, or one whose release is being retried. */
@@ -84,10 +84,18 @@ export class GrantManager {
         }
         return;
       }
-      const found = await Promise.all(left.map(({ grant, name }) => this.tree.read(grant.claim.key, name)));
-      for (const [at, { index }] of left.entries()) if (!found[at]) outcomes[index] = 'gone';
-      left = left.filter((_, at) => found[at]);
+      // The rejection names only the first node at fault. One that still exists, as after a change of its ACL, stays unknown.
+      const areGone = await Promise.all(left.map((one) => this.isGone(one)));
+      for (const [at, { index }] of left.entries()) if (areGone[at]) outcomes[index] = 'gone';
+      left = left.filter((_, at) => !areGone[at] && at !== rejected.index);
     }
+  }
+
+  private isGone({ grant, name }: Held): Promise<boolean> {
+    return this.tree.read(grant.claim.key, name).then(
+      (found) => !found,
+      () => false,
+    );
   }
 
   private renewalRequest({ grant, claimState, name }: Held): Request<void> {

@@ -18,6 +18,7 @@ import {
 } from '../../spi/lock-backend.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
+import { outcomesAfter } from '../shared/renewal-parts.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
 import { nameOf } from './client/session.js';
 import { Code, isRejection } from './client/zookeeper-failure.js';
@@ -81,20 +82,19 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
     if (grants.length === 0) return [];
     return this.execute('renew', async (pool) => {
       const outcomes = grants.map((): RenewOutcome => 'unknown');
-      const parts = await groupBySession(pool, grants);
-      const renewals = [...parts].map(async ([{ grantManager }, part]) => {
-        const responses = await grantManager.renew(
+      const renewals = [...groupBySession(pool, grants)].map(async ([session, part]) => {
+        const pooled = await session;
+        const responses = await pooled.grantManager.renew(
           part.map(({ grant }) => grant),
           ({ claim }) => pool.isTooLong(claim.ttlMs),
         );
         for (const [at, { index, leave }] of part.entries()) {
           const outcome = responses[at] ?? 'unknown';
           outcomes[index] = outcome;
-          if (outcome === 'renewed') leave?.();
+          if (outcome === 'renewed') leave(pooled);
         }
       });
-      await Promise.all(renewals);
-      return outcomes;
+      return outcomesAfter(renewals, outcomes);
     });
   }
 
@@ -204,26 +204,27 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
 interface Renewal {
   readonly index: number;
   readonly grant: Grant;
-  /** Removes the claim from its previous session after a move. */
-  readonly leave: (() => void) | undefined;
+  /** Removes the claim from its previous session, if it was renewed in another. */
+  readonly leave: (renewedIn: PooledSession) => void;
 }
 
-/** A lease stays in its session unless its new TTL needs a longer one. */
-async function groupBySession(
+/** A lease stays in its session unless its new TTL needs a longer one. Only the leases that move wait for theirs to open. */
+function groupBySession(
   pool: SessionPool,
   grants: readonly Grant[],
-): Promise<Map<PooledSession, Renewal[]>> {
-  const parts = new Map<PooledSession, Renewal[]>();
+): Map<PooledSession | Promise<PooledSession>, Renewal[]> {
+  const parts = new Map<PooledSession | Promise<PooledSession>, Renewal[]>();
   for (const [index, grant] of grants.entries()) {
     const { claim } = grant;
     const home = pool.of(claim);
     const state = home?.registry.find(claim);
-    const stays = home !== undefined && pool.allows(home, claim.ttlMs);
-    const pooled = stays ? home : await pool.for(claim.ttlMs);
-    const leave = home && state && pooled !== home ? () => home.registry.forget(state) : undefined;
-    const part = parts.get(pooled);
+    const session = home && pool.allows(home, claim.ttlMs) ? home : pool.for(claim.ttlMs);
+    const leave = (renewedIn: PooledSession): void => {
+      if (home && state && renewedIn !== home) home.registry.forget(state);
+    };
+    const part = parts.get(session);
     if (part) part.push({ index, grant, leave });
-    else parts.set(pooled, [{ index, grant, leave }]);
+    else parts.set(session, [{ index, grant, leave }]);
   }
   return parts;
 }

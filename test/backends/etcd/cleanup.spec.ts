@@ -96,6 +96,25 @@ it.each(variants([1, 2, 3, 4, 5]))(
   },
 );
 
+it('a claim that is abandoned in flight does not make the other claims of its process start again', async () => {
+  await using fixture = new EtcdFixture(server);
+  const { backend } = await fixture.client();
+  const epoch = (): Promise<string> =>
+    server
+      .ctl('get', '--prefix', 'interlock/processes/', '-w', 'json')
+      .then((json) => json.split('"kvs"')[1]!);
+  await backend.release(await granted(backend, fixture.claim()));
+  const before = await epoch();
+  const claim = fixture.claim();
+  let abandoned!: Promise<void>;
+  pauseAfter('KV/Txn', async () => void (abandoned = backend.abandon(claim)));
+
+  await failureOf(backend.claim(claim));
+  await abandoned;
+
+  expect([await fixture.entries(), await epoch()]).toEqual([[], before]);
+});
+
 describe('after an unknown outcome', () => {
   it('a delayed claim has no effect once its retry found the lock busy', async () => {
     await using fixture = new EtcdFixture(server);

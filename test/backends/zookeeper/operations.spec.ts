@@ -1,9 +1,10 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { appendFile } from 'node:fs/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { OPEN_ACL, create, getData, setData } from '../../../lib/backends/zookeeper/client/requests.js';
 import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
 import { LockAdmin } from '../../../lib/backends/zookeeper/lock-admin.js';
+import { SessionPool } from '../../../lib/backends/zookeeper/session-pool.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { runAttemptMix } from '../../support/backends/attempt-mix.js';
@@ -14,7 +15,7 @@ import { ZookeeperData } from '../../support/servers/zookeeper-data.js';
 import { isRelease, ticketsOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
-import { ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
+import { setAcl, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 
 const MAX_SEQUENCE = 2 ** 31 - 1;
 const LONG_TTL_MS = 600_000;
@@ -204,6 +205,34 @@ describe('server-side objects', () => {
     expect(Math.max(...bytes.values())).toBeLessThan(1_000_000);
     expect(bytes.size).toBeLessThan(5);
     expect(renewals).toEqual(grants.map(() => 'renewed'));
+  });
+});
+
+describe('a renewal', () => {
+  it('confirms the other leases if the server refuses the node of one', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    await using admin = await ZookeeperAdmin.connect(server.port);
+    const { backend } = await fixture.client();
+    const claims = ['a', 'b', 'c'].map((name) => fixture.claim({ key: `${fixture.key}:${name}` }));
+    const grants = await Promise.all(claims.map(async (claim) => granted(await backend.claim(claim))));
+    const [node] = await fixture.nodes(claims[1]!.key);
+    await admin.call(setAcl(node!, OPEN_ACL, 0));
+
+    expect(await backend.renew(grants)).toEqual(['renewed', 'unknown', 'renewed']);
+  });
+
+  it('confirms the other leases if no session can be opened for one', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const kept = granted(await backend.claim(fixture.claim()));
+    const moving = { ...kept, claim: fixture.claim({ key: `${fixture.key}:other` }) };
+    const opening = jest
+      .spyOn(SessionPool.prototype, 'for')
+      .mockRejectedValue(new Error('too many connections'));
+
+    const outcomes = await backend.renew([moving, kept]).finally(() => opening.mockRestore());
+
+    expect(outcomes).toEqual(['unknown', 'renewed']);
   });
 });
 
