@@ -97,7 +97,7 @@ export class PushBatcher {
       (requestId) => this.store.push(requestId, this.queue, batches),
       limitMs,
     );
-    if (!outcome.ok) this.failQueued(pushes, outcome);
+    if (!outcome.ok) this.failQueued(pushes, bytes, outcome);
     return pushes.map((push, nth) => this.resultOf(push, outcome, nth));
   }
 
@@ -118,15 +118,19 @@ export class PushBatcher {
 
   /**
    * Rejects the pushes that would overtake a failed one of their key, and those that have waited too long for
-   * a request of their own to end by their deadline.
+   * a request of their own to end by their deadline. An oversized request may have failed for its size alone, so a
+   * push of at most half that size still gets its turn.
    */
-  private failQueued(failed: readonly PendingPush[], { error }: Failure): void {
+  private failQueued(failed: readonly PendingPush[], bytes: number, { error }: Failure): void {
     const { clock, calls } = this.context;
     const overdueMs = clock.now() - calls.limitMs;
+    const isOverdue = (push: PendingPush): boolean =>
+      (push.queuedAtMs ?? Infinity) <= overdueMs &&
+      (bytes <= MAX_BYTES || this.requestFor([push]).bytes > bytes / 2);
     const keys = new Set(failed.flatMap(keysOf));
     this.batcher.rejectPending((push) => {
       const own = keysOf(push);
-      if ((push.queuedAtMs ?? Infinity) > overdueMs && !own.some((key) => keys.has(key))) return undefined;
+      if (!isOverdue(push) && !own.some((key) => keys.has(key))) return undefined;
       for (const key of own) keys.add(key);
       return unavailable(`push to the queue ${this.queue.name}`, unsent(error));
     });

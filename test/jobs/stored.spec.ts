@@ -312,6 +312,23 @@ it.each([1, 2])('a lost response to write %i of a run causes neither a loss nor 
   expect([fixture.ran.length, await runHistory(admin, 'a')]).toEqual([1, ['03:00:00 cron 1 done']]);
 });
 
+it.each(['read', 'write'] as const)(
+  'a job whose %s the server denies fails only its own caller',
+  async (method) => {
+    await jobs.schedule('first', DAILY);
+    const original = MemoryScheduleStore.prototype[method];
+    jest.spyOn(MemoryScheduleStore.prototype, method).mockImplementation(async function (
+      this: unknown,
+      items: unknown,
+    ) {
+      if (JSON.stringify(items).includes('refused')) throw new BackendError('it is refused', 'denied');
+      return Reflect.apply(original, this, [items]) as Promise<never>;
+    });
+    const results = await Promise.allSettled(['a', 'refused', 'b'].map((name) => jobs.schedule(name, DAILY)));
+    expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+  },
+);
+
 it('schedules are listed in pages, by prefix, handler and state', async () => {
   for (const name of ['a:1', 'a:2', 'a:3', 'b:1']) await jobs.schedule(name, DAILY);
   await jobs.schedule('a:4', { ...DAILY, handler: 'sync' });

@@ -44,6 +44,16 @@ describe('batches', () => {
     expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled']);
   });
 
+  it('do not fail behind an atomic one that is too large for the server', async () => {
+    const { queues } = await apps.start([], { queues: { queues: { q: { maxLength: 100 } } } });
+    const tooLarge = range(4).map(() => ({ data: 'x'.repeat(900_000) }));
+    const push = refusePushes();
+    const first = queues.pushAll('q', tooLarge).finally(() => push.mockRestore());
+    const later = [queues.push('q', 1), queues.push('q', 'x'.repeat(900_000))];
+    const results = await apps.finish(Promise.allSettled([first, ...later]));
+    expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
+  });
+
   it('share one deadline in an outage', async () => {
     const { queues } = await apps.start();
     await queues.pushAll(

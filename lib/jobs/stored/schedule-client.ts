@@ -3,6 +3,7 @@ import { Lazy } from '../../common/lazy.js';
 import { retry } from '../../common/retry.js';
 import { LockUnavailableError } from '../../common/errors.js';
 import type { ServerAccess } from '../../core/server-access.js';
+import { sendConfiningDenial } from '../../documents/confine-denial.js';
 import { CONFLICT, retryOnConflict } from '../../documents/retry-on-conflict.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { BackendError } from '../../spi/backend-error.js';
@@ -61,13 +62,7 @@ export class ScheduleClient {
     deferred: true,
     concurrency: MAX_REQUESTS,
     batchSize: (pending) => countWhile(pending, () => true),
-    send: async (names) => {
-      const { nowMs, rows } = await this.ask('read the stored jobs', (store) =>
-        store.read([...new Set(names)]),
-      );
-      const byName = new Map(rows.map((row) => [row.name, row]));
-      return names.map((name) => ({ row: byName.get(name), nowMs }));
-    },
+    send: (batch) => sendConfiningDenial(batch, (names) => this.readAll(names)),
   });
   private readonly writes = new Batcher<ScheduleChange, boolean>({
     deferred: true,
@@ -80,7 +75,10 @@ export class ScheduleClient {
         return length <= MAX_BATCH_LENGTH && names.size < names.add(name).size;
       });
     },
-    send: (changes) => this.ask('write the stored jobs', (store) => store.write(changes)),
+    send: (batch) =>
+      sendConfiningDenial(batch, (changes) =>
+        this.ask('write the stored jobs', (store) => store.write(changes)),
+      ),
   });
 
   /** @param onRelayed called with each row that it has written for a committed change */
@@ -159,6 +157,14 @@ export class ScheduleClient {
     return this.persist(until, () =>
       this.writes.add({ name, expected: before?.version, row: row ?? undefined }),
     );
+  }
+
+  private async readAll(names: readonly string[]): Promise<RowSnapshot[]> {
+    const { nowMs, rows } = await this.ask('read the stored jobs', (store) =>
+      store.read([...new Set(names)]),
+    );
+    const byName = new Map(rows.map((row) => [row.name, row]));
+    return names.map((name) => ({ row: byName.get(name), nowMs }));
   }
 
   private persist<T>(signal: AbortSignal | undefined, attempt: () => Promise<T>): Promise<T> {

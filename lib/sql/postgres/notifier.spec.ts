@@ -34,7 +34,7 @@ describe('PostgresNotifier', () => {
     const { notifier, statements, dropped } = setUp();
     await notifier.notify([{ channel: '', payload: 'polls' }]);
     expect(dropped).toEqual([]);
-    await notifier.notify(to('é'.repeat(4_000), 'short'));
+    await notifier.notify(to('é'.repeat(4_000), 'a\0', '\ud800', 'short'));
     expect(statements).toEqual([['short']]);
     expect(dropped).toHaveLength(1);
   });

@@ -56,7 +56,7 @@ export class PostgresNotifier {
     const addressed = notifications.filter(({ channel }) => channel !== '');
     const accepted = addressed.filter(fits).slice(0, MAX_UNSENT - this.waiting);
     if (accepted.length < addressed.length)
-      this.onDropped(new Error('a notification is too long, or too many are unsent'));
+      this.onDropped(new Error('a notification is too long or malformed, or too many are unsent'));
     if (accepted.length === 0) return Promise.resolve();
     this.waiting += accepted.length;
     for (const notification of accepted) this.last = this.batcher.add(notification);
@@ -88,5 +88,7 @@ export class PostgresNotifier {
 }
 
 function fits({ channel, payload }: SqlNotification): boolean {
+  // Text on the server can hold neither NUL nor a lone surrogate.
+  if (payload.includes('\0') || /\p{Surrogate}/u.test(payload)) return false;
   return Buffer.byteLength(channel) <= MAX_CHANNEL_BYTES && Buffer.byteLength(payload) <= MAX_PAYLOAD_BYTES;
 }

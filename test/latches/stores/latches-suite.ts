@@ -342,6 +342,19 @@ function barriers(scenario: Scenario): void {
     expect(await second).toMatchObject({ name: 'BarrierBrokenError', round: 1, missing: 1 });
   });
 
+  scenario("a party with a short ttl does not shorten another party's", async (fixture) => {
+    const [paused, one, two] = (await fixture.all(3)) as [Replica, Replica, Replica];
+    const desk = latchRuntimeOf(paused.locks);
+    // arrives and sends no heartbeat
+    const arrival = { id: desk.nextId(), parties: 3, ttlMs: 600_000, round: 0, endedRound: 0 };
+    await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
+    const brief = one.barriers.wait('phase', { parties: 3, ttl: '1s', timeout: '1m' });
+    await fixture.settled();
+    await fixture.pass(1_200);
+    const last = two.barriers.wait('phase', { parties: 3, timeout: '10s' });
+    expect(await Promise.all([brief, last])).toEqual([{ round: 1 }, { round: 1 }]);
+  });
+
   scenario('a broken barrier rejects later parties until it is reset or recovers', async (fixture) => {
     const [one, two] = (await fixture.all(2)) as [Replica, Replica];
     const late = failure(one.barriers.wait('phase', { parties: 2, timeout: 1_000 }));

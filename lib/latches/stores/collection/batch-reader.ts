@@ -1,5 +1,5 @@
 import { Batcher } from '../../../common/batcher.js';
-import { BackendError } from '../../../spi/backend-error.js';
+import { sendConfiningDenial } from '../../../documents/confine-denial.js';
 import type { DocumentCollection, DocumentSnapshot } from '../../../spi/document-link.js';
 
 /** Bounds a response, since a latch can take 64 kB. */
@@ -8,7 +8,7 @@ const MAX_BATCH_SIZE = 1_000;
 /** Combines the reads of one tick. A read never waits for an earlier one. */
 export class BatchReader {
   private readonly batcher = new Batcher<string, DocumentSnapshot>({
-    send: (names) => this.send(names),
+    send: (batch) => sendConfiningDenial(batch, (names) => this.send(names)),
     batchSize: () => MAX_BATCH_SIZE,
     concurrency: Infinity,
     deferred: true,
@@ -20,14 +20,8 @@ export class BatchReader {
     return this.batcher.add(name);
   }
 
-  private async send(names: readonly string[]): Promise<(DocumentSnapshot | Promise<DocumentSnapshot>)[]> {
-    try {
-      const { nowMs, documents } = await this.collection.read(names.map((name) => ({ name })));
-      return documents.map((document) => ({ nowMs, documents: [document] }));
-    } catch (error) {
-      if (names.length === 1 || !(error instanceof BackendError) || error.certainty !== 'denied') throw error;
-      // Confines the error of an unreadable document to its own readers.
-      return names.map((name) => this.collection.read([{ name }]));
-    }
+  private async send(names: readonly string[]): Promise<DocumentSnapshot[]> {
+    const { nowMs, documents } = await this.collection.read(names.map((name) => ({ name })));
+    return documents.map((document) => ({ nowMs, documents: [document] }));
   }
 }

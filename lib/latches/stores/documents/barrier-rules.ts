@@ -14,6 +14,8 @@ interface Barrier {
   parties: number;
   /** Waiting party → lease expiry. */
   here: Record<string, number>;
+  /** The longest TTL among the parties since none was waiting. Releases before 0.3 do not maintain it. */
+  maxTtlMs?: number;
   /** The results of parties that no longer wait, oldest first. */
   over: Record<string, BarrierStatus & { readonly untilMs: number }>;
   broken?: { readonly round: number; readonly missing: number; readonly untilMs: number } | undefined;
@@ -39,6 +41,7 @@ export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, Barr
     if (others > 0 && barrier.parties !== parties)
       return { result: { kind: 'other', round, number: barrier.parties } };
     barrier.parties = parties;
+    barrier.maxTtlMs = Math.max(ttlMs, others > 0 ? (barrier.maxTtlMs ?? 0) : 0);
     // avoids a write on every poll
     const isFresh = (barrier.here[id] ?? 0) > nowMs + (ttlMs * 2) / 3;
     if (!isFresh) barrier.here[id] = nowMs + ttlMs;
@@ -90,10 +93,12 @@ function finish(barrier: Barrier, status: BarrierStatus, nowMs: number): Change<
   return { ...save(barrier, status, nowMs), notify };
 }
 
+/** Mirrors `redis/barrier.lua`, and also drops old results. */
 function purge(barrier: Barrier, nowMs: number, ttlMs: number): void {
+  const latestMs = nowMs + Math.max(ttlMs, barrier.maxTtlMs ?? 0);
   for (const [id, untilMs] of Object.entries(barrier.here)) {
     if (untilMs <= nowMs) delete barrier.here[id];
-    else barrier.here[id] = Math.min(untilMs, nowMs + ttlMs);
+    else barrier.here[id] = Math.min(untilMs, latestMs);
   }
   const over = Object.entries(barrier.over);
   const tooMany = over.length - MAX_RESULTS;

@@ -24,7 +24,7 @@ local others = call('ZCARD', waiting) - (isWaiting and 1 or 0)
 if others > 0 and tonumber(fields[2]) ~= parties then
   return { 'other', round, fields[2] }
 end
-call('HSET', key, 'round', round, 'parties', parties)
+call('HSET', key, 'round', round, 'parties', parties, 'maxTtl', others > 0 and maxTtl() or ARGV[3])
 call('PEXPIRE', key, IDLE_MS)
 call('ZADD', waiting, now + ARGV[3], id)
 if others + 1 >= parties then

@@ -23,10 +23,15 @@ local function finish(kind, round, number)
   notify()
 end
 
--- Removes expired parties. A lease that outlasts the caller's predates a clock step backwards and is shortened; a live
--- party soon renews it.
+-- The longest TTL among the caller and the parties that have arrived since none was waiting.
+local function maxTtl()
+  return math.max(tonumber(ARGV[3]), tonumber(call('HGET', key, 'maxTtl') or 0))
+end
+
+-- Removes expired parties. A lease that outlasts every party's TTL predates a clock step backwards and is shortened; a
+-- live party soon renews it.
 local function purge()
-  local latest = now + ARGV[3]
+  local latest = now + maxTtl()
   for _, party in ipairs(call('ZRANGEBYSCORE', waiting, latest, '+inf')) do
     call('ZADD', waiting, latest, party)
   end

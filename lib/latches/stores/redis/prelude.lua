@@ -3,7 +3,7 @@
 -- Format 1. `{prefix:name}` is followed by
 --   :latch:1            hash    count, left, opener (the id of the creating request); expires with the latch
 --   :latch:1:parts      hash    the idempotency keys counted so far
---   :barrier:1          hash    round (current), parties, broken (until, in ms), by (round|missing)
+--   :barrier:1          hash    round (current), parties, broken (until, in ms), by (round|missing), maxTtl (in ms)
 --   :barrier:1:here     zset    waiting party → lease expiry in ms
 --   :barrier:1:over:ID  string  a party's result, for a minute: kind|round|number
 --   :count:1            hash    value, fence (the highest seen)
