@@ -4,7 +4,10 @@ import { claimId } from '../shared/owner-tombstones.js';
 
 export type Expression = object | string | number | boolean;
 
-/** The start of the command, which can be earlier than that of a command that wrote before it. */
+/**
+ * The start of the command, which can be earlier than that of a command that wrote before it. Behind `mongos`, it comes
+ * from the router's clock.
+ */
 export const NOW = { $toLong: '$$NOW' };
 
 export const fromNow = (ms: number): Expression => ({ $add: [NOW, ms] });

@@ -1,4 +1,7 @@
-/** The stored state of one key (format 1), and how a client reads it. Times are the server's, in Unix ms. */
+/**
+ * The stored state of one key (format 1), and how a client reads it. Times are the server's, in Unix ms.
+ * `lock-updates.ts` describes the fields that only the server uses.
+ */
 import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { HolderGroup, type Share } from '../shared/holder-group.js';
 

@@ -104,6 +104,8 @@ export class LockStore implements AdminOperations {
 
   async tryBatch(entries: readonly BatchEntry[]): Promise<BatchResult[]> {
     const { clock, contended } = this;
+    // Batches rely on the counts of their updates.
+    if (this.connection.isSharded) return entries.map(() => 'skipped');
     const results = await this.batches.apply(entries, (key) => !contended.has(key, clock.now()));
     // The fast update of a skipped entry would not match either.
     entries.forEach((entry, index) => {
@@ -118,7 +120,7 @@ export class LockStore implements AdminOperations {
       const what = 'renew leases';
       const id = randomUUID();
       const matched = await this.connection.updateMany(what, updates.renew(claims, id));
-      if (matched === claims.length) return claims.map(() => 'renewed');
+      if (matched === claims.length && !this.connection.isSharded) return claims.map(() => 'renewed');
       // The server only counts documents, so the leases must be read. Even a deposed primary acknowledges an update
       // that matches nothing, but it cannot serve a linearizable read.
       const locks = await this.read(what, claims, 'readLinearizably');

@@ -24,6 +24,11 @@ export function serversOf(client: DriverClient): ServerDescription[] {
   return [...(topologyOf(client)?.servers.values() ?? [])];
 }
 
+/** Whether requests go through `mongos`. A load balancer has only routers behind it. */
+export function usesRouters(client: DriverClient): boolean {
+  return serversOf(client).some(({ type }) => type === 'Mongos' || type === 'LoadBalancer');
+}
+
 export function lacksPrimary(client: DriverClient): boolean {
   return topologyOf(client) !== undefined && !serversOf(client).some(({ isWritable }) => isWritable);
 }

@@ -2,7 +2,10 @@ import { settledWithin, within } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
+import { ClusterMonitor } from './cluster-monitor.js';
+import { ClusterProbe } from './cluster-probe.js';
 import { CommandRunner } from './command-runner.js';
+import { usesRouters } from './driver-internals.js';
 import type { ChangeStream, DriverClient } from './driver.js';
 import { readLinearizably } from './linearizable-read.js';
 import { membersOf } from './member-health.js';
@@ -15,6 +18,8 @@ export type { ChangeStream } from './driver.js';
 
 /** The driver ends its sessions on the server when it closes, which hangs during a partition. */
 const CLOSE_WAIT_MS = 1_000;
+/** A slower check of a sharded cluster continues after startup. */
+const CLUSTER_CHECK_WAIT_MS = 2_000;
 
 /**
  * A verified connection to the backend's collection. Integers arrive as numbers. The parameter `what` names the
@@ -34,6 +39,8 @@ export class MongodbConnection {
     private readonly context: BackendContext,
     private readonly runner: CommandRunner,
     capabilities: Capabilities,
+    /** Undefined unless the servers are a sharded cluster. */
+    private readonly cluster: ClusterMonitor | undefined,
     /** Never rejects. A user-supplied client stays open. */
     readonly close: () => Promise<void>,
   ) {
@@ -49,13 +56,16 @@ export class MongodbConnection {
     const handle = await settings.source.open();
     const { clock } = context;
     let isOpen = false;
+    let cluster: ClusterMonitor | undefined;
     const restores = new RestoreDetector(settings, (warning) => warn(context, warning));
     const monitor = new TopologyMonitor(handle, () => {
       restores.onPrimaryFound();
       if (isOpen) context.revalidate();
+      void cluster?.check();
     });
     const close = async (): Promise<void> => {
       monitor.stop();
+      cluster?.stop();
       await settledWithin(clock, CLOSE_WAIT_MS, handle.close());
     };
     try {
@@ -69,8 +79,12 @@ export class MongodbConnection {
       const runner = new CommandRunner(settings, clock, client, settings.database ?? database, restores);
       const capabilities = await checkServer(runner, settings, (message) => warnOfRisk(context, message));
       if (unnamed) warn(context, unnamed);
+      if (usesRouters(client())) {
+        cluster = new ClusterMonitor(new ClusterProbe(runner), clock, (warning) => warn(context, warning));
+        await settledWithin(clock, CLUSTER_CHECK_WAIT_MS, cluster.watch(runner.collection));
+      }
       isOpen = true;
-      return new MongodbConnection(settings, context, runner, capabilities, close);
+      return new MongodbConnection(settings, context, runner, capabilities, cluster, close);
     } catch (error) {
       const explained = connectError(settings.node, handle.current(), monitor.lastSeen, error);
       await close();
@@ -88,7 +102,12 @@ export class MongodbConnection {
     return this.runner.write(what, command, expectedCode);
   }
 
-  /** Returns the number of matched documents. */
+  /** Whether the lock collection was sharded at the last check. */
+  get isSharded(): boolean {
+    return this.cluster?.isSharded(this.collection) === true;
+  }
+
+  /** Returns the number of matched documents. If {@link isSharded}, it can include stale copies of moved ones. */
   async updateMany(what: string, { query, update }: { query: object; update: object }): Promise<number> {
     const command = { update: this.collection, updates: [{ q: query, u: update, multi: true }] };
     return (await this.write<{ n: number }>(what, command)).n;
@@ -112,7 +131,9 @@ export class MongodbConnection {
 
   /** Returns a runner for a feature's own collection, which is named after the lock collection. */
   runnerFor(suffix: string): CommandRunner {
-    return this.runner.withCollection(`${this.collection}_${suffix.replaceAll('-', '_')}`);
+    const collection = `${this.collection}_${suffix.replaceAll('-', '_')}`;
+    void this.cluster?.watch(collection);
+    return this.runner.withCollection(collection);
   }
 
   warn(message: string): void {
@@ -134,8 +155,10 @@ export class MongodbConnection {
     return Math.floor(Math.min(this.settings.requestTimeoutMs, socketTimeoutMs) / 2);
   }
 
-  nodes(limitMs: number): Promise<NodeHealth[]> {
-    return membersOf(this.runner, this.settings.node, this.context.clock, limitMs);
+  async nodes(limitMs: number): Promise<NodeHealth[]> {
+    const members = await membersOf(this.runner, this.settings.node, this.context.clock, limitMs);
+    const warning = this.cluster?.clockWarning;
+    return warning === undefined ? members : members.map((member) => ({ ...member, warning }));
   }
 }
 

@@ -4,7 +4,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { splitUrl } from '../../shared/connection/connection-string.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
 import type { CommandRunner } from './command-runner.js';
-import { serversOf, urlOf } from './driver-internals.js';
+import { serversOf, urlOf, usesRouters } from './driver-internals.js';
 import type { DriverClient } from './driver.js';
 import { failureOf, isRejection, isUnauthorized, textOf } from './mongodb-error.js';
 
@@ -218,8 +218,7 @@ function missingIndex({ collection, namespace }: CommandRunner, problem: string)
 
 async function checkChangeStream(runner: CommandRunner, warn: Warn): Promise<boolean> {
   // A router holds each event back until all shards have passed its time, which takes seconds. Polling is faster.
-  if (serversOf(runner.client()).some(({ type }) => type === 'Mongos' || type === 'LoadBalancer'))
-    return false;
+  if (usesRouters(runner.client())) return false;
   const consequence = `Cannot watch ${runner.namespace}, so waiters poll and handoff is slower`;
   if (runner.client().options.maxPoolSize === 1) {
     warn(`${consequence}: a change stream would occupy the only connection. Increase maxPoolSize.`);
