@@ -34,6 +34,7 @@ const isExhaustive = matcher(
   'test/conformance/{redis-sentinel,etcd-cluster,mongodb-replica-set,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay,mongodb-lock-delay}',
   'test/console/page/accessibility',
+  'test/backends/mongodb/sharded-cluster',
   'test/backends/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
