@@ -77,6 +77,7 @@ export class PendingAcquire
   private withheld: Grant | undefined;
   private uncertain = false;
   private place: PendingClaim | undefined;
+  private sentAtMs = 0;
   private heartbeatAtMs = 0;
   private wasBusy = false;
   private backoff: RetryBackoff | undefined;
@@ -215,7 +216,7 @@ export class PendingAcquire
   }
 
   dispatch(nowMs: number): void {
-    this.beginAttempt();
+    this.beginAttempt(nowMs);
     this.context.calls.run(this, nowMs, this.timeoutMs(nowMs));
   }
 
@@ -226,7 +227,7 @@ export class PendingAcquire
   }
 
   dispatchInBatch(batch: GroupCommit, nowMs: number): void {
-    this.beginAttempt();
+    this.beginAttempt(nowMs);
     const call: Call<ContendedResult> = {
       send: () => batch.add({ type: 'claim', claim: this.claim, place: this.place }),
       onOutcome: (outcome) => this.onBatchOutcome(outcome),
@@ -234,7 +235,8 @@ export class PendingAcquire
     this.context.calls.run(call, nowMs, this.timeoutMs(nowMs));
   }
 
-  private beginAttempt(): void {
+  private beginAttempt(nowMs: number): void {
+    this.sentAtMs = nowMs;
     this.isContended = true;
     this.sendsSingly = false;
     this.wasSkipped = false;
@@ -258,7 +260,7 @@ export class PendingAcquire
   }
 
   onOutcome(outcome: Outcome<Grant | PendingClaim>): void {
-    this.limiter.leave(outcome);
+    this.limiter.leave(this.isOwnTimeout(outcome) ? undefined : outcome);
     this.onResponse(outcome);
   }
 
@@ -323,6 +325,13 @@ export class PendingAcquire
     // Fast path: the request is sent immediately, so its whole wait remains.
     if (nowMs === this.startMs && this.waitMs + GRACE_MS >= callTimeoutMs) return callTimeoutMs;
     return Math.max(1, Math.min(callTimeoutMs, this.deadlineMs + GRACE_MS - nowMs));
+  }
+
+  /** A request that only its caller's deadline has cut short shows no outage, and must not fail other callers. */
+  private isOwnTimeout(outcome: Outcome<unknown>): boolean {
+    if (outcome.ok || outcome.certainty !== 'unknown') return false;
+    const { clock, callTimeoutMs } = this.context;
+    return clock.now() >= this.deadlineMs && this.timeoutMs(this.sentAtMs) < callTimeoutMs;
   }
 
   /** Whether its grant may consist of permits that an earlier local waiter needs. */
@@ -444,7 +453,7 @@ export class PendingAcquire
     this.failure = failure;
     if (failure.certainty === 'unknown') this.uncertain = true;
     const isExpired = this.context.clock.now() >= this.deadlineMs;
-    this.waitQueue.failed(this, failure);
+    if (!this.isOwnTimeout(failure)) this.waitQueue.failed(this, failure);
     if (this.waitMs === 0 || isExpired || failure.isFinal || this.options.failsFast)
       return this.settleUnavailable(failure);
     this.armDeadline();
