@@ -2,7 +2,12 @@
 import { Batcher } from '../common/batcher.js';
 import { nextTick } from '../common/native-scheduling.js';
 import { BackendError } from '../spi/backend-error.js';
-import type { ContendedBatching, ContendedEntry, ContendedResult } from '../spi/contended-batch.js';
+import type {
+  ContendedBatching,
+  ContendedEntry,
+  ContendedResult,
+  ContendedResults,
+} from '../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, LockBackend } from '../spi/lock-backend.js';
 import type { CallRunner, Outcome } from './outcome.js';
 
@@ -64,7 +69,7 @@ export class GroupCommit {
     return this.batcher.add(entry);
   }
 
-  private async send(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
+  private async send(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
     this.unsent -= entries.length;
     // A sole entry is better off as a single request, which also handles contention. Beside other batches, it keeps its
     // turn instead: callers whose responses arrive one by one would otherwise never wait, and so never share a batch.
@@ -82,7 +87,7 @@ export class GroupCommit {
     return entries.map(() => 'skipped');
   }
 
-  private async execute(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
+  private async execute(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
     if (this.contended) return this.contended.tryContendedBatch(entries);
     const results = await this.backend.tryBatch?.(entries);
     if (results?.length === entries.length && entries.every((entry, index) => matches(entry, results[index])))

@@ -17,10 +17,13 @@ export type ContendedEntry =
  */
 export type ContendedResult = Grant | PendingClaim | 'released' | 'skipped' | 'postponed';
 
+/** In entry order. A result that follows later, such as a release after its notifications, does not delay the others. */
+export type ContendedResults = readonly (ContendedResult | Promise<ContendedResult>)[];
+
 /** A backend whose batches can also join wait queues and hand locks off. */
 export interface ContendedBatching {
   /** While false, the batches receive only the entries that `tryBatch` would. */
   readonly batchesContendedKeys: boolean;
   /** Replaces `tryBatch`, and has its contract for failures. No entry may wait for another transaction. */
-  tryContendedBatch(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]>;
+  tryContendedBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults>;
 }

@@ -8,7 +8,7 @@ import { granted, waitFor } from '../support/backends/redis-fixture.js';
 import { beforeExpiry } from '../support/before-expiry.js';
 import { until } from '../support/until.js';
 import { AppProcess, type SharedServer } from './app-process.js';
-import { NEWEST, releasesFrom } from './releases/index.mjs';
+import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
 
@@ -58,17 +58,14 @@ export function describeSqlRoutines(
     it.each([
       ['with `create: false`', false],
       ['without the privilege to create routines', true],
-    ])('the current version starts, warns if they are outdated, and shares locks %s', async (_, create) => {
+    ])('the current version starts, warns that they are outdated, and shares locks %s', async (_, create) => {
       const name = `previous_${release}_${create}`;
       await using old = await AppProcess.start('locks', release, server, name);
       const url = await grantRuntime(name);
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        // PostgreSQL's lock routines have not changed since the newest release.
-        const isCurrent = release === NEWEST && database.kind === 'postgres';
-        const warnings = isCurrent ? [] : [expect.stringContaining('Run the migration')];
-        expect(reports.map(({ message }) => message)).toEqual(warnings);
+        expect(reports.map(({ message }) => message)).toEqual([expect.stringContaining('Run the migration')]);
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
         // That release had no batch procedure on MySQL.

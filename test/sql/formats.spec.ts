@@ -13,7 +13,7 @@ const fingerprintOf = (text: string): string => createHash('sha256').update(text
 
 describe('the tables and routines of a database', () => {
   it.each([
-    ['PostgreSQL', postgres, 'v6', 'e96233976aa34bc0'],
+    ['PostgreSQL', postgres, 'v7', '18e0cf119df3aa2b'],
     ['MySQL and MariaDB', mysql, 'v9', '3aa1953b2d62d573'],
   ])(
     'of %s change only with their version, because existing objects are never replaced',

@@ -1,4 +1,7 @@
-/** The PostgreSQL statement that acquires and releases many uncontended locks in one commit. */
+/**
+ * The PostgreSQL statement that acquires and releases many uncontended locks in one commit. It calls no function, so it
+ * serves a database that has only the previous ones. `routines/batch_uncontended.sql` is its current counterpart.
+ */
 import { latest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 import { FREED, ownerHash } from './tables.js';
@@ -20,7 +23,7 @@ const IS_OWN = `e.ttl = 0 AND NOT l.crowded AND l.owner = e.owner AND NOT l.ling
  * A row that changed after the snapshot is checked again when it is locked. A missing row and the floor are read from
  * one snapshot, which sees all of a sweep or none of it.
  */
-export function batchSql({ lock, gone, floor, isPrevious }: PostgresNames): string {
+export function batchSql({ lock, gone, floor, hasGuardTrigger }: PostgresNames): string {
   return `/* interlock_batch */ WITH entry AS MATERIALIZED (
   SELECT e.*, (SELECT n.ctid FROM ${lock} AS n ${latest('n', 'e.key')}) AS tid
     FROM unnest($1::text[], $2::text[], $3::integer[]) AS e (key, owner, ttl)
@@ -41,7 +44,7 @@ export function batchSql({ lock, gone, floor, isPrevious }: PostgresNames): stri
          lease_until = ${LEASE_END}, closed_until = ${CLOSED_END}, channel = $5::text
     FROM locked AS e WHERE l.ctid = e.tid AND ${IS_FREE} RETURNING l.key, l.fence
 ), freed AS (
-  UPDATE ${lock} AS l SET ${FREED}, released = ${ownerHash('e.owner', isPrevious)}
+  UPDATE ${lock} AS l SET ${FREED}, released = ${ownerHash('e.owner', hasGuardTrigger)}
     FROM locked AS e WHERE l.ctid = e.tid AND ${IS_OWN} RETURNING l.key, l.fence
 )
 SELECT coalesce(string_agg(key || '=' || fence, ' '), '')

@@ -55,9 +55,9 @@ WITH ${LIMITED}, alone AS (UPDATE ${lock} AS t SET ${FREED} WHERE ${ended})
 DELETE FROM ${holder} AS t WHERE ${ended}`;
 }
 
-function wakeWaiters({ lock, free }: PostgresNames): string {
+function wakeWaiters({ lock, clean_up: cleanUp }: PostgresNames): string {
   return `
 WITH ${LIMITED}
-SELECT concat(${free}($1::text)) FROM (
+SELECT concat(${cleanUp}($1::text)) FROM (
   SELECT t.key FROM limited, ${lock} AS t ${latest('t', '$1::text')} FOR NO KEY UPDATE OF t) AS locked`;
 }

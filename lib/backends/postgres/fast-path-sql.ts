@@ -1,7 +1,7 @@
 import type { FastVerb } from '../shared/sql/fast-path.js';
 import { isLatest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
-import { isUnguarded } from './functions/guards.js';
+import { isUnguarded } from './guards.js';
 import { FREED, IS_RELEASED, ownerHash } from './tables.js';
 
 /**
@@ -12,7 +12,7 @@ import { FREED, IS_RELEASED, ownerHash } from './tables.js';
  * They use the statement's start time, which is cheaper than repeated clock reads.
  */
 export function fastPathSql(
-  { lock, isPrevious }: PostgresNames,
+  { lock, hasGuardTrigger }: PostgresNames,
   isMoving: boolean,
 ): Readonly<Record<FastVerb, string>> {
   const has = (key: string): string => (isMoving ? isLatest(lock, 'l', key) : `key = ${key}`);
@@ -23,9 +23,9 @@ export function fastPathSql(
   return {
     claim: `UPDATE ${lock} AS l SET ${take}, channel = $5
  WHERE ${has('$4')} AND NOT crowded AND closed_until <= now() AND ${IS_RELEASED} AND marked_until <= now() RETURNING fence`,
-    pass: `UPDATE ${lock} AS l SET ${take}, channel = $6, released = ${ownerHash('owner', isPrevious)}
+    pass: `UPDATE ${lock} AS l SET ${take}, channel = $6, released = ${ownerHash('owner', hasGuardTrigger)}
  WHERE ${isUnguarded(lock, 'l', '$4')} AND ${heldBy('$5')} AND marked_until <= now() RETURNING fence`,
-    release: `UPDATE ${lock} AS l SET ${FREED}, released = ${ownerHash('owner', isPrevious)}
+    release: `UPDATE ${lock} AS l SET ${FREED}, released = ${ownerHash('owner', hasGuardTrigger)}
  WHERE ${isUnguarded(lock, 'l', '$1')} AND ${heldBy('$2')} RETURNING 1`,
   };
 }

@@ -1,6 +1,6 @@
 /** Builds the PostgreSQL condition that rejects writes from a stale lock holder. */
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
-import { guardTriggerName } from './functions/guards.js';
+import { guardTriggerName } from './guards.js';
 import { postgresNames } from './postgres-names.js';
 
 /** Location of the lease's lock. */

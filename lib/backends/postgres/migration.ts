@@ -1,43 +1,17 @@
 /** Assembles the PostgreSQL migration script. */
 import { featureObjects } from '../../sql/schema/registry.js';
 import { withoutApiGrants } from './api-roles.js';
-import { claim, contend, pass } from './functions/acquire.js';
-import { exclude, guarded } from './functions/guards.js';
-import { count } from './functions/holder-count.js';
-import { abandon, evict, free, leave, purge, release, wake, orphan } from './functions/release.js';
-import { renew, stay, sweep, turn } from './functions/maintenance.js';
 import { namedIn, type PostgresNames } from './postgres-names.js';
+import { lockFunctions } from './routines/definitions.js';
 import { changeTables } from './table-changes.js';
 import { tables, tablesOf } from './tables.js';
-
-/** In dependency order. */
-const FUNCTIONS = {
-  exclude,
-  guarded,
-  count,
-  purge,
-  wake,
-  free,
-  contend,
-  claim,
-  leave,
-  release,
-  pass,
-  abandon,
-  evict,
-  renew,
-  stay,
-  turn,
-  orphan,
-  sweep,
-};
 
 /**
  * Returns an idempotent script that creates the lock tables and functions. Concurrent runs, each in one transaction,
  * are serialized, because PostgreSQL fails when two sessions create the same table.
  */
 export function migrationOf(names: PostgresNames): string {
-  return textOf(names, [tables(names), ...Object.values(FUNCTIONS).map((part) => part(names))]);
+  return textOf(names, [tables(names), ...lockFunctions(names).map(({ definition }) => definition)]);
 }
 
 /**
@@ -48,9 +22,9 @@ export function migrationOf(names: PostgresNames): string {
 export function differenceOf(names: PostgresNames, has: (name: string) => boolean, isDue: boolean): string {
   const missing = [
     ...(tablesOf(names).every(({ name }) => has(name)) ? [] : [tables(names)]),
-    ...Object.entries(FUNCTIONS)
-      .filter(([verb]) => !has(names[verb as keyof typeof FUNCTIONS]))
-      .map(([, part]) => part(names)),
+    ...lockFunctions(names)
+      .filter(({ name }) => !has(name))
+      .map(({ definition }) => definition),
     ...featureObjects({ kind: 'postgres', nameOf: (part) => namedIn(names, part) })
       .filter(({ name }) => !has(name))
       .map(({ definition }) => `${definition};`),

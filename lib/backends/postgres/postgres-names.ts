@@ -2,31 +2,36 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
 /** Incremented when a function changes, so that two releases can share one schema. */
-const VERSION = 'v6';
-/** Has the same parameters, and serves a process that cannot install the current functions. */
-const PREVIOUS_VERSION = 'v5';
+const VERSION = 7;
+/** They have the same parameters, and serve a process that cannot install the current functions. Newest first. */
+const PREVIOUS_VERSIONS = [6, 5] as const;
+/** The first version that has the guard trigger, and marks releases for it. */
+const GUARD_TRIGGER_VERSION = 6;
 
 export const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as const;
+
+/** The functions that statements and triggers call. The others in `routines/` are called by these. */
 const FUNCTIONS = [
   'abandon',
+  'batch',
   'claim',
-  'contend',
-  'count',
-  'evict',
-  'exclude',
-  'free',
-  'guarded',
-  'leave',
-  'orphan',
+  'clean_up',
+  'delete_orphans',
   'pass',
-  'purge',
   'release',
   'renew',
   'stay',
   'sweep',
   'turn',
-  'wake',
+  'wait_for_guards',
 ] as const;
+
+/** The names that differ in the previous versions, which also lack `batch`. */
+const PREVIOUS_NAMES: Readonly<Record<string, string>> = {
+  clean_up: 'free',
+  delete_orphans: 'orphan',
+  wait_for_guards: 'exclude',
+};
 
 type Names = Readonly<Record<(typeof TABLES)[number] | (typeof FUNCTIONS)[number], string>>;
 
@@ -34,8 +39,10 @@ type Names = Readonly<Record<(typeof TABLES)[number] | (typeof FUNCTIONS)[number
 export interface PostgresNames extends Names {
   readonly schema: string;
   readonly name: string;
-  /** Whether the functions are those of the previous version, which lacks `exclude` and `guarded`. */
+  readonly version: number;
+  /** Whether the functions are those of an older release. */
   readonly isPrevious: boolean;
+  readonly hasGuardTrigger: boolean;
 }
 
 /** @throws LockConfigurationError if a name is invalid */
@@ -43,18 +50,27 @@ export function postgresNames(schema: unknown = 'public', name: unknown = DEFAUL
   return namesOf(checkSchema(schema), checkName(name), VERSION);
 }
 
-export function previousNames({ schema, name }: PostgresNames): PostgresNames {
-  return namesOf(schema, name, PREVIOUS_VERSION);
+/** Returns the names of each version that can replace the current one, in order of preference. */
+export function previousNames({ schema, name }: PostgresNames): readonly PostgresNames[] {
+  return PREVIOUS_VERSIONS.map((version) => namesOf(schema, name, version));
 }
 
-function namesOf(schema: string, name: string, version: string): PostgresNames {
-  const names = { schema, name, isPrevious: version !== VERSION };
-  const full = (suffix: string): string => namedIn(names, suffix);
+function namesOf(schema: string, name: string, version: number): PostgresNames {
+  const isPrevious = version !== VERSION;
+  const names = { schema, name, version, isPrevious, hasGuardTrigger: version >= GUARD_TRIGGER_VERSION };
   const all = [
-    ...TABLES.map((table) => [table, full(table)]),
-    ...FUNCTIONS.map((verb) => [verb, full(`${verb}_${version}`)]),
+    ...TABLES.map((table) => [table, namedIn(names, table)]),
+    ...FUNCTIONS.map((part) => [part, functionName(names, (isPrevious && PREVIOUS_NAMES[part]) || part)]),
   ];
   return { ...names, ...(Object.fromEntries(all) as Names) };
+}
+
+/** The qualified, quoted name of a lock function. */
+export function functionName(
+  names: Pick<PostgresNames, 'schema' | 'name' | 'version'>,
+  part: string,
+): string {
+  return namedIn(names, `${part}_v${names.version}`);
 }
 
 /** The qualified, quoted name of a table or routine beside the lock tables. */

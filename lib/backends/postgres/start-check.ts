@@ -35,23 +35,27 @@ export interface ConnectionTraits {
 }
 
 /**
- * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to the previous
- * functions if the current ones can be neither used nor installed.
+ * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to the newest
+ * previous functions if the current ones can be neither used nor installed.
  */
 export async function checkDatabase(
   connection: PostgresConnection,
   server: string,
   settings: ResolvedPostgresSettings,
 ): Promise<ConnectionTraits> {
-  try {
-    return await checkVersion(connection, server, settings);
-  } catch (error) {
-    const isDenied =
-      error instanceof BackendError ? error.certainty === 'denied' : refusalOf(error) === 'permission';
-    const names = previousNames(settings.names);
-    if (!isDenied || !(await readState(connection, names)).complete) throw error;
-    return checkVersion(connection, server, { ...settings, names });
+  let refusal: unknown;
+  for (const names of [settings.names, ...previousNames(settings.names)]) {
+    if (names.isPrevious && !(await readState(connection, names)).complete) continue;
+    try {
+      return await checkVersion(connection, server, { ...settings, names });
+    } catch (error) {
+      const isDenied =
+        error instanceof BackendError ? error.certainty === 'denied' : refusalOf(error) === 'permission';
+      if (!isDenied) throw error;
+      refusal = error;
+    }
   }
+  throw refusal;
 }
 
 async function checkVersion(

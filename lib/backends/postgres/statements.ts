@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { FastVerb } from '../shared/sql/fast-path.js';
 import { MICROS } from '../../sql/postgres/timestamps.js';
-import { SET_LOCAL_LOCK_TIMEOUT, WITH_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
+import { WITH_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
 import { anchor, latest } from '../../sql/postgres/latest.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
@@ -17,6 +17,9 @@ export interface Statement {
   readonly isCall?: boolean;
 }
 
+/** An eviction takes several statements, which `eviction.ts` builds. */
+export type Statements = Readonly<Record<Exclude<SqlVerb, 'evict'> | 'batch_call', Statement>>;
+
 /** Recognizes the call of a function, by its quoted name, with only parameters as arguments. */
 export function isFunctionCall(text: string): boolean {
   return /^SELECT (?:\* FROM )?"[^"]+"\."[^"]+"\([$\w:, ]*\)$/.test(
@@ -25,10 +28,9 @@ export function isFunctionCall(text: string): boolean {
 }
 
 /** The number of arguments of each function. */
-const CALLS: Readonly<Record<SqlRoutine, number>> = {
+const CALLS: Readonly<Record<Exclude<SqlRoutine, 'evict'>, number>> = {
   abandon: 3,
   claim: 9,
-  evict: 1,
   pass: 10,
   release: 3,
   renew: 3,
@@ -45,7 +47,7 @@ const UNLIMITED = new Set<string>(['claim', 'pass', 'release'] satisfies SqlVerb
  *
  * @param limited whether the connections have a row lock timeout
  */
-export function statementsOf(names: PostgresNames, limited: boolean): Readonly<Record<SqlVerb, Statement>> {
+export function statementsOf(names: PostgresNames, limited: boolean): Statements {
   const calls = Object.entries(CALLS).map(([verb, count]) => {
     const values = Array.from({ length: count }, (_, nth) => `$${nth + 1}`);
     const call = `SELECT ${names[verb as keyof typeof CALLS]}(${values.join(', ')})`;
@@ -55,11 +57,12 @@ export function statementsOf(names: PostgresNames, limited: boolean): Readonly<R
     Object.fromEntries([
       ...calls,
       ['batch', batchSql(names)],
+      ['batch_call', `SELECT ${names.batch}($1, $2, $3, $4, $5, $6)`],
       ['keys', keys(names)],
       ['list', list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3')],
       ['inspect', list(names, 'l.key = ANY ($1::text[])')],
       ['reserve', reserve(names)],
-    ]) as Record<SqlVerb, string>,
+    ]) as Record<keyof Statements, string>,
   );
 }
 
@@ -89,24 +92,6 @@ function named<Verb extends string>(texts: Readonly<Record<Verb, string>>): Reco
     return [verb, { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text) }];
   });
   return Object.fromEntries(statements) as Record<Verb, Statement>;
-}
-
-/** Calls the functions once and rolls back. `key` must not be a real lock's. */
-export function warmUp({ claim, pass, release, renew, stay, abandon }: PostgresNames, key: string): string {
-  const request = (owner: string, mode = 'e'): string =>
-    `'${key}', '${owner}', '${mode}', 1, 1, 1000, 0, true, ''`;
-  const calls = [
-    `${claim}(${request('a')})`,
-    `${claim}(${request('b')})`,
-    `${stay}(ARRAY['${key}'], ARRAY['b'], 0)`,
-    `${pass}('a', ${request('b')})`,
-    `${release}('${key}', 'b', 0)`,
-    `${claim}(${request('c', 's')})`,
-    `${abandon}('${key}', 'c', 0)`,
-    // Last, because it leaves a short lock timeout in the transaction.
-    `${renew}(ARRAY['${key}'], ARRAY['a'], ARRAY[1000])`,
-  ];
-  return `BEGIN; ${SET_LOCAL_LOCK_TIMEOUT}; ${calls.map((call) => `SELECT ${call};`).join(' ')} ROLLBACK`;
 }
 
 /** Reserves nothing if the row is locked; the caller then releases the lock. */

@@ -1,6 +1,6 @@
 /** Adds the columns, indexes and triggers that PostgreSQL tables from an older release lack. */
 import { LOCK_TIMEOUT_MS } from '../../sql/postgres/lock-timeout.js';
-import { guardTrigger, guardTriggerName } from './functions/guards.js';
+import { guardTrigger, guardTriggerName } from './guards.js';
 import type { PostgresNames } from './postgres-names.js';
 import { tablesOf } from './tables.js';
 
@@ -140,7 +140,7 @@ function selectPending(names: PostgresNames): string {
 
 /** A disabled trigger, as an interrupted restore leaves it, counts as missing. */
 function guardSteps(names: PostgresNames): readonly Step[] {
-  if (names.isPrevious) return [];
+  if (!names.hasGuardTrigger) return [];
   const trigger = guardTriggerName(names);
   const step = { table: names.lock, what: `the trigger ${trigger}`, purpose: 'guards' } as const;
   const found = selectTrigger(names.lock, trigger);
@@ -158,14 +158,14 @@ function guardSteps(names: PostgresNames): readonly Step[] {
  * Deletes holders and waiters with their lock row, so that a manual DELETE leaves no invisible readers. Replaces the
  * foreign keys of older releases, whose checks visited every version of the lock row whenever a waiter joined.
  */
-function orphanStep({ lock, holder, waiter, orphan, name }: PostgresNames): Step {
+function orphanStep({ lock, holder, waiter, delete_orphans: deleteOrphans, name }: PostgresNames): Step {
   return {
     table: lock,
     what: `the trigger ${name}_orphans`,
     purpose: 'speed',
     isPending: `NOT EXISTS (${selectTrigger(lock, `${name}_orphans`)})`,
-    sql: `CREATE TRIGGER "${name}_orphans" AFTER DELETE ON ${lock} FOR EACH ROW EXECUTE FUNCTION ${orphan}();
-CREATE TRIGGER "${name}_all_orphans" AFTER TRUNCATE ON ${lock} EXECUTE FUNCTION ${orphan}();
+    sql: `CREATE TRIGGER "${name}_orphans" AFTER DELETE ON ${lock} FOR EACH ROW EXECUTE FUNCTION ${deleteOrphans}();
+CREATE TRIGGER "${name}_all_orphans" AFTER TRUNCATE ON ${lock} EXECUTE FUNCTION ${deleteOrphans}();
 ALTER TABLE ${holder} DROP CONSTRAINT IF EXISTS "${name}_holder_key_fkey";
 ALTER TABLE ${waiter} DROP CONSTRAINT IF EXISTS "${name}_waiter_key_fkey"`,
   };

@@ -128,15 +128,15 @@ export const FREED = "owner = NULL, lease_until = '-infinity', closed_until = '-
 /** Excludes a lease that merely expired, whose holder may still have a guarded transaction open. */
 export const IS_RELEASED = '(l.owner IS NULL OR l.lingers)';
 
-/** Tells the trigger of `functions/guards.ts` that the release's first lock on the row was FOR UPDATE. */
+/** Tells the trigger of `guards.ts` that the release's first lock on the row was FOR UPDATE. */
 export const RELEASE_MARK = '+';
 
 /**
  * Identifies the last releaser, so that a repeated release is idempotent. See {@link RELEASE_MARK} before writing it
  * together with `owner`.
  *
- * @param isPrevious whether the functions of the previous version must recognize it
+ * @param isMarked false for the functions that predate the guard trigger, which would not recognize the mark
  */
-export function ownerHash(owner: string, isPrevious = false): string {
-  return `('${isPrevious ? '' : RELEASE_MARK}' || hashtext(${owner}))`;
+export function ownerHash(owner: string, isMarked = true): string {
+  return `('${isMarked ? RELEASE_MARK : ''}' || hashtext(${owner}))`;
 }

@@ -46,7 +46,7 @@ const POSTGRES = {
   guard: postgresGuard,
   protocol: PostgresProxyConnection,
   key: 'key',
-  sweep: `SELECT interlock_sweep_v6('', 100)`,
+  sweep: `SELECT interlock_sweep_v7('', 100)`,
   rejectBadKey: `ALTER TABLE interlock_lock ADD CONSTRAINT bad CHECK (key <> 'trial:bad')`,
   acceptBadKey: 'ALTER TABLE interlock_lock DROP CONSTRAINT bad',
   keepWaiters: `UPDATE interlock_waiter SET seen_at = now() + interval '900 ms'`,
@@ -303,9 +303,17 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     }
   });
 
+  it('does not bypass a `tryBatch` that is intercepted', async () => {
+    const patched = database.create(fixture.server.url, 2);
+    const tryBatch = jest.spyOn(patched, 'tryBatch');
+    const locks = await service(patched);
+    await Promise.all(times(30, (n) => locks.using(`k${n}`, () => n)));
+    expect(tryBatch).toHaveBeenCalled();
+  });
+
   it('batches on a backend that is not wrapped', async () => {
     const plain = database.create(fixture.server.url, 2);
-    const tryBatch = jest.spyOn(SqlBackend.prototype, 'tryBatch');
+    const tryBatch = jest.spyOn(SqlBackend.prototype, 'tryContendedBatch');
     closers.push(() => tryBatch.mockRestore());
     const locks = await service(plain);
     await Promise.all(times(30, (n) => locks.using(`k${n}`, () => n)));

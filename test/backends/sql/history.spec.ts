@@ -121,7 +121,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
 
   it('[48] a sweep uses the key index', async () => {
     plans.length = 0;
-    await pool.query(`SELECT interlock_sweep_v6($1, 200)`, [keyOf(300_000)]);
+    await pool.query(`SELECT interlock_sweep_v7($1, 200)`, [keyOf(300_000)]);
     expect(planned('DELETE FROM "public"."interlock_lock"')).toHaveLength(1);
     expect(planned('interlock_lock_pkey').length).toBeGreaterThan(0);
     expect(planned('Seq Scan on interlock_lock')).toEqual([]);

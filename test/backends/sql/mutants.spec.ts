@@ -67,8 +67,8 @@ const MUTANTS: readonly SqlMutant[] = [
     caughtBy: ['stale-owner/exclusive', 'owner-identity'],
     patch: {
       postgres: {
-        find: 'AND t.owner = p_owner AND NOT t.lingers AND t.lease_until > clock_timestamp()\n    RETURNING',
-        replace: 'AND NOT t.lingers AND t.lease_until > clock_timestamp()\n    RETURNING',
+        find: 'AND l.owner = p_owner AND NOT l.lingers AND l.lease_until > clock_timestamp()\n  RETURNING l.crowded',
+        replace: 'AND NOT l.lingers AND l.lease_until > clock_timestamp()\n  RETURNING l.crowded',
       },
       mysql: {
         find: 'IF v_owner = p_owner AND v_lease_until > v_now THEN',
@@ -104,8 +104,8 @@ const MUTANTS: readonly SqlMutant[] = [
     caughtBy: ['no-barging'],
     patch: {
       postgres: {
-        find: 'IF v_room AND (ahead.heads = 0 OR (',
-        replace: 'IF v_room AND (ahead.heads >= 0 OR (',
+        find: 'IF v_fits_holders AND (v_ahead.total = 0 OR (',
+        replace: 'IF v_fits_holders AND (v_ahead.total >= 0 OR (',
       },
       mysql: {
         find: 'IF v_fits_holders AND (v_ahead = 0 OR (',
@@ -118,15 +118,20 @@ const MUTANTS: readonly SqlMutant[] = [
   {
     bug: 'a grant to a waiter that is not first',
     caughtBy: ['no-barging'],
-    patch: { postgres: { find: 'IF v_first AND', replace: 'IF v_first IS NOT NULL AND' } },
+    patch: {
+      postgres: {
+        find: 'coalesce(v_position - 1, v_waiters) = 0',
+        replace: '(v_position IS NOT NULL OR v_waiters = 0)',
+      },
+    },
   },
   {
     bug: 'a handoff that reuses the fencing token',
     caughtBy: ['fence-line'],
     patch: {
       postgres: {
-        find: 'owner = v_head, fence = greatest(t.fence + 1, ',
-        replace: 'owner = v_head, fence = least(t.fence, ',
+        find: 'owner = v_next.owner, fence = greatest(l.fence + 1, ',
+        replace: 'owner = v_next.owner, fence = least(l.fence, ',
       },
     },
   },
@@ -141,8 +146,8 @@ const MUTANTS: readonly SqlMutant[] = [
     caughtBy: ['stale-owner/exclusive', 'owner-identity'],
     patch: {
       postgres: {
-        find: 'AND t.key = a.key AND t.owner = a.owner',
-        replace: 'AND t.key = a.key AND t.owner IS NOT NULL',
+        find: 'AND l.key = e.key AND l.owner = e.owner',
+        replace: 'AND l.key = e.key AND l.owner IS NOT NULL',
       },
       mysql: {
         find: 'AND t.owner = e.owner',
@@ -154,7 +159,7 @@ const MUTANTS: readonly SqlMutant[] = [
     bug: 'an ignored tombstone',
     caughtBy: ['late-claim/exclusive'],
     patch: {
-      postgres: { find: 'IF NOT v_marked THEN', replace: 'IF v_fence > 0 THEN' },
+      postgres: { find: 'IF NOT v_has_tombstones THEN', replace: 'IF v_fence > 0 THEN' },
       mysql: { find: ' AND g.until > v_now)', replace: ' AND g.until < 0)' },
     },
   },
@@ -163,8 +168,10 @@ const MUTANTS: readonly SqlMutant[] = [
     caughtBy: ['busy-key/exclusive'],
     patch: {
       postgres: {
-        find: `AND NOT l.crowded AND l.closed_until <= clock_timestamp() AND ${IS_RELEASED}`,
-        replace: 'AND NOT l.crowded',
+        find: 'IF NOT v_is_held AND coalesce(',
+        replace: 'IF coalesce(',
+        // A non-waiting claim is answered by an earlier read.
+        caughtBy: ['retry-decides'],
       },
       mysql: {
         find: 'SET v_fits_holders = v_closed_until <= v_now AND',
@@ -203,7 +210,7 @@ interface Database {
 const POSTGRES = {
   open: () => PostgresFixture.open(),
   statements: (name: string) => [migration({ name })],
-  sweep: (name: string) => `SELECT ${name}_sweep_v6('', 100)`,
+  sweep: (name: string) => `SELECT ${name}_sweep_v7('', 100)`,
 };
 const MARIADB = {
   open: () => MysqlFixture.open(),

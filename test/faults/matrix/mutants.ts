@@ -251,7 +251,11 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a late batch ignores tombstones',
     cells: ['36P', '36Y'],
     patches: [
-      { file: 'backends/postgres/batch-sql.ts', find: ' AND l.marked_until <= ${NOW}', replace: '' },
+      {
+        file: 'backends/postgres/routines/scripts.generated.ts',
+        find: ' AND l.marked_until <= v_now',
+        replace: '',
+      },
       {
         file: 'backends/mysql/routines/definitions.ts',
         find: 'l.crowded = 0 AND IF(${ttlMs} > 0, l.closed_until <= v_now,',

@@ -1,5 +1,17 @@
-/** Helpers for tests of `LockBackend.tryBatch`. */
-import type { BatchEntry, BatchResult, Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
+/** Helpers for tests of `LockBackend.tryBatch` and of contended batches. */
+import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../lib/spi/contended-batch.js';
+import {
+  isGrant,
+  type BatchEntry,
+  type BatchResult,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type PendingClaim,
+} from '../../../lib/spi/lock-backend.js';
+
+/** A claim, the retry of a queued claim, or the release of a grant. */
+type ContendedItem = Claim | { readonly claim: Claim; readonly place: PendingClaim } | Grant;
 
 export function times<T>(length: number, create: (index: number) => T): T[] {
   return Array.from({ length }, (_, index) => create(index));
@@ -28,20 +40,50 @@ export async function grantedInBatch(backend: LockBackend, claim: Claim): Promis
   return result;
 }
 
-/** Counts a backend's batches from now on. */
-export function countBatches(backend: LockBackend): { sent: number; applied: number; failed: number } {
+export async function contendedBatch(
+  backend: LockBackend,
+  items: readonly ContendedItem[],
+): Promise<readonly ContendedResult[]> {
+  const entries = items.map((item): ContendedEntry => {
+    if ('fence' in item) return { type: 'release', grant: item };
+    return 'place' in item ? { type: 'claim', ...item } : { type: 'claim', claim: item };
+  });
+  const results = await (backend as LockBackend & ContendedBatching).tryContendedBatch(entries);
+  return Promise.all(results.map(async (result) => result));
+}
+
+/** Like {@link contendedBatch}, with 'granted' in place of each grant and 'busy' in place of each refusal. */
+export async function contendedOutcomes(
+  backend: LockBackend,
+  items: readonly ContendedItem[],
+): Promise<string[]> {
+  return (await contendedBatch(backend, items)).map((result) => {
+    if (typeof result === 'string') return result;
+    return isGrant(result) ? 'granted' : 'busy';
+  });
+}
+
+/** Counts the batches that a service sends through the backend. Call it before the service's first request. */
+export function countBatches(backend: LockBackend & Partial<ContendedBatching>): {
+  sent: number;
+  applied: number;
+  failed: number;
+} {
   const counts = { sent: 0, applied: 0, failed: 0 };
-  const send = backend.tryBatch!.bind(backend);
-  backend.tryBatch = async (entries) => {
+  async function count<Result>(response: Promise<readonly Result[]>): Promise<readonly Result[]> {
     counts.sent++;
     try {
-      const results = await send(entries);
-      counts.applied += results.filter((result) => result !== 'skipped').length;
+      const results = await response;
+      counts.applied += results.filter((result) => result !== 'skipped' && result !== 'postponed').length;
       return results;
     } catch (error) {
       counts.failed++;
       throw error;
     }
-  };
+  }
+  const send = backend.tryBatch!.bind(backend);
+  const sendContended = backend.tryContendedBatch?.bind(backend);
+  if (sendContended) backend.tryContendedBatch = (entries) => count(sendContended(entries));
+  else backend.tryBatch = (entries) => count(send(entries));
   return counts;
 }

@@ -1,7 +1,7 @@
 /** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
 import { chunksOf } from '../../../common/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../spi/contended-batch.js';
+import type { ContendedBatching, ContendedEntry, ContendedResults } from '../../../spi/contended-batch.js';
 import { withLegacyTraits } from '../../../spi/renamed-members.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
@@ -179,7 +179,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
     return this.session?.contendedBatch !== undefined;
   }
 
-  tryContendedBatch(entries: readonly ContendedEntry[]): Promise<readonly ContendedResult[]> {
+  tryContendedBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
     const execute = this.session?.contendedBatch;
     return execute ? this.batches.applyContended(entries, execute) : this.tryBatch(entries);
   }
@@ -362,8 +362,8 @@ export class SqlBackend implements LockBackend, ContendedBatching {
     return this.watch(this.opened.execute(request));
   }
 
-  private watch(rows: Promise<readonly string[]>): Promise<readonly string[]> {
-    return this.recovery?.watch(rows) ?? rows;
+  private watch<Reply>(reply: Promise<Reply>): Promise<Reply> {
+    return this.recovery?.watch(reply) ?? reply;
   }
 
   private get opened(): SqlSession {

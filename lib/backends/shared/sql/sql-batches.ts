@@ -1,10 +1,10 @@
 /** Translates the batches of the core into requests of an SQL session, and its replies into results. */
-import type { ContendedEntry, ContendedResult } from '../../../spi/contended-batch.js';
+import type { ContendedEntry, ContendedResult, ContendedResults } from '../../../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, Claim, Grant, PendingClaim } from '../../../spi/lock-backend.js';
 import { QueueEntry } from '../queue-entry.js';
 import { readBatch } from './sql-reply.js';
 import type { BatchRow, ContendedRow } from './sql-request.js';
-import type { SqlSession } from './sql-session.js';
+import type { ContendedBatch, SqlSession } from './sql-session.js';
 
 /**
  * How often in succession an entry with a locked row joins a later batch. The row usually belongs to another batch,
@@ -22,7 +22,7 @@ export interface BatchHost {
   /** @throws BackendError if the backend is not running */
   session(): SqlSession;
   /** Sends a request after any deferred release, and watches it for a missing schema. */
-  send(request: () => Promise<readonly string[]>): Promise<readonly string[]>;
+  send<Reply>(request: () => Promise<Reply>): Promise<Reply>;
   channelOf(claim: Claim): string;
   onClaimSent(claim: Claim): void;
   /** Follows `onClaimSent` for a claim that had no effect. */
@@ -64,16 +64,18 @@ export class SqlBatches {
 
   async applyContended(
     entries: readonly ContendedEntry[],
-    execute: NonNullable<SqlSession['contendedBatch']>,
-  ): Promise<readonly ContendedResult[]> {
+    execute: ContendedBatch,
+  ): Promise<ContendedResults> {
     const { host } = this;
     const sentAtMs = host.session().clock.now();
     const sent = [...entries.entries()].sort(([, a], [, b]) => inLockOrder(a, b));
     const rows = sent.map(([, entry]) => this.prepare(entry));
     const replies = await host.send(() => execute(rows, host.lockDelayMs));
-    const results = entries.map((): ContendedResult => 'skipped');
+    const results = entries.map((): ContendedResults[number] => 'skipped');
     sent.forEach(([index, entry], nth) => {
-      results[index] = this.resultOf(entry, replies[nth] ?? '', sentAtMs);
+      const reply = replies[nth] ?? '';
+      const resultOf = (text: string): ContendedResult => this.resultOf(entry, text, sentAtMs);
+      results[index] = typeof reply === 'string' ? resultOf(reply) : reply.then(resultOf);
     });
     return results;
   }

@@ -6,6 +6,20 @@ import type { WakeupSource } from '../polling/wakeup-source.js';
 import type { ContendedRow, SqlRequest } from './sql-request.js';
 import type { FastPath } from './fast-path.js';
 
+/**
+ * Applies the rows in order and in one transaction, without waiting for a locked row. They are sorted by key, and a key's
+ * releases precede its claims.
+ *
+ * @returns per row the reply of `claim`, '1' for a release, 'l' if the row was locked, or '-' if the case is unusual and
+ *   needs a request of its own. The last two had no effect. A reply that waits for its notifications is a promise, so
+ *   that it delays no other; it never rejects.
+ * @throws BackendError
+ */
+export type ContendedBatch = (
+  rows: readonly ContendedRow[],
+  lockDelayMs: number,
+) => Promise<readonly (string | Promise<string>)[]>;
+
 /** The database-specific half of an SQL backend: it owns the connections and executes requests. */
 export interface SqlSession {
   /** The server's address, without credentials. */
@@ -31,16 +45,8 @@ export interface SqlSession {
    * @throws BackendError
    */
   renewGuarded?(claim: Claim, waitS: number): Promise<string>;
-  /**
-   * Applies the rows in order and in one transaction, without waiting for a locked row. They are sorted by key, and a
-   * key's releases precede its claims. Undefined while the database lacks the routine.
-   *
-   * @returns per row the reply of `claim`, '1' for a release, 'l' if the row was locked, or '-' if the case is unusual
-   *   and needs a request of its own. The last two had no effect.
-   * @throws BackendError
-   */
-  readonly contendedBatch?:
-    ((rows: readonly ContendedRow[], lockDelayMs: number) => Promise<readonly string[]>) | undefined;
+  /** Undefined while the database lacks the routine. */
+  readonly contendedBatch?: ContendedBatch | undefined;
   /** Absent if the connections do not allow it. */
   readonly fastPath: Pick<FastPath, 'isContended'> | undefined;
   /** A substitute for notifications on databases that have none. */
