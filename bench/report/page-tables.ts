@@ -41,10 +41,10 @@ function contended(heading: string, scenario: string): PageTable {
   return {
     heading,
     columns: [
-      ['Locks/s', scenario, 'locks/s'],
-      ['× bare', scenario, '× bare'],
-      ['Longest wait, ms', scenario, 'longest wait, ms'],
-      ['Locks/s, uncontended', scenario, 'locks/s, uncontended'],
+      ['Locks/s: 40 callers, 20 keys', scenario, 'locks/s, 20 keys'],
+      ['200, 200', scenario, 'locks/s, 200 keys'],
+      ['200, 2,000', scenario, 'locks/s, 2000 keys'],
+      ['p99 wait, ms: 200, 200', scenario, 'p99 wait, ms, 200 keys'],
     ],
   };
 }

@@ -47,13 +47,19 @@ function scenariosOf(
   waiters: number,
   targets: { readonly handOff: readonly Target[]; readonly herd: readonly Target[] },
 ): Scenario[] {
+  const sequential = sequentialOf(field, {
+    name: `${field.server}-sequential`,
+    title: `${title}, one caller`,
+    limit: 1.2,
+  });
+  const handOff = handOffAcrossOf(field, {
+    name: `${field.server}-hand-off`,
+    title: `${title}, hand-off to the one waiter, in another process`,
+    targets: targets.handOff,
+  });
   return [
-    sequentialOf(field, { name: `${field.server}-sequential`, title: `${title}, one caller`, limit: 1.2 }),
-    handOffAcrossOf(field, {
-      name: `${field.server}-hand-off`,
-      title: `${title}, hand-off to the one waiter, in another process`,
-      targets: targets.handOff,
-    }),
+    { ...sequential, rounds: 3 },
+    { ...handOff, rounds: 5 },
     herdOfProcessesOf(field, {
       name: `${field.server}-herd`,
       title: `${title}, ${waiters} callers of one key`,

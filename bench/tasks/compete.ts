@@ -48,11 +48,3 @@ export async function compete(terms: CompeteTerms): Promise<Competition> {
   limit.abort();
   return { acquisitions, calls: commandsSent() - callsBefore, longestWaitMs, settled };
 }
-
-/** Competes for several keys at once. The `calls` of the results overlap. */
-export function competeForKeys({
-  keys,
-  ...terms
-}: Omit<CompeteTerms, 'key'> & { readonly keys: readonly string[] }): Promise<Competition[]> {
-  return Promise.all(keys.map((key) => compete({ ...terms, key })));
-}

@@ -1,12 +1,13 @@
 import { purge, queuePace } from './backlog.js';
 import { burst } from './burst.js';
-import { compete, competeForKeys } from './compete.js';
+import { compete } from './compete.js';
 import { cost, openTwo } from './cost.js';
 import { addOften } from './counters.js';
 import { acquisitions, cycles, pace } from './cycles.js';
 import { handOff, handOver, ready, receive, sent, stand, take } from './hand-offs.js';
 import { passLeadership, startIdle, stopIdle } from './idle.js';
 import { attend, fill, leave, nextBegun, pushInBulk, pushLater, pushOften, workOff } from './queues.js';
+import { lockRandomKeys } from './random-keys.js';
 import { readTogether } from './readers.js';
 import { hold, letGo, renewFor } from './renewal.js';
 import { rush } from './rush.js';
@@ -26,7 +27,6 @@ export const tasks = {
   broadcast,
   burst,
   compete,
-  competeForKeys,
   cost,
   cycles,
   fill,
@@ -38,6 +38,7 @@ export const tasks = {
   leave,
   letGo,
   listen,
+  lockRandomKeys,
   nextBegun,
   openTwo,
   pace,

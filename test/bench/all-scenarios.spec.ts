@@ -140,7 +140,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
       'durable-postgres',
       ['interlock', 'interlock, 4 connections', 'bare', 'pg_advisory_lock', 'verrou, Kysely'],
     ],
-    ['durable-postgres-contended', ['interlock', 'bare', 'pg_advisory_lock']],
+    ['durable-postgres-contended', ['interlock', 'bare', 'pg_advisory_lock', 'interlock, no collisions']],
     ['durable-queue', ['interlock', 'interlock, prefetch', 'graphile-worker', 'pg-boss']],
     ['read-write', ['behind a writer', 'free key']],
     ...['idle', 'mongodb-idle', 'pgbouncer-idle', 'postgres-idle'].map((name) => [name, ['interlock']]),
