@@ -95,7 +95,7 @@ export default {
         '<rootDir>/test/e2e/**/*.spec.ts',
         '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
         '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
-        '<rootDir>/test/backends/redis/cluster.spec.ts',
+        '<rootDir>/test/backends/redis/{cluster,connection-faults}.spec.ts',
         '<rootDir>/test/console/host-application.spec.ts',
       ],
     },

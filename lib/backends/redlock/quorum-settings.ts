@@ -3,17 +3,14 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { coerceBoolean } from '../shared/connection/connection-options.js';
 import { redisConfig } from '../redis/client/connection-config.js';
-import {
-  assertNoClient,
-  isRedisClient,
-  type RedisClient,
-  type RedisOptions,
-} from '../redis/client/redis-client.js';
+import { assertNoClient, type RedisClient, type RedisOptions } from '../redis/client/redis-client.js';
+import type { NodeRedisClient } from '../redis/client/node-redis/node-redis-client.js';
+import { assertSupportedVersion, isSuppliedClient } from '../redis/client/supplied-client.js';
 import type { RedisTarget } from '../redis/client/redis-connection.js';
 import { lockSettingsOf, withoutLockSettings, type ResolvedLockSettings } from '../redis/redis-settings.js';
 
 /** A Redlock node: a URL, `redis()` options, or an application-owned client. */
-export type RedlockNode = string | URL | RedisOptions | RedisClient;
+export type RedlockNode = string | URL | RedisOptions | RedisClient | NodeRedisClient;
 
 /** The options of `redlock()`. */
 export interface RedlockOptions {
@@ -80,7 +77,10 @@ export function resolveRedlock(given: RedlockOptions): ResolvedRedlock {
 }
 
 function resolveNode(node: RedlockNode, index: number): NodeConfig {
-  if (isRedisClient(node)) return { target: { client: node }, settings: lockSettingsOf() };
+  if (isSuppliedClient(node)) {
+    assertSupportedVersion(node);
+    return { target: { client: node }, settings: lockSettingsOf() };
+  }
   assertNoClient(node);
   const isText = typeof node === 'string' && node.trim() !== '';
   if (!isText && (typeof node !== 'object' || node === null))

@@ -51,8 +51,10 @@ class NodeConnector implements ConnectedNodes {
   readonly quorum: Quorum;
   private readonly voters: readonly RedisVoter[];
   private readonly timers = new Set<Timer>();
+  private readonly attempts = new Set<Promise<boolean>>();
   private readonly identities: ServerIdentity[] = [];
-  private isClosed = false;
+  /** Cancels the connection attempts in flight. */
+  private readonly closed = new AbortController();
   /** Set if two nodes are the same server. */
   private duplicateError: BackendError | undefined;
 
@@ -122,12 +124,19 @@ class NodeConnector implements ConnectedNodes {
   }
 
   async close(): Promise<void> {
-    this.isClosed = true;
+    this.closed.abort();
     for (const timer of this.timers) timer.clear();
-    await Promise.all(this.voters.map((voter) => voter.close()));
+    await Promise.all([...this.voters.map((voter) => voter.close()), ...this.attempts]);
   }
 
-  private async connect({ target, settings }: NodeConfig, index: number): Promise<boolean> {
+  /** Resolves with whether the node is connected. Never rejects. */
+  private connect(config: NodeConfig, index: number): Promise<boolean> {
+    const attempt = this.open(config, index).finally(() => this.attempts.delete(attempt));
+    this.attempts.add(attempt);
+    return attempt;
+  }
+
+  private async open({ target, settings }: NodeConfig, index: number): Promise<boolean> {
     const voter = this.voters[index];
     if (!voter) return false;
     const { context } = this;
@@ -141,7 +150,12 @@ class NodeConnector implements ConnectedNodes {
         clock: context.clock,
         ...revalidationMethods(revalidate),
       };
-      const connection = await RedisConnection.open(target, nodeContext, settings.replicas);
+      const connection = await RedisConnection.open(
+        target,
+        nodeContext,
+        settings.replicas,
+        this.closed.signal,
+      );
       const isReplicated = settings.replicas > 0;
       const quarantine = new RestartQuarantine(
         connection,
@@ -152,9 +166,10 @@ class NodeConnector implements ConnectedNodes {
       );
       try {
         const primaries = connection.servers.primaries();
-        await Promise.all(primaries.flatMap((node) => voteScripts.map((script) => script.load(node))));
-        await quarantine.start();
-        if (this.isClosed) throw new Error('it was closed');
+        const loading = primaries.flatMap((node) => voteScripts.map((script) => script.load(node)));
+        await connection.withStartTimeout(Promise.all(loading));
+        await connection.withStartTimeout(quarantine.start());
+        if (this.closed.signal.aborted) throw new Error('it was closed');
         this.assertDifferent(connection.servers.address, quarantine);
       } catch (error) {
         await connection.close();
@@ -176,7 +191,7 @@ class NodeConnector implements ConnectedNodes {
   /** After startup: revalidates leases if the node connected, and otherwise retries. */
   private onConnectResult(index: number, isConnected: boolean, isReported = false): void {
     const { connectError } = this.voters[index] ?? {};
-    if (this.isClosed) return;
+    if (this.closed.signal.aborted) return;
     if (isConnected) return this.context.revalidate();
     if (connectError && !isReported) this.context.report(connectError);
     const config = this.settings.nodes[index];

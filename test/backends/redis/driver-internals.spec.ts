@@ -7,6 +7,7 @@ import {
   databaseOf,
   failedCommandOf,
   forgetSubscription,
+  hasPendingCommands,
   optionsOf,
   primaryOf,
   seedNodesOf,
@@ -68,6 +69,16 @@ describe('ioredis', () => {
 
   it('exposes the selected database', async () => {
     expect(databaseOf(await connect({ db: 2 }))).toBe(2);
+  });
+
+  it('exposes whether a command awaits its reply', async () => {
+    const client = await connect();
+    const reply = client.ping();
+    expect(hasPendingCommands(client)).toBe(true);
+    await reply;
+    await client.subscribe('news');
+    expect(hasPendingCommands(client)).toBe(false);
+    await client.unsubscribe('news');
   });
 
   it('does not resubscribe to a forgotten channel', async () => {

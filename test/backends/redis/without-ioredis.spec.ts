@@ -9,6 +9,7 @@ import { runCommandLine } from '../../../lib/cli/run.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { freePort } from '../../support/network/ports.js';
+import { Certificate } from '../../support/servers/certificate.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
@@ -100,6 +101,38 @@ describe('with only node-redis installed', () => {
     await expect(open(redis(`redis://127.0.0.1:${await freePort()}`), '2s')).rejects.toThrow(/ECONNREFUSED/);
   });
 
+  it('names the mistake in the address of a cluster or of Sentinels', async () => {
+    const nodes = [{ host: '127.0.0.1', port: server.port }];
+    await expect(open(redis({ cluster: nodes }))).rejects.toThrow('it is not a cluster node');
+    await expect(open(redis({ sentinels: nodes, name: 'locks' }))).rejects.toThrow('it is not a Sentinel');
+    const cluster = [{ host: '127.0.0.1', port: await freePort() }, ...nodes];
+    const redisOptions = { username: 'shop', password: 'wrong' };
+    await expect(open(redis({ cluster, redisOptions }))).rejects.toThrow('the password is wrong');
+  });
+
+  it('locks over TLS, and refuses a certificate that is not trusted', async () => {
+    const certificate = await Certificate.issue();
+    try {
+      const port = await freePort();
+      const files = ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile];
+      await using own = await RedisServer.start(
+        '--tls-port',
+        String(port),
+        '--tls-auth-clients',
+        'no',
+        ...files,
+      );
+      const url = `rediss://127.0.0.1:${port}`;
+      await expect(open(redis(url))).rejects.toThrow('its certificate is not trusted');
+      const tls = { ca: await certificate.read() };
+      await expectHandoff(() => redis(url, { tls, connectionName: 'locks' }));
+      await stopAll();
+      await until(async () => (await connectionsTo(own)).length === 0, 'the connections are closed');
+    } finally {
+      await certificate.remove();
+    }
+  });
+
   it('reconnects after a restart, and replaces a connection that stopped responding', async () => {
     await using own = await RedisServer.start();
     const locks = await open(redis(own.url));
@@ -144,6 +177,13 @@ describe('with only node-redis installed', () => {
       const hosts = topology.sentinels.map(({ host, port }) => `${host}:${port}`).join(',');
       await expectHandoff(() =>
         redis(`redis+sentinel://${hosts}/${topology.name}`, { connectionName: 'locks' }),
+      );
+      const rules = ['on', '>secret', '&*', '+@connection', '+@pubsub', '+sentinel|master'];
+      for (const one of topology.sentinelServers) await one.call('ACL', 'SETUSER', 'narrow', ...rules);
+      const login = { sentinelUsername: 'narrow', sentinelPassword: 'secret' };
+      await open(redis(`redis+sentinel://${hosts}/${topology.name}`, login));
+      await expect(open(redis(`redis+sentinel://${hosts}/other`))).rejects.toThrow(
+        'the Sentinels monitor no primary with that name',
       );
       const primary = await topology.primary();
       expect(await connectionsTo(primary)).not.toEqual([]);

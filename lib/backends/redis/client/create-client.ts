@@ -1,8 +1,10 @@
 /** Creates and closes the clients that this library owns: of ioredis, or of node-redis if only that is installed. */
+import type { Clock } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
 import { isMissingPackage, lazyDriver } from '../../shared/connection/lazy-driver.js';
-import { loadNodeRedis, type NodeRedisDriver } from './node-redis/load-driver.js';
+import { loadNodeRedis } from './node-redis/load-driver.js';
+import type { NodeRedisSingle } from './node-redis/node-redis-client.js';
 import { createNodeRedisClient } from './node-redis/owned-client.js';
 
 /**
@@ -23,7 +25,7 @@ interface RedisConstructor {
   readonly Cluster: new (nodes: readonly RedisAddress[], settings: object) => RedisCluster;
 }
 
-const driver = lazyDriver<RedisConstructor | NodeRedisDriver>('redis', 'ioredis', () =>
+const driver = lazyDriver<RedisConstructor | NodeRedisSingle>('redis', 'ioredis', () =>
   loadIoredis().catch((error: unknown) => {
     const fallback = isMissingPackage('ioredis', error) ? loadNodeRedis() : undefined;
     if (!fallback) throw error;
@@ -45,6 +47,8 @@ async function loadIoredis(): Promise<RedisConstructor> {
 
 /** Bounds a graceful close, and how long a reconnecting client keeps the process alive. */
 export const DISCONNECT_TIMEOUT_MS = 500;
+/** Without it, ioredis waits forever for a Sentinel that does not respond, even after `disconnect()`. */
+export const SENTINEL_TIMEOUT_MS = 1_000;
 /** A client that has not emitted 'end' by then never will. */
 const CLOSE_TIMEOUT_MS = 2 * DISCONNECT_TIMEOUT_MS;
 
@@ -61,12 +65,14 @@ const NO_REPLAY = {
 
 /** @param login credentials that override those in the URL */
 export async function createClient(
+  clock: Clock,
   url: string | undefined,
   options: RedisOptions = {},
   login: object = {},
 ): Promise<RedisClient> {
   const Redis = await driver.get();
-  if (typeof Redis !== 'function') return createNodeRedisClient(Redis, url, options, login);
+  if (typeof Redis !== 'function')
+    return createNodeRedisClient({ template: Redis, clock }, url, options, login);
   const { cluster, ...others } = options;
   if (cluster) return createCluster(Redis, cluster, others);
   if (options.sentinels) return createSentinelClient(Redis, url, options, login);
@@ -106,7 +112,7 @@ function createSentinelClient(
   let connected = false;
   const settings = {
     connectTimeout: 2000,
-    sentinelCommandTimeout: 1000,
+    sentinelCommandTimeout: SENTINEL_TIMEOUT_MS,
     disconnectTimeout: DISCONNECT_TIMEOUT_MS,
     retryStrategy: reconnectDelayMs,
     // Fail fast at startup, so that the cause is reported; afterwards retry forever.

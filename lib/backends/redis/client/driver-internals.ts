@@ -24,6 +24,11 @@ export function databaseOf(node: object): number {
   return conditionOf(node).select ?? 0;
 }
 
+/** True if a written command has not been answered. */
+export function hasPendingCommands(node: object): boolean {
+  return ((node as { commandQueue?: { readonly length: number } }).commandQueue?.length ?? 0) > 0;
+}
+
 /** Keeps ioredis from resubscribing to the channel by itself, where a failure is an unhandled rejection. */
 export function forgetSubscription(node: object, channel: string): void {
   const { subscriber } = conditionOf(node);

@@ -79,6 +79,11 @@ export type RedisClient = RedisNode | RedisCluster;
 /** Address or URL of a cluster node. */
 export type RedisAddress = string | { readonly host?: string; readonly port?: number };
 
+export interface ServerAddress {
+  readonly host: string;
+  readonly port: number;
+}
+
 /** Connection options and lock settings. Other options are passed to ioredis. */
 export interface RedisOptions extends RedisLockSettings {
   /** Connection URL, as an alternative to the first argument. */
@@ -124,6 +129,7 @@ export interface KnownOptions {
   readonly sentinelUsername?: string | null;
   readonly sentinelPassword?: string | null;
   readonly sentinelTLS?: object;
+  readonly sentinelCommandTimeout?: number;
   readonly tls?: unknown;
   readonly natMap?: unknown;
   readonly keyPrefix?: string;

@@ -1,11 +1,12 @@
 /** Runs scripts over one ioredis or node-redis client, in any topology. */
+import { unlessAborted } from '../../../common/abort.js';
 import type { Clock } from '../../../common/clock.js';
 import type { BackendContext, NodeHealth, ServerDescription } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterServers } from '../servers/cluster-servers.js';
 import { SinglePrimary } from '../servers/single-primary.js';
 import { closeClient, createClient } from './create-client.js';
-import { adaptClient, detach, type SuppliedClient } from './supplied-client.js';
+import { adaptClient, detach, survivesStallMonitor, type SuppliedClient } from './supplied-client.js';
 import {
   isCluster,
   isIoredis4,
@@ -60,6 +61,7 @@ export class RedisConnection {
     readonly client: RedisClient,
     private readonly context: BackendContext,
     private readonly ownsClient: boolean,
+    private readonly startSignal: AbortSignal | undefined,
   ) {
     this.servers = isCluster(client)
       ? new ClusterServers(client, context, ownsClient)
@@ -70,18 +72,31 @@ export class RedisConnection {
     this.fenceClock = ownsClient && this.direct ? new FenceClock() : undefined;
   }
 
-  /** Connects, checks the servers and loads the scripts. Leaves nothing open on failure. */
+  /**
+   * Connects, checks the servers and loads the scripts. Leaves nothing open on failure.
+   *
+   * @param signal cancels the startup
+   */
   static async open(
     target: RedisTarget,
     context: BackendContext,
     replicas: number,
+    signal?: AbortSignal,
   ): Promise<RedisConnection> {
     if ('client' in target)
-      return RedisConnection.start(new RedisConnection(adaptClient(target.client), context, false), replicas);
+      return RedisConnection.start(
+        new RedisConnection(adaptClient(target.client, context.clock), context, false, signal),
+        replicas,
+      );
     const { url, options, login, diagnostics } = target;
     const start = async (credentials?: object): Promise<RedisConnection> =>
       RedisConnection.start(
-        new RedisConnection(await createClient(url, options, credentials), context, true),
+        new RedisConnection(
+          await createClient(context.clock, url, options, credentials),
+          context,
+          true,
+          signal,
+        ),
         replicas,
       );
     return diagnostics.connect(context, () =>
@@ -239,6 +254,7 @@ export class RedisConnection {
 
   private async initialize(replicas: number): Promise<void> {
     const { client, context, ownsClient, servers } = this;
+    this.startSignal?.throwIfAborted();
     await this.connect();
     if (isIoredis4(client)) reportWarning(context, untestedDriver('ioredis', '5'));
     const warnings = await this.withStartTimeout(servers.check());
@@ -253,12 +269,12 @@ export class RedisConnection {
       context.revalidate();
       this.notifications.refresh();
     });
-    if (ownsClient)
-      this.stallMonitor = new StalledConnectionMonitor(
-        () => servers.primaries(),
-        context.clock,
-        stallLimitMs(context),
-      );
+    this.stallMonitor = new StalledConnectionMonitor(
+      () => servers.primaries().filter((node) => ownsClient || survivesStallMonitor(node)),
+      context.clock,
+      stallLimitMs(context),
+      () => [...this.notifications.connections(), ...(servers.subscribers?.() ?? [])],
+    );
   }
 
   /** Reconnects, because the Sentinels or the same address may lead to the new primary by now. */
@@ -300,8 +316,15 @@ export class RedisConnection {
     }
   }
 
-  private withStartTimeout<T>(work: Promise<T>): Promise<T> {
-    return within(this.context.clock, START_TIMEOUT_MS, work);
+  /** Bounds one step of the startup, and rejects at once if that is cancelled. */
+  withStartTimeout<T>(work: Promise<T>): Promise<T> {
+    const { startSignal } = this;
+    const unlessCancelled = async (): Promise<T> => {
+      await unlessAborted(startSignal, work);
+      startSignal?.throwIfAborted();
+      return work;
+    };
+    return within(this.context.clock, START_TIMEOUT_MS, unlessCancelled());
   }
 }
 

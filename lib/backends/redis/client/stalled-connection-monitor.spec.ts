@@ -13,6 +13,7 @@ class FakeStream {
 }
 
 interface FakeClient {
+  commandQueue?: readonly string[];
   status: string;
   stream: FakeStream | undefined;
 }
@@ -112,4 +113,37 @@ test('keeps monitoring after a disconnect, until stopped', async () => {
 
   expect(stream.errors).toEqual([]);
   expect(clock.pendingTimers).toBe(0);
+});
+
+test.each([
+  { answers: true, errors: [] },
+  { answers: false, errors: ['the server has not responded for 2000 ms'] },
+])('closes an idle subscriber unless it answers heartbeats ($answers)', async ({ answers, errors }) => {
+  const clock = new ManualClock();
+  const stream = new FakeStream();
+  const call = async (): Promise<void> => {
+    stream.bytesWritten++;
+    if (answers) stream.bytesRead++;
+  };
+  const subscribers = [{ status: 'ready', stream, call } as unknown as RedisNode];
+  const watch = new StalledConnectionMonitor(
+    () => [],
+    clock,
+    2_000,
+    () => subscribers,
+  );
+  await clock.advance(20_000);
+  watch.stop();
+
+  expect(stream.errors).toEqual(errors);
+  expect(stream.bytesWritten).toBe(4);
+});
+
+test('closes a connection whose only unanswered request was sent right after a reply', async () => {
+  const { clock, client } = watched();
+  const stream = client.stream as FakeStream;
+  client.commandQueue = ['info'];
+  await simulateTraffic(clock, stream, '2000000000000', '1000000000000');
+
+  expect(stream.errors).toEqual(['the server has not responded for 5000 ms']);
 });

@@ -1,3 +1,4 @@
+import type { Clock } from '../../../common/clock.js';
 import { LockConfigurationError } from '../../../common/errors.js';
 import {
   isNodeRedisClient,
@@ -8,8 +9,9 @@ import {
 } from './node-redis/node-redis-client.js';
 import { NodeRedisAdapter } from './node-redis/node-redis-adapter.js';
 import { NodeRedisClusterAdapter } from './node-redis/cluster-adapter.js';
+import { OwnedCluster } from './node-redis/owned-cluster.js';
 import { NodeRedisSentinelAdapter } from './node-redis/sentinel-adapter.js';
-import { isRedisClient, type RedisClient, type RedisNode } from './redis-client.js';
+import { isRedisClient, type RedisClient, type RedisCluster, type RedisNode } from './redis-client.js';
 import { slotMapOf } from './driver-internals.js';
 
 /** A user-supplied ioredis or node-redis client. */
@@ -36,11 +38,11 @@ export function assertSupportedVersion(client: SuppliedClient): void {
 }
 
 /** Adapts a client to the ioredis interface, which the rest of the backend uses. */
-export function adaptClient(client: SuppliedClient): RedisClient {
+export function adaptClient(client: SuppliedClient, clock: Clock): RedisClient {
   if (!isNodeRedisClient(client)) return client;
-  if (isNodeRedisCluster(client)) return new NodeRedisClusterAdapter(client);
-  if (isNodeRedisSentinel(client)) return new NodeRedisSentinelAdapter(client);
-  return new NodeRedisAdapter(client as NodeRedisSingle);
+  if (isNodeRedisCluster(client)) return new NodeRedisClusterAdapter(client, clock);
+  if (isNodeRedisSentinel(client)) return new NodeRedisSentinelAdapter(client, clock);
+  return new NodeRedisAdapter(client as NodeRedisSingle, clock);
 }
 
 /** Removes the adapter's listeners from a user-supplied client. */
@@ -48,14 +50,15 @@ export function detach(client: RedisClient): void {
   if (client instanceof NodeRedisAdapter || client instanceof NodeRedisClusterAdapter) client.detach();
 }
 
-/** Returns the address of the server that a Sentinel client is connected to, if any. */
-export function peerOf(client: RedisNode): string | undefined {
-  if (client instanceof NodeRedisSentinelAdapter) return client.peer;
-  const { stream } = client;
-  return stream && `${stream.remoteAddress}:${stream.remotePort}`;
+/**
+ * True if the stall monitor may watch this connection of a user-supplied client. It would close one of ioredis, which may
+ * only be waiting for a blocking command of the application.
+ */
+export function survivesStallMonitor(node: RedisNode): boolean {
+  return node instanceof NodeRedisAdapter;
 }
 
-/** True if the cluster client does not detect failovers by itself. */
-export function missesFailovers(client: RedisClient): boolean {
-  return client instanceof NodeRedisClusterAdapter;
+/** Such a client does not detect every failover by itself, and may have no connections to replicas. */
+export function isNodeRedisBased(client: RedisCluster): boolean {
+  return client instanceof NodeRedisClusterAdapter || client instanceof OwnedCluster;
 }

@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient } from '../client/create-client.js';
 import type { RedisCluster, RedisNode } from '../client/redis-client.js';
+import { sendHeartbeat } from '../client/stalled-connection-monitor.js';
 import {
   unsubscribeQuietly,
   subscriberConnection,
@@ -49,12 +50,19 @@ export class ClusterSubscription implements Subscription {
     private readonly clock: Clock,
   ) {}
 
+  connections(): readonly RedisNode[] {
+    return [...this.subscriptions.values()].flatMap(({ client, isDedicated }) =>
+      isDedicated ? [client] : [],
+    );
+  }
+
   open(): Promise<void> {
     return this.listen();
   }
 
   refresh(): void {
     this.listener.wakeAll();
+    this.connections().forEach(sendHeartbeat);
     void this.listen();
   }
 
@@ -103,9 +111,9 @@ export class ClusterSubscription implements Subscription {
     return true;
   }
 
-  /** Closes the subscriptions of node clients that the cluster client has discarded, which would otherwise leak. */
+  /** Closes the subscriptions on demoted primaries and on node clients that the cluster client has discarded. */
   private dropStaleNodes(): void {
-    const current = new Set(this.cluster.nodes('all'));
+    const current = new Set(this.cluster.nodes('master'));
     const former = [...this.subscriptions].filter(([node]) => !current.has(node));
     // Keep them if there are no others.
     if (former.length < this.subscriptions.size)

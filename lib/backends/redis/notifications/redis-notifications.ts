@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
 import { NotificationRouter } from '../../shared/notification-router.js';
+import type { RedisNode } from '../client/redis-client.js';
 import type { Subscription, Listener } from './subscription.js';
 import { messageOf } from '../redis-error.js';
 
@@ -17,6 +18,11 @@ export class RedisNotifications extends NotificationRouter implements Listener {
   async open(subscription: Subscription): Promise<void> {
     this.subscription = subscription;
     await subscription.open();
+  }
+
+  /** The dedicated connections of the subscription. */
+  connections(): readonly RedisNode[] {
+    return this.subscription?.connections() ?? [];
   }
 
   /** Call after a command connection has reconnected. */

@@ -1,8 +1,13 @@
 /** Maintains the pub/sub subscription for wake-up notifications. */
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { OutageReporter } from '../client/outage-reporter.js';
-import { MINIMAL_HANDSHAKE, closeClient, DISCONNECT_TIMEOUT_MS } from '../client/create-client.js';
-import { isConnected, type RedisNode } from '../client/redis-client.js';
+import {
+  MINIMAL_HANDSHAKE,
+  closeClient,
+  DISCONNECT_TIMEOUT_MS,
+  SENTINEL_TIMEOUT_MS,
+} from '../client/create-client.js';
+import { isConnected, knownOptions, type RedisNode } from '../client/redis-client.js';
 import { forgetSubscription, usesResp3 } from '../client/driver-internals.js';
 
 export interface Listener {
@@ -20,6 +25,8 @@ export interface Listener {
 export interface Subscription {
   /** True if it uses the command connection. */
   readonly shared: boolean;
+  /** Its dedicated connections. */
+  connections(): readonly RedisNode[];
   /** Never rejects: failures are reported and retried. */
   open(): Promise<void>;
   /** Call after a command connection has reconnected, since this connection may be half-open. */
@@ -56,6 +63,10 @@ export class ServerSubscription implements Subscription {
       ? client
       : subscriberConnection(client, { retryStrategy: reconnectDelayMs });
     if (!this.shared) outage.watch(this.connection, 'The subscription');
+  }
+
+  connections(): readonly RedisNode[] {
+    return this.shared ? [] : [this.connection];
   }
 
   async open(): Promise<void> {
@@ -113,6 +124,7 @@ export function subscriberConnection(client: RedisNode, settings: object): Redis
     connectionName: null,
     autoResubscribe: false,
     failoverDetector: false,
+    sentinelCommandTimeout: knownOptions(client).sentinelCommandTimeout ?? SENTINEL_TIMEOUT_MS,
     disconnectTimeout: DISCONNECT_TIMEOUT_MS,
     ...settings,
   });

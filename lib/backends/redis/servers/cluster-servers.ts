@@ -14,7 +14,7 @@ import {
   downStatus,
   PROBE_OPTIONS,
 } from './node-health.js';
-import { missesFailovers } from '../client/supplied-client.js';
+import { isNodeRedisBased } from '../client/supplied-client.js';
 import { MINIMAL_HANDSHAKE } from '../client/create-client.js';
 import { OutageReporter } from '../client/outage-reporter.js';
 import {
@@ -138,7 +138,7 @@ export class ClusterServers implements RedisServers {
     this.latest = this.members();
     if (this.ownsClient) new OutageReporter(this.context, this.address).watch(this.client, 'The connection');
     this.client.on('refresh', this.onRefresh);
-    if (this.ownsClient || missesFailovers(this.client)) this.scheduleRefresh();
+    if (this.ownsClient || isNodeRedisBased(this.client)) this.scheduleRefresh();
   }
 
   async unwatch(): Promise<void> {
@@ -200,7 +200,7 @@ export class ClusterServers implements RedisServers {
     const asked = ready.slice(this.refreshCount++ % Math.max(1, ready.length)).slice(0, 1);
     const members = await this.fetchMembers(asked, this.context.clock.now() + HEALTH_TIMEOUT_MS);
     const { nodes, replicas } = this.members();
-    const withReplicas = replicas.size > 0 || !missesFailovers(this.client);
+    const withReplicas = replicas.size > 0 || !isNodeRedisBased(this.client);
     const reported = members?.filter(
       ({ role, failed }) => role === 'primary' || (role === 'replica' && !failed && withReplicas),
     );

@@ -1,4 +1,3 @@
-import { peerOf } from '../client/supplied-client.js';
 import { closeClient } from '../client/create-client.js';
 import { isConnected, knownOptions, type RedisNode } from '../client/redis-client.js';
 import { sentinelConnection, sentinelsOf } from './sentinels.js';
@@ -14,7 +13,7 @@ const RECONNECT_BACKOFF = { initialMs: 100, maxMs: 5000 };
  * The driver's `failoverDetector` is opt-in, trusts one possibly stale Sentinel, and prints connection errors.
  */
 export class FailoverMonitor {
-  private readonly subscribers: readonly RedisNode[];
+  readonly subscribers: readonly RedisNode[];
   /** Undefined if `natMap` translates addresses. */
   private announcedPrimary: string | undefined;
   /** Attempts to reach the announced primary before another address is accepted. */
@@ -57,7 +56,8 @@ export class FailoverMonitor {
 
   /** The Sentinel that was queried may be stale; reconnecting queries the next one. */
   private leaveStalePrimary(): void {
-    const found = peerOf(this.client);
+    const { stream } = this.client;
+    const found = stream && `${stream.remoteAddress}:${stream.remotePort}`;
     if (this.announcedPrimary === undefined || this.reconnectsLeft === 0 || found === undefined) return;
     // Attempts are bounded, because a host name or another IP notation never matches.
     if (found === this.announcedPrimary) this.reconnectsLeft = 0;

@@ -74,6 +74,7 @@ export const PROBE_OPTIONS = {
   autoResubscribe: false,
   retryStrategy: null,
   sentinelRetryStrategy: null,
+  sentinelCommandTimeout: HEALTH_TIMEOUT_MS,
   connectTimeout: HEALTH_TIMEOUT_MS,
   disconnectTimeout: HEALTH_TIMEOUT_MS,
 } as const;

@@ -32,6 +32,8 @@ export interface RedisServers {
   /** Calls `onChange` after a reconnect to a primary, or a failover. */
   watch(onChange: () => void): void;
   unwatch(): Promise<void>;
+  /** The connections that receive failover announcements. */
+  subscribers?(): readonly RedisNode[];
   subscription(listener: Listener): Subscription;
   /** Checks all nodes concurrently, each within `limitMs`. Never rejects. */
   health(limitMs?: number): Promise<readonly NodeHealth[]>;

@@ -1,8 +1,9 @@
 import type { Clock } from '../../../common/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import { HEALTH_TIMEOUT_MS, probeHealth, healthOf, downStatus } from './node-health.js';
-import { knownOptions, type RedisNode } from '../client/redis-client.js';
-import { directConnection, sentinelConnection, sentinelsOf, type Address } from './sentinels.js';
+import { knownOptions, type RedisNode, type ServerAddress } from '../client/redis-client.js';
+import { addressesIn } from '../client/sentinel-reply.js';
+import { directConnection, sentinelConnection, sentinelsOf } from './sentinels.js';
 import { within } from '../../../common/timeouts.js';
 
 /** Checks the health of the Sentinels and their replicas within `limitMs`. Never rejects. */
@@ -24,10 +25,10 @@ export async function sentinelHealth(
 
 /** A temporary connection that reads one Sentinel's health and replica list. */
 class SentinelProbe {
-  readonly replicas: Promise<readonly Address[]>;
+  readonly replicas: Promise<readonly ServerAddress[]>;
   readonly health: Promise<NodeHealth>;
 
-  constructor(client: RedisNode, address: Address, clock: Clock, untilMs: number) {
+  constructor(client: RedisNode, address: ServerAddress, clock: Clock, untilMs: number) {
     const node = `${address.host}:${address.port}`;
     const { name } = knownOptions(client);
     const connection = sentinelConnection(client, address, {});
@@ -46,7 +47,7 @@ class SentinelProbe {
 
 async function probeReplica(
   client: RedisNode,
-  address: Address,
+  address: ServerAddress,
   clock: Clock,
   untilMs: number,
 ): Promise<NodeHealth> {
@@ -54,25 +55,4 @@ async function probeReplica(
   const leftMs = Math.max(1, untilMs - clock.now());
   const health = await probeHealth(connection, `${address.host}:${address.port}`, clock, leftMs);
   return health.state === 'down' ? { ...health, role: 'replica' } : health;
-}
-
-/** A list of flat lists of names and values (RESP2), or of maps that the client flattened or not. */
-function addressesIn(reply: unknown): Address[] {
-  if (!Array.isArray(reply)) return [];
-  return reply.flatMap((entry: unknown) => {
-    const fields = fieldsOf(entry);
-    const host = fields.get('ip');
-    return host ? [{ host, port: Number(fields.get('port')) }] : [];
-  });
-}
-
-function fieldsOf(entry: unknown): ReadonlyMap<string, string> {
-  if (Array.isArray(entry)) {
-    const pairs = entry.flatMap((name: unknown, at) =>
-      at % 2 === 0 ? [[String(name), String(entry[at + 1])] as const] : [],
-    );
-    return new Map(pairs);
-  }
-  const object = typeof entry === 'object' && entry !== null ? entry : {};
-  return new Map(Object.entries(object).map(([name, value]) => [name, String(value)]));
 }

@@ -1,19 +1,14 @@
 /** Creates direct connections to Sentinels and the servers they monitor, with a Sentinel client's settings. */
 import { PROBE_OPTIONS } from './node-health.js';
 import { DISCONNECT_TIMEOUT_MS } from '../client/create-client.js';
-import { knownOptions, type RedisNode } from '../client/redis-client.js';
+import { knownOptions, type RedisNode, type ServerAddress } from '../client/redis-client.js';
 
-export interface Address {
-  readonly host: string;
-  readonly port: number;
-}
-
-export function sentinelsOf(client: RedisNode): Address[] {
+export function sentinelsOf(client: RedisNode): ServerAddress[] {
   const { sentinels } = knownOptions(client);
   return (sentinels ?? []).map(({ host, port }) => ({ host: host ?? 'localhost', port: port ?? 26_379 }));
 }
 
-export function sentinelConnection(client: RedisNode, address: Address, settings: object): RedisNode {
+export function sentinelConnection(client: RedisNode, address: ServerAddress, settings: object): RedisNode {
   const { sentinelUsername, sentinelPassword, sentinelTLS } = knownOptions(client);
   return directConnection(client, address, {
     username: sentinelUsername ?? null,
@@ -24,7 +19,7 @@ export function sentinelConnection(client: RedisNode, address: Address, settings
   });
 }
 
-export function directConnection(client: RedisNode, address: Address, settings: object): RedisNode {
+export function directConnection(client: RedisNode, address: ServerAddress, settings: object): RedisNode {
   const connection = client.duplicate({
     ...PROBE_OPTIONS,
     disconnectTimeout: DISCONNECT_TIMEOUT_MS,

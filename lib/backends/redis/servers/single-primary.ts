@@ -30,7 +30,8 @@ export class SinglePrimary implements RedisServers {
     this.lost = true;
   };
   private readonly onReady = (): void => {
-    if (!this.lost) return;
+    // An earlier listener may have left this server already.
+    if (!this.lost || this.client.status !== 'ready') return;
     this.lost = false;
     this.onChange?.();
   };
@@ -109,6 +110,10 @@ export class SinglePrimary implements RedisServers {
     this.client.off('close', this.onClose);
     this.client.off('ready', this.onReady);
     await this.failover?.stop();
+  }
+
+  subscribers(): readonly RedisNode[] {
+    return this.failover?.subscribers ?? [];
   }
 
   subscription(listener: Listener): Subscription {

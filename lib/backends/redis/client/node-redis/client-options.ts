@@ -1,8 +1,8 @@
 /** Translates the arguments of `redis()`, which follow ioredis, into node-redis options. */
 import { BackendError } from '../../../../spi/backend-error.js';
-import { reconnectDelayMs } from '../../../shared/connection/reconnect-delay.js';
 import { credentialsOf, parametersOf, splitUrl } from '../../../shared/connection/connection-string.js';
-import type { RedisAddress, RedisOptions } from '../redis-client.js';
+import type { RedisAddress, RedisOptions, ServerAddress } from '../redis-client.js';
+import type { NodeRedisOptions, NodeRedisSentinelOptions } from './node-redis-client.js';
 
 const SERVER_OPTIONS = [
   'host',
@@ -32,8 +32,18 @@ const CLUSTER_OPTIONS = ['cluster', 'redisOptions', 'keyPrefix', 'username', 'pa
 const CONNECT_TIMEOUT_MS = 5000;
 const NODE_CONNECT_TIMEOUT_MS = 2000;
 
-/** The options of `createClient`. Precedence, as with ioredis: `login`, the URL, the options. */
-export function serverOptions(url: string | undefined, options: RedisOptions, login: object): object {
+export interface ClusterOptions {
+  readonly seeds: readonly ServerAddress[];
+  readonly nodeOptions: NodeRedisOptions;
+  readonly keyPrefix: string;
+}
+
+/** The options for a single server. Precedence, as with ioredis: `login`, the URL, the options. */
+export function serverOptions(
+  url: string | undefined,
+  options: RedisOptions,
+  login: object,
+): NodeRedisOptions {
   assertSupported(options, SERVER_OPTIONS);
   const all: RedisOptions = { connectTimeout: CONNECT_TIMEOUT_MS, ...merge(url, options), ...login };
   const { host, port, path, keyPrefix } = all;
@@ -41,11 +51,14 @@ export function serverOptions(url: string | undefined, options: RedisOptions, lo
   return { ...connectionOptions(all, address), ...(keyPrefix && { keyPrefix }) };
 }
 
-/** The options of `createSentinel`. */
-export function sentinelOptions(url: string | undefined, options: RedisOptions, login: object): object {
+export function sentinelOptions(
+  url: string | undefined,
+  options: RedisOptions,
+  login: object,
+): Required<Omit<NodeRedisSentinelOptions, 'nodeAddressMap'>> {
   assertSupported(options, SENTINEL_OPTIONS);
   const all: RedisOptions = { ...merge(url, options), ...login };
-  const { name, sentinels = [], keyPrefix, tls, ...others } = all;
+  const { name = '', sentinels = [], keyPrefix = '', tls, ...others } = all;
   const sentinel = {
     username: all['sentinelUsername'],
     password: all['sentinelPassword'],
@@ -59,30 +72,27 @@ export function sentinelOptions(url: string | undefined, options: RedisOptions, 
       ...others,
       ...(all['enableTLSForSentinelMode'] ? { tls } : {}),
     }),
-    ...(keyPrefix && { keyPrefix }),
+    keyPrefix,
   };
 }
 
-/** The options of `createCluster`. The credentials of the first URL also apply to discovered nodes. */
-export function clusterOptions(nodes: readonly RedisAddress[], options: RedisOptions): object {
+/** The credentials of the first URL also apply to discovered nodes. */
+export function clusterOptions(nodes: readonly RedisAddress[], options: RedisOptions): ClusterOptions {
   const redisOptions: RedisOptions = { ...options.redisOptions };
   assertSupported(options, CLUSTER_OPTIONS);
   assertSupported(redisOptions, SERVER_OPTIONS);
   const seeds = nodes.map((node) => (typeof node === 'object' ? node : merge(String(node), {})));
   const firstUrl = nodes.find((node) => typeof node === 'string' && /^rediss?:\/\//.test(node));
   const defaults = { ...merge(firstUrl as string | undefined, {}), ...redisOptions };
-  const keyPrefix = options.keyPrefix || redisOptions.keyPrefix;
   return {
-    rootNodes: seeds.map(({ host, port }) => ({
-      socket: { host: host || 'localhost', port: Number(port || 6379) },
-    })),
-    defaults: connectionOptions(defaults),
-    ...(keyPrefix && { keyPrefix }),
+    seeds: seeds.map(({ host, port }) => ({ host: host || 'localhost', port: Number(port || 6379) })),
+    nodeOptions: connectionOptions(defaults),
+    keyPrefix: options.keyPrefix || redisOptions.keyPrefix || '',
   };
 }
 
-/** @param address given for a single server, which is reconnected forever; other topologies find a new one */
-function connectionOptions(options: RedisOptions, address?: object): object {
+/** @param address given for a single server; other topologies discover theirs */
+function connectionOptions(options: RedisOptions, address?: object): NodeRedisOptions {
   const { username, password, db, tls, connectTimeout, connectionName, family } = options;
   return {
     ...(username && { username }),
@@ -95,7 +105,7 @@ function connectionOptions(options: RedisOptions, address?: object): object {
       ...(tls && { tls: true }),
       ...(family !== undefined && { family: Number(family) }),
       connectTimeout: Number(connectTimeout ?? NODE_CONNECT_TIMEOUT_MS),
-      ...(address && { ...address, reconnectStrategy: (retries: number) => reconnectDelayMs(retries + 1) }),
+      ...address,
     },
   };
 }

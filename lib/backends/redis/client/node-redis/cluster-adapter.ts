@@ -1,6 +1,7 @@
-/** Adapts a node-redis cluster client to the ioredis `Cluster` interface. */
+/** Adapts a user-supplied node-redis cluster client to the ioredis `Cluster` interface. */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Clock } from '../../../../common/clock.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
 import type { KnownOptions, RedisCluster } from '../redis-client.js';
@@ -10,14 +11,19 @@ import type {
   NodeRedisMember,
   NodeRedisSingle,
 } from './node-redis-client.js';
-import { knownOptionsOf, NodeRedisAdapter, sendOptions } from './node-redis-adapter.js';
+import {
+  MAX_REDIRECTIONS,
+  parseRedirection,
+  parseSlots,
+  REDIRECTION_TIMEOUT_MS,
+  RETRY_DELAY_MS,
+} from './cluster-replies.js';
+import { knownOptionsOf } from './duplicate-options.js';
+import { distinct, formatAddress } from './lookup.js';
+import { NodeRedisAdapter } from './node-redis-adapter.js';
+import { scriptCommand, sendOptions, type NodeRedisConnection } from './node-redis-connection.js';
 import { optionsOf, slotMapOf } from '../driver-internals.js';
 
-/** The server did not execute the command, so it is safe to send again. */
-const REDIRECTION = /^(MOVED|ASK|TRYAGAIN) /;
-const MAX_REDIRECTIONS = 8;
-const RETRY_DELAY_MS = 50;
-const REDIRECTION_TIMEOUT_MS = 1_000;
 const PROBE_TIMEOUT_MS = 500;
 const CONNECT_POLL_MS = 10;
 
@@ -30,7 +36,6 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   readonly options: KnownOptions;
   /** For messages. */
   readonly startupNodes: readonly unknown[];
-  private readonly keyPrefix: string;
   private wasOpen: boolean;
   private isDetached = false;
   private readonly adapters = new Map<NodeRedisSingle, NodeRedisAdapter>();
@@ -39,7 +44,10 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
     if (this.listenerCount('error') > 0) this.emit('error', error);
   };
 
-  constructor(private readonly client: NodeRedisCluster) {
+  constructor(
+    private readonly client: NodeRedisCluster,
+    private readonly clock: Clock,
+  ) {
     super();
     const {
       rootNodes = [],
@@ -48,7 +56,6 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
       keyPrefix = '',
     } = optionsOf(client) as NodeRedisClusterOptions;
     this.startupNodes = rootNodes.map(({ url, socket }) => url ?? socket);
-    this.keyPrefix = keyPrefix;
     this.options = { keyPrefix, natMap: nodeAddressMap, redisOptions: knownOptionsOf(defaults) };
     this.wasOpen = client.isOpen;
     client.on('error', this.onError);
@@ -69,7 +76,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
       const addresses = Array.from(slots, (shard) => {
         if (!shard) return [];
         const { master } = shard;
-        const found = known.get(master) ?? [addressOfMember(master)];
+        const found = known.get(master) ?? [formatAddress(master)];
         known.set(master, found);
         return found;
       });
@@ -105,17 +112,15 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   }
 
   evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown> {
-    return this.send('EVALSHA', sha, keyCount, args);
+    return this.send(scriptCommand('EVALSHA', sha, keyCount, args, this.options));
   }
 
   eval(source: string, keyCount: number, ...args: string[]): Promise<unknown> {
-    return this.send('EVAL', source, keyCount, args);
+    return this.send(scriptCommand('EVAL', source, keyCount, args, this.options));
   }
 
-  private send(verb: string, script: string, keyCount: number, args: readonly string[]): Promise<unknown> {
-    const texts = args.map((text, index) => (index < keyCount ? this.keyPrefix + text : text));
-    const command = [verb, script, String(keyCount), ...texts];
-    const [key = ''] = texts;
+  private send(command: readonly string[]): Promise<unknown> {
+    const key = command[3] ?? '';
     const member = this.client.slots[slotOf(key)]?.master;
     const adapter = member && this.adapterFor(member);
     if (adapter?.status !== 'ready')
@@ -125,7 +130,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
 
   private async redirect(key: string, command: readonly string[], refusal: unknown): Promise<unknown> {
     let latest = refusal;
-    for (let tries = 0; tries < MAX_REDIRECTIONS && REDIRECTION.test(messageOf(latest)); tries++) {
+    for (let tries = 0; tries < MAX_REDIRECTIONS && parseRedirection(messageOf(latest)); tries++) {
       if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await sleep(RETRY_DELAY_MS);
       try {
         // The client would otherwise queue the command indefinitely.
@@ -140,10 +145,11 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
 
   private adapterFor(member: NodeRedisMember): NodeRedisAdapter | undefined {
     const { client, host, port } = member;
-    if (!client) return undefined;
+    // A refresh in flight must not attach listeners again.
+    if (!client || this.isDetached) return undefined;
     let adapter = this.adapters.get(client);
     if (!adapter) {
-      adapter = new NodeRedisAdapter(client, { ...knownOptionsOf(client.options), host, port });
+      adapter = new NodeRedisAdapter(client, this.clock, { ...knownOptionsOf(client.options), host, port });
       this.adapters.set(client, adapter);
       // As in ioredis, a new connection is a new node, so that subscribers resubscribe.
       adapter.once('close', () => {
@@ -194,16 +200,11 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   private async reportsOnlyLivePrimaries(adapter: NodeRedisAdapter): Promise<boolean> {
     // Reported addresses cannot be probed behind address translation.
     if (this.options.natMap) return true;
-    const shards = (await adapter.call('CLUSTER', 'SLOTS')) as [number, number, [string, number]][];
-    const reported = new Set(shards.map(([, , [host, port]]) => `${host}:${port}`));
-    const ready = this.nodes('master').filter(({ status }) => status === 'ready');
-    for (const { options } of ready) reported.delete(`${options.host}:${options.port}`);
-    const probes = [...reported].map((address) => {
-      const colon = address.lastIndexOf(':');
-      return isReachable(
-        adapter.duplicate({ host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }),
-      );
-    });
+    const ranges = parseSlots(await adapter.call('CLUSTER', 'SLOTS'), adapter.options.host ?? '');
+    const ready = new Set(this.client.masters.filter(({ client }) => client?.isReady).map(formatAddress));
+    const probes = distinct(ranges.map(({ primary }) => primary))
+      .filter((address) => !ready.has(formatAddress(address)))
+      .map((address) => isReachable(adapter.duplicate(address)));
     return (await Promise.all(probes)).every(Boolean);
   }
 
@@ -215,7 +216,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   }
 }
 
-async function isReachable(probe: NodeRedisAdapter): Promise<boolean> {
+async function isReachable(probe: NodeRedisConnection): Promise<boolean> {
   const connected = await withProbeTimeout(probe.connect().then(() => true));
   probe.disconnect();
   return connected;
@@ -224,8 +225,4 @@ async function isReachable(probe: NodeRedisAdapter): Promise<boolean> {
 /** Resolves to false on failure or timeout. */
 function withProbeTimeout(work: Promise<boolean>): Promise<boolean> {
   return Promise.race([work.catch(() => false), sleep(PROBE_TIMEOUT_MS, false, { ref: false })]);
-}
-
-function addressOfMember({ host, port }: NodeRedisMember): string {
-  return `${host}:${port}`;
 }

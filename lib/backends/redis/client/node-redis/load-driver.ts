@@ -1,25 +1,19 @@
 import nodeModule from 'node:module';
-import type {
-  Destroyable,
-  NodeRedisCluster,
-  NodeRedisSentinel,
-  NodeRedisSingle,
-} from './node-redis-client.js';
+import type { NodeRedisSingle } from './node-redis-client.js';
 
-/** The factories of the package `redis`. */
-export interface NodeRedisDriver {
-  createClient(options: object): NodeRedisSingle;
-  createCluster(options: object): NodeRedisCluster & Destroyable;
-  createSentinel(options: object): NodeRedisSentinel & Destroyable;
+interface NodeRedisPackage {
+  createClient(): NodeRedisSingle;
+  /** Added in version 5. */
+  readonly createSentinel?: unknown;
 }
 
-/** Returns undefined unless `redis` 5 or newer is installed. */
-export function loadNodeRedis(): NodeRedisDriver | undefined {
+/** Returns a client to duplicate, which is never connected, if `redis` 5 or newer is installed. */
+export function loadNodeRedis(): NodeRedisSingle | undefined {
   // Not import(): a bundler would follow it, and fail or warn in every application that has only ioredis.
   const { createRequire } = nodeModule;
   try {
-    const driver = createRequire(import.meta.url)('redis') as Partial<NodeRedisDriver>;
-    return driver.createSentinel ? (driver as NodeRedisDriver) : undefined;
+    const driver = createRequire(import.meta.url)('redis') as NodeRedisPackage;
+    return driver.createSentinel ? driver.createClient() : undefined;
   } catch {
     // The caller reports that ioredis is missing, and installing it is the remedy here too.
     return undefined;

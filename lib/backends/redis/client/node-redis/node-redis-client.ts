@@ -62,18 +62,14 @@ export interface NodeRedisSentinel extends NodeRedisClient {
   off(event: string, listener: (error: Error) => void): unknown;
 }
 
-/** A client of any topology that can be closed immediately. */
-export interface Destroyable {
-  destroy(): void | Promise<void>;
-}
-
 /** The options of a client that we read. */
 export interface NodeRedisOptions {
   readonly socket?: NodeRedisSocket;
-  readonly url?: string;
+  readonly url?: string | undefined;
   readonly username?: string;
   readonly password?: string;
   readonly database?: number;
+  readonly maintNotifications?: string;
   readonly keyPrefix?: string;
 }
 
@@ -82,7 +78,8 @@ export interface NodeRedisSocket {
   readonly port?: number;
   readonly path?: string;
   readonly tls?: boolean;
-  readonly reconnectStrategy?: unknown;
+  readonly connectTimeout?: number;
+  readonly socketTimeout?: number;
 }
 
 export interface NodeRedisClusterOptions {

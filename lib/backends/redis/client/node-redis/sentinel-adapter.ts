@@ -1,7 +1,10 @@
-/** Adapts a node-redis Sentinel client to the ioredis interface. */
+/** Adapts a user-supplied node-redis Sentinel client to the ioredis interface. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { NodeRedisSentinel, NodeRedisSentinelOptions, NodeRedisSingle } from './node-redis-client.js';
-import { knownOptionsOf, NodeRedisAdapter, type DuplicateOptions } from './node-redis-adapter.js';
+import type { Clock } from '../../../../common/clock.js';
+import { knownOptionsOfSentinels, type DuplicateOptions } from './duplicate-options.js';
+import type { NodeRedisSentinel, NodeRedisSingle } from './node-redis-client.js';
+import { NodeRedisAdapter } from './node-redis-adapter.js';
+import type { OwnedConnection } from './owned-connection.js';
 import { optionsOf, primaryOf } from '../driver-internals.js';
 
 const RETRY_DELAY_MS = 50;
@@ -18,12 +21,13 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
   private readonly onTopology = (change: unknown): void => {
     if ((change as { readonly type?: string }).type === 'MASTER_CHANGE') void this.findPrimary();
   };
-  private readonly onSentinelError = (error: unknown): void => {
-    if (this.listenerCount('error') > 0) this.emit('error', error);
-  };
+  private readonly onSentinelError = (error: unknown): void => this.emitError(error);
 
-  constructor(private readonly sentinels: NodeRedisSentinel) {
-    super(undefined, knownOptionsOfSentinels(optionsOf(sentinels)));
+  constructor(
+    private readonly sentinels: NodeRedisSentinel,
+    clock: Clock,
+  ) {
+    super(undefined, clock, knownOptionsOfSentinels(optionsOf(sentinels)));
     sentinels.on('topology-change', this.onTopology);
     sentinels.on('error', this.onSentinelError);
     this.wasOpen = sentinels.isOpen;
@@ -34,12 +38,6 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     if (!this.sentinels.isOpen) return this.wasOpen ? 'end' : 'wait';
     if (this.isSearching) return 'reconnecting';
     return this.client?.isReady ? 'ready' : 'connect';
-  }
-
-  /** Address of the current primary. */
-  get peer(): string {
-    const { host, port } = this.client?.options?.socket ?? {};
-    return `${host}:${port}`;
   }
 
   override async connect(): Promise<void> {
@@ -53,12 +51,12 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     if (reconnect) void this.findPrimary(true);
   }
 
-  /** Long-lived connections follow failovers; probes go to the current primary. */
-  override duplicate(settings: DuplicateOptions = {}): NodeRedisAdapter {
-    const isLongLived = settings.host === undefined && settings.retryStrategy;
-    return isLongLived
-      ? new PrimaryFollower(() => this.duplicateClient(settings))
-      : super.duplicate(settings);
+  /** Follows failovers, unless the settings name a server. */
+  override duplicate(settings: DuplicateOptions = {}): OwnedConnection {
+    return super.duplicate(settings, () => {
+      const { remoteAddress: host, remotePort: port } = this.stream;
+      return host === undefined || port === undefined ? undefined : { host, port };
+    });
   }
 
   override detach(): void {
@@ -85,39 +83,4 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     this.attach(found);
     if (found.isReady) this.emit('ready');
   }
-}
-
-/** An additional connection that targets the current primary on each forced reconnect. */
-class PrimaryFollower extends NodeRedisAdapter {
-  constructor(private readonly createClient: () => NodeRedisSingle) {
-    super(createClient());
-  }
-
-  /** Counts as connected while retrying, so that a failover redirects it from a dead primary. */
-  override get status(): string {
-    return super.status === 'connecting' ? 'connect' : super.status;
-  }
-
-  override disconnect(reconnect = false): void {
-    if (!reconnect) return super.disconnect();
-    this.detach();
-    if (this.client?.isOpen) this.client.destroy();
-    const client = this.createClient();
-    this.attach(client);
-    client.connect().catch(() => undefined);
-  }
-}
-
-function knownOptionsOfSentinels(options: NodeRedisSentinelOptions): NodeRedisAdapter['options'] {
-  const { name, sentinelRootNodes = [], sentinelClientOptions, nodeClientOptions, nodeAddressMap } = options;
-  const { username, password, socket } = sentinelClientOptions ?? {};
-  return {
-    ...knownOptionsOf({ ...nodeClientOptions, ...(options.keyPrefix && { keyPrefix: options.keyPrefix }) }),
-    name: name ?? 'the primary',
-    sentinels: sentinelRootNodes,
-    sentinelUsername: username ?? null,
-    sentinelPassword: password ?? null,
-    ...(socket?.tls && { sentinelTLS: socket }),
-    natMap: nodeAddressMap,
-  };
 }
