@@ -147,8 +147,8 @@ describe('on Redis', () => {
     const results = await Promise.all(apis.flatMap((api) => times(6, () => api.get('/'))));
 
     expect(results).toEqual(times(12, () => 'ok'));
-    // A lower bound, which a slow machine cannot break: the eleventh call starts in the third second.
-    expect(performance.now() - startMs).toBeGreaterThan(1_950);
+    // A lower bound, which a slow machine cannot break: the eleventh call waits for two rounds.
+    expect(performance.now() - startMs).toBeGreaterThan(2_000);
   });
 });
 
@@ -174,16 +174,16 @@ describe('the partner recipe, on a manual clock', () => {
   const burst = (instance: Instance, count: number, url = instance.name): Promise<unknown[]> =>
     Promise.all(times(count, () => instance.app.get(PartnerApi).get(url).catch(String)));
 
-  test('serves a burst of 300 callers within a minute, five per second', async () => {
+  test('serves a burst of 300 callers, five at a time', async () => {
     const instances = await startTwo();
     const startsMs = mockPartner(instances);
 
     const results = Promise.all(instances.map((instance) => burst(instance, 150)));
-    await fixture.pass(61_000);
+    await fixture.pass(72_000);
 
     expect(startsMs).toHaveLength(300);
     expect((await results).flat()).toEqual(times(300, () => 'ok'));
-    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_200);
     expect(fixture.logged).toEqual([]);
   });
 
@@ -198,7 +198,7 @@ describe('the partner recipe, on a manual clock', () => {
       times(10, () => 'Error: The partner responded with 500'),
       times(10, () => 'ok'),
     ]);
-    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_200);
   });
 
   test('serves the other instance after a crash of the one that holds all permits', async () => {
@@ -215,7 +215,7 @@ describe('the partner recipe, on a manual clock', () => {
 
     expect(startsMs).toHaveLength(25);
     expect(await results).toEqual(times(20, () => 'ok'));
-    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_000);
+    expect(shortestSpanOfSix(startsMs)).toBeGreaterThanOrEqual(1_200);
   });
 
   test('counts each call of a transaction', async () => {
@@ -226,7 +226,7 @@ describe('the partner recipe, on a manual clock', () => {
     const done = inTransaction(async () => {
       for (let call = 0; call < 8; call++) await api.get('/');
     });
-    await driver.advance(900);
+    await driver.advance(1_100);
     expect(fetched).toHaveBeenCalledTimes(5);
     await driver.advance(200);
 
