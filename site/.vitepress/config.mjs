@@ -9,6 +9,16 @@ import { searchOptions } from '../search/options.mjs';
 
 const { name, version, description } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
+/**
+ * Only the browser searches, but VitePress would index all pages again for the bundle that prerenders them.
+ * @type {import('vite').Plugin}
+ */
+const skipServerIndex = {
+  name: 'skip-server-index',
+  enforce: 'pre',
+  load: (id, options) => (options?.ssr && id === '/@localSearchIndex' ? 'export default {}' : undefined),
+};
+
 /** @type {import('vitepress').UserConfig} */
 export default {
   title: name,
@@ -31,18 +41,8 @@ export default {
     build: {
       chunkSizeWarningLimit: Infinity,
       reportCompressedSize: false,
-      // A page is one string, so transforming its two scripts takes time and gains nothing.
-      minify: false,
-      target: 'esnext',
     },
-    // The server's bundle is discarded after rendering.
-    plugins: [
-      {
-        name: 'quick-server-bundle',
-        config: (_, { isSsrBuild }) =>
-          isSsrBuild ? { build: { rollupOptions: { treeshake: false } } } : undefined,
-      },
-    ],
+    plugins: [skipServerIndex],
   },
   themeConfig: {
     ...navigation(),

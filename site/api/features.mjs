@@ -60,6 +60,13 @@ export const FEATURES = [
   DEPRECATED,
 ];
 
+/** The methods of `LockService` through which a feature is used, by its folder. */
+export const SERVICE_METHODS = new Map([
+  ['once-per-key', ['once', 'inspectOnce', 'clearOnce']],
+  ['single-flight', ['singleFlight']],
+  ['monitoring', ['inspect', 'contention', 'health']],
+]);
+
 /** What a new user needs first, which opens the overview. */
 export const FIRST_STEPS = [
   ['Set up the module', 'LockModule'],

@@ -1,6 +1,6 @@
 /** The pages and sidebars that list the symbols of the API reference. */
 import { ReflectionKind } from 'typedoc';
-import { DEPRECATED, FEATURES, FIRST_STEPS } from './features.mjs';
+import { DEPRECATED, FEATURES, FIRST_STEPS, SERVICE_METHODS } from './features.mjs';
 import { importPathOf } from './symbols.mjs';
 
 /** @typedef {import('./symbols.mjs').ApiSymbol} ApiSymbol */
@@ -29,6 +29,13 @@ function symbolsIn(feature, symbols) {
 /** @param {ApiSymbol} symbol */
 const linkTo = ({ label, page }) => `[\`${label}\`](/${page}.md)`;
 
+/** @param {Feature} feature */
+function methodLinksOf({ folder }) {
+  return (SERVICE_METHODS.get(folder) ?? []).map(
+    (name) => `[\`LockService.${name}()\`](/api/locks/LockService.md#${name.toLowerCase()})`,
+  );
+}
+
 /**
  * The first sentence of a symbol's comment.
  * @param {ApiSymbol} symbol
@@ -55,7 +62,8 @@ export function overview(symbols) {
   });
   const features = FEATURES.map((feature) => {
     const values = symbolsIn(feature, symbols).filter(({ isType }) => !isType);
-    const names = values.length > 0 ? `: ${values.map(linkTo).join(', ')}` : '';
+    const links = [...values.map(linkTo), ...methodLinksOf(feature)];
+    const names = links.length > 0 ? `: ${links.join(', ')}` : '';
     return `- **[${feature.title}](/api/${feature.folder}/index.md)**${names}\n`;
   });
   return [
@@ -85,7 +93,9 @@ export function featurePage(feature, symbols) {
   }
   const source = `\`${importPathOf(feature.entry ?? 'index')}\``;
   const introduction = `Import these from ${source}. The ${manual} has examples.\n`;
-  return [NOT_INDEXED, heading, introduction, ...tables].join('\n');
+  const methods = methodLinksOf(feature);
+  const seeAlso = methods.length > 0 ? [`See also ${methods.join(', ')}.\n`] : [];
+  return [NOT_INDEXED, heading, introduction, ...seeAlso, ...tables].join('\n');
 }
 
 /**
