@@ -141,7 +141,7 @@ if (drivers.length > 0) throw new Error('the root entry point loads ' + drivers)
 
 const LOCK_ON_REDIS = `const { redis } = require('nestjs-interlock/redis');
 const locks = new (require('nestjs-interlock').LockService)(redis(process.env.REDIS_URL));
-locks.using('k', () => undefined).finally(() => locks.stop());`;
+locks.using('k', { wait: '1m' }, () => undefined).finally(() => locks.stop());`;
 
 async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   for (const check of [BACKENDS_ALONE, ROOT_ALONE])
