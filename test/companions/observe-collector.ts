@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -21,6 +22,7 @@ export async function startObserve() {
   process.env['OBSERVE_ENDPOINT'] = endpoint;
   const { createObserveModule } = await import('@nestjs/observe');
   const { ObserveModule, ObserveInstrument } = createObserveModule();
+  assert(ObserveInstrument);
   const options = { endpoint, appKey: 'test', appSecret: 'test', serviceId: 'shop', flushInterval: 1_000 };
   return {
     module: ObserveModule.forRoot(options),
