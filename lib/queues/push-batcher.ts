@@ -98,19 +98,22 @@ export class PushBatcher {
       limitMs,
     );
     if (!outcome.ok) this.failQueued(pushes, bytes, outcome);
-    return pushes.map((push, nth) => this.resultOf(push, outcome, nth));
+    return pushes.map((push, nth) => this.resultOf(push, outcome, nth, bytes));
   }
 
   private resultOf(
     push: PendingPush,
     outcome: Outcome<readonly PushResult[]>,
     nth: number,
+    bytes: number,
   ): PushResult | Promise<PushResult> {
     const { messages, results } = push;
     const result = outcome.ok ? outcome.value[nth] : undefined;
     if (!result?.length) {
       const rest = results.length === 0 ? '' : ` after the first ${results.length} messages`;
-      return Promise.reject(unavailable(`push to the queue ${this.queue.name}${rest}`, outcome));
+      return Promise.reject(
+        unavailable(`push to the queue ${this.queue.name}${rest}`, outcome, sizeAdvice(bytes)),
+      );
     }
     if (result === 'full' || result.length === messages.length) return result;
     return results.push(...result) < messages.length ? this.batcher.addFirst(push) : results;
@@ -170,17 +173,26 @@ function sizeOf({ data, key, metadata = '' }: NewMessage): number {
   return Buffer.byteLength(data) + key.length + 4 * metadata.length;
 }
 
+/** A server may just close the connection of a request that exceeds its limit. */
+function sizeAdvice(bytes: number): string {
+  if (bytes <= BYTES_PER_TIMEOUT) return '';
+  return ` Its ${Math.round(bytes / 1e6)} MB may exceed the server's limit for one request, such as max_allowed_packet; push fewer messages at once.`;
+}
+
 function keysOf({ messages }: PendingPush): string[] {
   return messages.map(({ key }) => key).filter((key) => key !== '');
 }
 
 /** @param what as in "push to the queue mail" */
-export function unavailable(what: string, outcome: Outcome<unknown>): LockUnavailableError {
+export function unavailable(what: string, outcome: Outcome<unknown>, advice = ''): LockUnavailableError {
   if (outcome.ok)
     return new LockUnavailableError(`Could not ${what}: the server's response contained no result for it.`);
   const { certainty, error } = outcome;
   const rest = certainty === 'unknown' ? ' The outcome is unknown.' : '';
-  return new LockUnavailableError(`Could not ${what}: ${error.message.replace(/\.?$/, '.')}${rest}`, {
-    cause: error,
-  });
+  return new LockUnavailableError(
+    `Could not ${what}: ${error.message.replace(/\.?$/, '.')}${rest}${advice}`,
+    {
+      cause: error,
+    },
+  );
 }

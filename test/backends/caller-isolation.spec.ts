@@ -5,6 +5,7 @@ import { Logger } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { JobService, LockConfigurationError, LockKeyError, LockModule, LockService } from 'nestjs-interlock';
 import { CounterService, LatchModule, LatchService } from 'nestjs-interlock/latches';
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { BACKENDS, type BackendName } from '../once/backend-targets.js';
@@ -37,7 +38,8 @@ describe.each(NAMES)('on %s', (name) => {
   beforeAll(async () => {
     Logger.overrideLogger(false);
     server = await SERVERS[name]();
-    const backend = BACKENDS[name](server.url);
+    const backend =
+      name === 'mongodb' ? mongodb(server.url, { requestTimeout: '30s' }) : BACKENDS[name](server.url);
     const imports = [
       LockModule.forRoot({ backend, callTimeout: '20s', wait: '1m', startTimeout: '1m' }),
       ...(name === 'redlock' ? [] : [LatchModule.forRoot()]),

@@ -46,12 +46,13 @@ describe('batches', () => {
 
   it('do not fail behind an atomic one that is too large for the server', async () => {
     const { queues } = await apps.start([], { queues: { queues: { q: { maxLength: 100 } } } });
-    const tooLarge = range(4).map(() => ({ data: 'x'.repeat(900_000) }));
+    const tooLarge = range(5).map(() => ({ data: 'x'.repeat(900_000) }));
     const push = refusePushes();
     const first = queues.pushAll('q', tooLarge).finally(() => push.mockRestore());
     const later = [queues.push('q', 1), queues.push('q', 'x'.repeat(900_000))];
     const results = await apps.finish(Promise.allSettled([first, ...later]));
     expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
+    await expect(first).rejects.toThrow("5 MB may exceed the server's limit");
   });
 
   it('share one deadline in an outage', async () => {

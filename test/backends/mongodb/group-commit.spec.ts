@@ -5,6 +5,7 @@ import { MongoClient } from 'mongodb';
 import { LockService } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { ManualClock } from 'nestjs-interlock/testing';
+import { LockStore } from '../../../lib/backends/mongodb/lock-store.js';
 import { isGrant, type Claim, type Grant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { batch, countBatches, grantedInBatch, outcomes, times } from '../../support/backends/batches.js';
 import { MongodbFixture } from '../../support/backends/mongodb-fixture.js';
@@ -12,6 +13,7 @@ import type { CommandFilter, FaultProxy } from '../../support/network/fault-prox
 import { isClaim, isRelease } from '../../support/network/mongodb-protocol.js';
 import { MongodbServer } from '../../support/servers/mongodb-server.js';
 import { until } from '../../support/until.js';
+import { open } from './connection/connections.js';
 
 let server: MongodbServer;
 let fixture: MongodbFixture;
@@ -235,6 +237,21 @@ describe('a MongoDB batch', () => {
     } finally {
       await locks.stop();
     }
+  });
+});
+
+describe('a sharded lock collection', () => {
+  it('gets no batches, and the count of its renewals is not trusted', async () => {
+    await using connection = await open(server.url, { changeStream: false, requestTimeout: '30s' });
+    const [kept, lost] = [await hold('kept'), await hold('lost')];
+    await other.evict(lost.claim.key);
+    const updateMany = connection.updateMany.bind(connection);
+    connection.updateMany = async (what, update) => (await updateMany(what, update)) + 1;
+    Object.defineProperty(connection, 'isSharded', { value: true });
+    const store = new LockStore(connection, fixture.clock, 0);
+
+    expect(await store.renew([kept.claim, lost.claim])).toEqual(['renewed', 'gone']);
+    expect(await store.tryBatch([{ type: 'release', grant: kept }])).toEqual(['skipped']);
   });
 });
 

@@ -72,7 +72,7 @@ describe('the clocks of routers', () => {
 });
 
 describe('a sharded collection', () => {
-  it('is reported, sends no batches, and renews no lease for its stale copy on another shard', async () => {
+  it('is reported, sends no batches, and notices a lost lease whose document has moved', async () => {
     const earlier = await start([first], 'spread');
     const grant = granted(await earlier.backend.claim(fixture.claim({ key: 'app:moved', ttlMs: 600_000 })));
     await shard('spread');

@@ -105,7 +105,7 @@ export class ClusterMonitor {
     const isSharded = await this.probe.isSharded(collection);
     if (isSharded && !this.isSharded(collection))
       this.warn(
-        `The MongoDB collection ${this.probe.database}.${collection} is sharded, which is unsupported: the count of a write can include stale copies of documents, and a read can be stale after a failover. Unshard it with sh.unshardCollection(), or recreate it while no instance runs.`,
+        `The MongoDB collection ${this.probe.database}.${collection} is sharded, which is unsupported: the count of a multi-document write cannot be trusted there, and a read can be stale after a failover. Unshard it with sh.unshardCollection(), or recreate it while no instance runs.`,
       );
     this.collections.set(collection, isSharded);
   }

@@ -107,7 +107,7 @@ export class MongodbConnection {
     return this.cluster?.isSharded(this.collection) === true;
   }
 
-  /** Returns the number of matched documents. If {@link isSharded}, it can include stale copies of moved ones. */
+  /** Returns the number of matched documents. If {@link isSharded}, it can be wrong while chunks move. */
   async updateMany(what: string, { query, update }: { query: object; update: object }): Promise<number> {
     const command = { update: this.collection, updates: [{ q: query, u: update, multi: true }] };
     return (await this.write<{ n: number }>(what, command)).n;
