@@ -36,9 +36,9 @@ export function namesIn(
 
 /** Returns the qualified, quoted name of a lock procedure. */
 export function procedureName(names: MysqlNames, procedure: string): string {
-  // Up to version 8, this one was optional and had its own version.
-  const version = procedure === 'batch' && names.version <= 8 ? 1 : names.version;
-  return namedIn(names, `${procedure}_v${version}`);
+  // Beside the older versions, this one is optional and has another name.
+  if (procedure === 'batch_uncontended' && names.version <= 8) return namedIn(names, 'batch_v1');
+  return namedIn(names, `${procedure}_v${names.version}`);
 }
 
 /** Returns the qualified, quoted name of a table or routine. */

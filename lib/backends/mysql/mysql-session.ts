@@ -7,14 +7,14 @@ import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, retrying, type RetryingCall } from '../shared/sql/sql-error.js';
 import { ConnectionGate, connectionLimitWarning } from '../shared/sql/connection-gate.js';
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
-import { FastPath } from '../shared/sql/fast-path.js';
+import type { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
 import { within } from '../../common/timeouts.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import type { ConnectionConfig } from '../shared/connection/connection-options.js';
 import { untestedDriver } from '../shared/connection/driver-version.js';
 import {
-  type SqlRoutine,
+  type ContendedRow,
   type SqlValue,
   describeRequest,
   isLockRequest,
@@ -28,19 +28,20 @@ import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {
   isReadOnly,
   defaultDecoding,
-  procedureReply,
   type CoreConnection,
   type MysqlConnection,
   type MysqlPool,
 } from './mysql-client.js';
-import { cannotPrepare, isConflict, refusalOf, cannotCall } from './mysql-error.js';
+import { isConflict, refusalOf } from './mysql-error.js';
 import { namedIn, namesIn, procedureName, VERSION, type MysqlNames } from './mysql-names.js';
 import { MysqlRequest, type MysqlStatement, type RequestContext } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { WakeupConnection } from './wakeup-connection.js';
+import { readPoll } from './poll-reply.js';
+import { ProcedureCaller, type Procedure } from './procedure-caller.js';
 import { cachedLoginWarning } from './public-key.js';
 import { evictHolder } from './eviction.js';
-import { fastPathSql, reserveSql } from './fast-path-sql.js';
+import { RowUpdates, type UpdateResult } from './row-updates.js';
 import { READS_COMMITTED, TRY_NAMED_LOCK, wakeSql } from './wakeup-sql.js';
 import { checkDatabase } from './start-check.js';
 import {
@@ -57,19 +58,7 @@ import { DeadConnections } from '../shared/sql/dead-connections.js';
 /** The normalized arguments of `mysql()`. */
 export type MysqlTarget = { readonly pool: MysqlPool } | ConnectionConfig;
 
-/** The result of an UPDATE. */
-interface UpdateResult {
-  /** Rows that matched, whether they were changed or not. */
-  readonly affectedRows: number;
-  /** The argument of `LAST_INSERT_ID(…)`: the fencing token. */
-  readonly insertId: number | string;
-}
-
-type Routine = SqlRoutine | 'batch' | 'enter' | 'leave' | 'rejoin' | 'renew_guarded';
-
 const START_LIMIT_MS = 15_000;
-/** How often to check whether a migration has added the batch procedure. */
-const BATCH_RETRY_MS = 60_000;
 const CLOSE_LIMIT_MS = 1_000;
 /** Runs once per owned connection, for the fast path. On other connections, the procedures apply these themselves. */
 const SET_UP = [
@@ -93,13 +82,9 @@ export class MysqlSession implements SqlSession {
   private readonly core: CorePool;
   private readonly requestContext: RequestContext;
   private names: MysqlNames;
-  private calls: Partial<Record<Routine, string>> = {};
-  private prepares = true;
+  private readonly procedures: ProcedureCaller;
+  private readonly updates: RowUpdates;
   private readonly withRetries: RetryingCall;
-  /** The last released key had waiters, so the next one probably does too. */
-  private expectsWaiters = false;
-  /** Set once the batch procedure has been found unavailable. */
-  private batchRetryAtMs: number | undefined;
 
   private constructor(
     private readonly pool: MysqlPool,
@@ -112,10 +97,15 @@ export class MysqlSession implements SqlSession {
     this.names = settings.names;
     const options = optionsOf(this.core);
     const { host = 'localhost', port = 3306, socketPath, resetOnRelease = false } = options;
+    this.address = socketPath || `${host}:${port}`;
+    this.server = `MySQL at ${this.address}`;
+    const query = (statement: MysqlStatement): Promise<unknown> => this.query(statement);
+    this.procedures = new ProcedureCaller(this.names, query, context, this.server);
+    this.updates = new RowUpdates(query, this.procedures);
     const reading = defaultDecoding(options);
     const keepsSessionState = connect !== undefined && !resetOnRelease;
     if (keepsSessionState) {
-      this.fastPath = this.createFastPath();
+      this.fastPath = this.updates.createFastPath(context.clock, this.names);
       this.wakeups = new WakeupConnection(
         context.clock,
         () => `CALL ${procedureName(this.names, 'sleep')}(?, ?)`,
@@ -131,8 +121,6 @@ export class MysqlSession implements SqlSession {
       stallLimitMs(context),
     );
     this.requestContext = { gate: this.createGate(), clock: context.clock, dead, reading, setUp };
-    this.address = socketPath || `${host}:${port}`;
-    this.server = `MySQL at ${this.address}`;
     this.withRetries = retrying(this.server, isConflict, refusalOf);
     this.hints = new NotificationRouter(context);
   }
@@ -153,7 +141,8 @@ export class MysqlSession implements SqlSession {
     if (isOldDriver(this.core)) reportWarning(this.context, untestedDriver('mysql2', '3.9'));
     try {
       await this.checkSchema(this.settings.create);
-      if (this.names.version < VERSION) reportWarning(this.context, previousRoutinesWarning(this.server));
+      if (this.names.version < VERSION)
+        reportWarning(this.context, previousRoutinesWarning(this.server, this.link));
     } catch (error) {
       await this.close();
       if (error instanceof BackendError) throw error;
@@ -193,15 +182,22 @@ export class MysqlSession implements SqlSession {
     return this.withRetries(describeRequest(request), () => {
       const { verb } = request;
       if (verb === 'list' || verb === 'inspect') return this.list(verb, parametersOf(request));
-      if (verb === 'batch') return this.batch(request);
+      if (verb === 'batch')
+        return this.procedures.callBatch('batch_uncontended', parametersOf(request)).then((reply) => [reply]);
+      if (verb === 'turn') return this.poll(request.claims, parametersOf(request));
       if (verb === 'keys') return this.keys(parametersOf(request));
-      if (verb === 'reserve') return this.reserve(request.claim, request.count);
-      if (!this.fastPath || !isLockRequest(request)) return this.call(verb, zipArrays(parametersOf(request)));
+      if (verb === 'reserve') return this.updates.reserve(this.names, request.claim, request.count);
+      if (!this.fastPath || !isLockRequest(request)) return this.call(verb, parametersOf(request));
       return this.fastPath.execute(request, () => {
         if (verb === 'pass') this.wakeups?.expect(request.claim.key);
         return this.call(this.routineOf(request), parametersOf(request));
       });
     });
+  }
+
+  get contendedBatch(): SqlSession['contendedBatch'] {
+    const isAvailable = this.names.version >= 9 && this.procedures.isAvailable('batch');
+    return isAvailable ? this.applyContended : undefined;
   }
 
   async renewGuarded({ key, owner, ttlMs }: Claim, waitS: number): Promise<string> {
@@ -239,50 +235,41 @@ export class MysqlSession implements SqlSession {
     await closePool(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
   }
 
-  /** Never prepared: ProxySQL drops the result of a prepared CALL. */
-  private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
-    const sql = (this.calls[verb] ??=
-      `CALL ${procedureName(this.names, verb)}(${values.map(placeholderOf).join(', ')})`);
-    return [procedureReply(await this.query({ sql, values })) ?? ''];
+  private async call(procedure: Procedure, parameters: readonly SqlValue[]): Promise<readonly string[]> {
+    return [await this.procedures.call(procedure, parameters)];
   }
 
-  /** Applies no entry if the optional procedure is unavailable. */
-  private async batch(request: SqlRequest): Promise<readonly string[]> {
-    if (this.clock.now() < (this.batchRetryAtMs ?? -Infinity)) return [];
-    try {
-      return await this.call('batch', zipArrays(parametersOf(request)));
-    } catch (error) {
-      if (!cannotCall(error)) throw error;
-      if (this.batchRetryAtMs === undefined)
-        this.context.warn?.(
-          new BackendError(
-            `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. Run the migration, and grant EXECUTE on ${procedureName(this.names, 'batch')}.`,
-            'denied',
-          ),
-        );
-      this.batchRetryAtMs = this.clock.now() + BATCH_RETRY_MS;
-      return [];
-    }
+  private readonly applyContended = async (
+    rows: readonly ContendedRow[],
+    lockDelayMs: number,
+  ): Promise<readonly string[]> => {
+    const columns = [
+      ...(['key', 'owner', 'ttlMs'] as const).map((name) => rows.map((row) => row[name])),
+      rows.map(({ queue }) => Number(queue)),
+      rows.map(({ channel }) => channel),
+    ];
+    // Waking a waiter can set a session variable, which a user-supplied pool must not get.
+    const wakes = this.wakeups !== undefined;
+    const reply = await this.withRetries(describeRequest({ verb: 'batch', rows, lockDelayMs }), () =>
+      this.procedures.callBatch('batch', [...columns, lockDelayMs, wakes]),
+    );
+    const replies = reply.split('\n');
+    for (const [nth, { key }] of rows.entries())
+      if (replies[nth]?.startsWith('b')) this.fastPath?.markContended(key);
+    return replies;
+  };
+
+  /** Only an owned pool reads at the isolation level that makes a handoff found by a poll reliable. */
+  private async poll(claims: readonly Claim[], parameters: readonly SqlValue[]): Promise<readonly string[]> {
+    const { positions, handoffs } = readPoll(await this.procedures.call('turn', parameters), claims);
+    for (const holder of handoffs) this.wakeups?.listener?.deliverHandoff(holder);
+    return [positions];
   }
 
   /** Selects the procedure that is likely to be fastest for the request. */
-  private routineOf({ verb, claim }: LockRequest): Routine {
+  private routineOf({ verb, claim }: LockRequest): Procedure {
     if (verb === 'pass') return 'rejoin';
     return verb === 'claim' && this.fastPath?.isQueued(claim) ? 'enter' : verb;
-  }
-
-  /** Releases on the fast path and wakes the first waiter, which falls back to polling if that fails. */
-  private async releaseFast(sql: string, key: string, values: unknown[]): Promise<string | undefined> {
-    const inOneCall = this.expectsWaiters;
-    const crowded = inOneCall ? (await this.call('leave', values))[0] : await this.tryUpdate(sql, values);
-    this.expectsWaiters = crowded === '1';
-    if (crowded !== '1') return crowded || undefined;
-    this.fastPath?.markContended(key);
-    if (!inOneCall)
-      this.query({ sql: `CALL ${procedureName(this.names, 'wake')}(?)`, values: [key] }).catch(
-        () => undefined,
-      );
-    return crowded;
   }
 
   private createGate(): ConnectionGate<CoreConnection> {
@@ -294,37 +281,6 @@ export class MysqlSession implements SqlSession {
       isAtLimit: (reason) => refusalOf(reason) === 'connections',
       onLimited: () => reportWarning(this.context, connectionLimitWarning(this.server)),
     });
-  }
-
-  private createFastPath(): FastPath {
-    const texts = fastPathSql(this.settings.names);
-    return new FastPath(this.clock, {
-      // For a held key, the procedure answers a non-waiting claim in one round trip and without locking.
-      allowsTry: false,
-      maxHoldMs: Infinity,
-      releasesContended: true,
-      send: ({ verb, claim }, values) =>
-        verb === 'release'
-          ? this.releaseFast(texts.release, claim.key, values)
-          : this.tryUpdate(texts[verb], verb === 'claim' ? [...values, claim.key] : values),
-    });
-  }
-
-  private async tryUpdate(sql: string, values: unknown[]): Promise<string | undefined> {
-    try {
-      const query = { sql, values, prepared: this.prepares };
-      const { affectedRows, insertId } = (await this.query(query)) as UpdateResult;
-      if (affectedRows === 1) return String(insertId);
-    } catch (error) {
-      if (!this.prepares || !cannotPrepare(error)) throw error;
-      this.prepares = false;
-    }
-    return undefined;
-  }
-
-  private async reserve({ key, owner }: Claim, count: number): Promise<readonly string[]> {
-    const first = await this.tryUpdate(reserveSql(this.names), [count, key, owner]);
-    return first === undefined ? [] : [first];
   }
 
   private async list(verb: 'list' | 'inspect', page: readonly SqlValue[]): Promise<readonly string[]> {
@@ -351,12 +307,10 @@ export class MysqlSession implements SqlSession {
         connection.query({ ...given, ...this.requestContext.reading });
       const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
       const { schema, version } = await within(this.clock, START_LIMIT_MS, check);
-      // The check may have recreated the batch procedure.
-      this.batchRetryAtMs &&= -Infinity;
       // Other users of a shared connection may change its default database.
       this.database = schema;
       this.names = namesIn(this.connect ? this.names.schema : schema, this.names.name, version);
-      this.calls = {};
+      this.procedures.use(this.names);
       const warning = await within(this.clock, START_LIMIT_MS, cachedLoginWarning(this.core, query));
       if (warning) reportWarning(this.context, warning);
       connection.release();
@@ -374,18 +328,4 @@ function firstColumn(result: unknown, isCall: boolean): readonly string[] {
   return Array.isArray(rows)
     ? (rows as [string][]).map(([first]) => first)
     : [String((rows as UpdateResult).affectedRows)];
-}
-
-/** JSON is sent as hex, because mysql2's `\"` escape has another meaning under NO_BACKSLASH_ESCAPES. */
-function placeholderOf(value: unknown): string {
-  return value instanceof Buffer ? 'CONVERT(? USING utf8mb4)' : '?';
-}
-
-/** Zips the leading array arguments into one JSON document of rows; other arguments are unchanged. */
-function zipArrays(given: readonly SqlValue[]): unknown[] {
-  const lists = given.filter((value) => typeof value === 'object');
-  const [first] = lists;
-  if (!first) return [...given];
-  const rows = first.map((_, nth) => lists.map((list) => list[nth]));
-  return [Buffer.from(JSON.stringify(rows)), ...given.slice(lists.length)];
 }

@@ -213,7 +213,7 @@ describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
     await admin.query('SELECT 1 FROM interlock_lock WHERE `key` = ? FOR UPDATE', [KEY]);
     const next = trial.claimOf('bob');
     const passing = Promise.all([bob.release(held, 0, true), bob.claim(next)]);
-    await blocked('UPDATE `interlock_lock` SET released');
+    await blocked('UPDATE `interlock_lock`%SET released');
     await admin.query('DELETE FROM interlock_waiter WHERE owner = ?', [recipient.owner]);
     await admin.query('COMMIT');
     await passing;

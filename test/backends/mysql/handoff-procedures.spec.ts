@@ -80,6 +80,47 @@ describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ sta
     },
   );
 
+  it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
+    'batch_v9 claims a key that is %s as claim_v9 does, or leaves an unusual case unchanged',
+    async (lock) => {
+      for (const waiters of QUEUES)
+        for (const [gone, queue] of [
+          ['', 1],
+          ['', 0],
+          ['late', 1],
+          ['me', 1],
+        ] as const) {
+          // An abandoned owner has neither a queue entry nor a grant.
+          if (gone === 'me' && (/me/i.test(waiters.join()) || lock === 'handed to the claimant')) continue;
+          const setsOf = async (call: string) => (await outcomeOf(call, lock, waiters, gone)).sets;
+          const entry = `JSON_ARRAY(JSON_ARRAY(@key, 'me', 2000, ${queue}, ''))`;
+          const [reply, ...rows] = await setsOf(`batch_v9(${entry}, 300, 1)`);
+          const isUnusual = gone === 'me' || lock === 'shared' || /[A-Z]/.test(waiters.join());
+          // An empty batch shows the rows unchanged.
+          const expected =
+            isUnusual && reply?.[0]?.['reply'] === '-'
+              ? [reply, ...(await setsOf(`batch_v9('[]', 0, 1)`)).slice(1)]
+              : await setsOf(`claim_v9(@key, 'me', 'e', 1, 1, 2000, 300, ${queue}, '')`);
+          expect([waiters, gone, queue, reply, ...rows]).toEqual([waiters, gone, queue, ...expected]);
+        }
+    },
+  );
+
+  it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
+    'batch_v9 releases a key that is %s as leave_v9 does, or leaves it unchanged',
+    async (lock) => {
+      for (const waiters of [[], ['z', 'a'], ['A', 'z']]) {
+        const setsOf = async (call: string) => (await outcomeOf(call, lock, waiters, '')).sets;
+        const applies = lock === 'held' && !waiters.includes('A');
+        const [, ...rows] = await setsOf(`leave_v9(@key, '${applies ? 'holder' : 'nobody'}')`);
+        expect(await setsOf(`batch_v9(JSON_ARRAY(JSON_ARRAY(@key, 'holder', 0, 0, '')), 0, 1)`)).toEqual([
+          [{ reply: applies ? '1' : '-' }],
+          ...rows,
+        ]);
+      }
+    },
+  );
+
   describe.each([
     ['enter_v9(', 'claim_v9('],
     ["rejoin_v9('holder', ", "pass_v9('holder', "],

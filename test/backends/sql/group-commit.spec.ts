@@ -495,7 +495,7 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     const log = ({ message }: Error): void => void warnings.push(message);
     await old.start({ clock, identity: 'old', doubt: () => undefined, report: log, warn: log });
     const locks = await service(mysql(fixture.server.url, { create: false, connectionLimit: 2 }));
-    await fixture.server.query('DROP PROCEDURE interlock_batch_v9');
+    await fixture.server.query('DROP PROCEDURE interlock_batch_uncontended_v9');
     for (; offsetMs < 120_000; offsetMs += 60_000)
       expect(await batch(old, [claim('a')])).toEqual(['skipped']);
     expect(warnings).toEqual([expect.stringContaining('Run the migration')]);

@@ -257,9 +257,9 @@ export const MUTANTS: readonly Mutant[] = [
         replace: '',
       },
       {
-        file: 'backends/mysql/routines/definitions.ts',
-        find: 'l.crowded = 0 AND IF(${ttlMs} > 0, l.closed_until <= v_now,',
-        replace: 'IF(${ttlMs} > 0, l.closed_until <= v_now, l.crowded = 0 AND',
+        file: 'backends/mysql/routines/scripts.generated.ts',
+        find: 'IF v_is_unusual OR NOT v_are_alive THEN',
+        replace: 'IF NOT v_are_alive THEN',
       },
     ],
   },

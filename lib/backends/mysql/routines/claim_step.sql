@@ -32,11 +32,7 @@ step: BEGIN
 
   -- A claim that does not wait is refused without the row lock, which the holder's guarded transaction may have.
   IF NOT p_queue THEN
-    SELECT CONCAT('b ', (l.closed_until - {{now}}) / 1000, ' ', (
-             SELECT COUNT(*) FROM {{waiters}} AS w WHERE w.`key` = p_key AND w.seen_at > {{now}} - {{waiter_ttl}}
-           ), ' ', l.owner)
-      INTO p_reply FROM {{locks}} AS l
-     WHERE l.`key` = p_key AND l.owner <> p_owner AND l.lingers = 0 AND l.lease_until > {{now}};
+    CALL {{refuse_step}}(p_key, p_owner, p_reply);
     IF p_reply IS NOT NULL THEN
       LEAVE step;
     END IF;

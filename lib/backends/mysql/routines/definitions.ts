@@ -34,7 +34,7 @@ const MACROS: SqlMacros = {
   /** The assignments that renew a lease and keep its lock delay. */
   extend_lease: (now, ttlMs) =>
     `closed_until = ${now} + ${ttlMs} * 1000 + (closed_until - lease_until), lease_until = ${now} + ${ttlMs} * 1000`,
-  /** Whether an entry of `batch` can be applied to the lock row `l`. */
+  /** Whether an entry of `batch_uncontended` can be applied to the lock row `l`. */
   batch_applies: (owner, ttlMs) =>
     `l.crowded = 0 AND IF(${ttlMs} > 0, l.closed_until <= v_now, l.owner = ${owner} AND l.lingers = 0 AND l.lease_until > v_now)`,
   /** The nth word of a string, from 1. */

@@ -32,7 +32,7 @@ BEGIN
   IF v_waiters THEN
     DELETE FROM {{waiters}} WHERE `key` = p_key AND owner = p_owner;
     IF v_waiters = 1 THEN
-      UPDATE {{locks}} SET crowded = EXISTS (SELECT 1 FROM {{tombstones}} AS g WHERE g.`key` = p_key AND g.until > v_now)
+      UPDATE {{locks}} SET crowded = {{has_tombstones}}
        WHERE `key` = p_key;
     END IF;
   END IF;

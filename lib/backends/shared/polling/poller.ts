@@ -6,7 +6,7 @@ import { setImmediate } from '../../../common/native-scheduling.js';
 import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from './wakeup-source.js';
 
-/** The reply must fit into GROUP_CONCAT's 4,096 characters. Further waiters go in the next poll. */
+/** The reply of the older MySQL procedures must fit into 4,096 characters. Further waiters go in the next poll. */
 const MAX_ENTRIES = 1_000;
 /** Queues due within this time join the current poll. */
 const SOON_MS = 2;
@@ -58,7 +58,7 @@ export class Poller implements PollerState, WakeupListener {
     const [queue, another] = this.queues.values();
     const [entry, second] = queue?.candidates() ?? [];
     const isAlone = queue && entry && !another && !second;
-    if (holder) this.deliverHandoff(holder, nowMs);
+    if (holder) this.deliverHandoff(holder);
     if (isAlone) return applyPosition(entry, queue, 1, nowMs);
     // Before polling, so that a release that the poll misses still wakes this process.
     this.resume();
@@ -111,11 +111,10 @@ export class Poller implements PollerState, WakeupListener {
     this.timer?.clear();
   }
 
-  /** Ignores holders in other processes. */
-  private deliverHandoff({ key, owner, fence }: CurrentHolder, nowMs: number): void {
+  deliverHandoff({ key, owner, fence }: CurrentHolder): void {
     const queue = this.queues.get(key);
     const successor = queue?.find(owner);
-    if (queue && successor) applyPosition(successor, queue, 1, nowMs, { fence });
+    if (queue && successor) applyPosition(successor, queue, 1, this.server.clock.now(), { fence });
   }
 
   private readonly resume = (): boolean => this.server.wakeups?.resume() === true;

@@ -1,7 +1,7 @@
 /** The contract between the poller and a connection that other processes interrupt to wake this one. */
 import type { Claim } from '../../../spi/lock-backend.js';
 
-/** A key's exclusive holder at the time of a wake-up. */
+/** A key's exclusive holder at the time of a wake-up or poll. */
 export interface CurrentHolder {
   readonly key: string;
   readonly owner: string;
@@ -13,6 +13,8 @@ export interface WakeupListener {
   readonly size: number;
   /** One of the awaited keys may be available. Wake-ups pause until {@link WakeupSource.resume}. */
   wake(holding?: CurrentHolder): void;
+  /** Passes the lock to its waiter, if that is in this process. The handoff must be durable. */
+  deliverHandoff(holder: CurrentHolder): void;
 }
 
 /** A dedicated session that blocks on the server until another process interrupts it. Best effort. */

@@ -1,0 +1,78 @@
+/** Runs the single UPDATE statements of fast-path-sql.ts. */
+import type { Clock } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
+import { FastPath } from '../shared/sql/fast-path.js';
+import type { SqlValue } from '../shared/sql/sql-request.js';
+import { fastPathSql, reserveSql } from './fast-path-sql.js';
+import { cannotPrepare } from './mysql-error.js';
+import type { MysqlNames } from './mysql-names.js';
+import type { MysqlStatement } from './mysql-request.js';
+import type { ProcedureCaller } from './procedure-caller.js';
+
+/** The result of an UPDATE. */
+export interface UpdateResult {
+  /** Rows that matched, whether they were changed or not. */
+  readonly affectedRows: number;
+  /** The argument of `LAST_INSERT_ID(…)`: the fencing token. */
+  readonly insertId: number | string;
+}
+
+export class RowUpdates {
+  private prepares = true;
+  /** The last released key had waiters, so the next one probably does too. */
+  private expectsWaiters = false;
+
+  constructor(
+    private readonly query: (statement: MysqlStatement) => Promise<unknown>,
+    private readonly procedures: ProcedureCaller,
+  ) {}
+
+  createFastPath(clock: Clock, names: MysqlNames): FastPath {
+    const texts = fastPathSql(names);
+    const fastPath: FastPath = new FastPath(clock, {
+      // For a held key, the procedure answers a non-waiting claim in one round trip and without locking.
+      allowsTry: false,
+      maxHoldMs: Infinity,
+      releasesContended: true,
+      send: ({ verb, claim }, values) =>
+        verb === 'release'
+          ? this.release(fastPath, texts.release, claim.key, values)
+          : this.tryUpdate(texts[verb], verb === 'claim' ? [...values, claim.key] : values),
+    });
+    return fastPath;
+  }
+
+  /** Returns the first of the fencing tokens, or nothing if the lease is gone. */
+  async reserve(names: MysqlNames, { key, owner }: Claim, count: number): Promise<readonly string[]> {
+    const first = await this.tryUpdate(reserveSql(names), [count, key, owner]);
+    return first === undefined ? [] : [first];
+  }
+
+  /** Also wakes the first waiter, which falls back to polling if that fails. */
+  private async release(
+    fastPath: FastPath,
+    sql: string,
+    key: string,
+    values: SqlValue[],
+  ): Promise<string | undefined> {
+    const inOneCall = this.expectsWaiters;
+    const reply = await (inOneCall ? this.procedures.call('leave', values) : this.tryUpdate(sql, values));
+    this.expectsWaiters = reply === '1';
+    if (reply !== '1') return reply || undefined;
+    fastPath.markContended(key);
+    if (!inOneCall) this.procedures.call('wake', [key]).catch(() => undefined);
+    return reply;
+  }
+
+  private async tryUpdate(sql: string, values: unknown[]): Promise<string | undefined> {
+    try {
+      const query = { sql, values, prepared: this.prepares };
+      const { affectedRows, insertId } = (await this.query(query)) as UpdateResult;
+      if (affectedRows === 1) return String(insertId);
+    } catch (error) {
+      if (!this.prepares || !cannotPrepare(error)) throw error;
+      this.prepares = false;
+    }
+    return undefined;
+  }
+}
