@@ -127,8 +127,8 @@ function track(connection: Connection, end: string, work: () => Promise<unknown>
 /** As if the process died right after each commit. */
 function neverRelayOwnCommits(): void {
   jest
-    .spyOn(OutboxWriter.prototype as unknown as { poll(): Promise<number> }, 'poll')
-    .mockResolvedValue(Infinity);
+    .spyOn(OutboxWriter.prototype as unknown as { apply(): Promise<boolean> }, 'apply')
+    .mockResolvedValue(false);
 }
 
 const states = async (jobs: JobService): Promise<string[]> =>

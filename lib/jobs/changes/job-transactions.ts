@@ -92,7 +92,7 @@ export class JobTransactions {
     calls.tail = placed;
     joined.tracked?.onOutcome(async (outcome) => {
       const result = outcome === 'rolled-back' ? undefined : await placed;
-      if (result?.isInOutbox) this.outbox.onCommit();
+      if (result?.isInOutbox) await this.outbox.onCommit();
       else if (result) await this.finish(result.change, outcome);
     });
     await placing;

@@ -1,6 +1,7 @@
 /** Writes changes to the outbox in users' transactions, and has them applied soon after the commit. */
 import { errorMessage, LockError } from '../../common/errors.js';
 import { PollLoop } from '../../common/poll-loop.js';
+import { settledWithin } from '../../common/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { SqlStep } from '../../spi/server-link.js';
 import { isOnDatabaseOf } from '../../sql/transactions/database-probe.js';
@@ -63,9 +64,14 @@ export class OutboxWriter {
     return true;
   }
 
-  /** Call when a tracked transaction with an insert may have committed. */
-  onCommit(): void {
-    void this.loop.wake();
+  /**
+   * Call when a tracked transaction with an insert may have committed. Waits up to `callTimeout` until the workers are
+   * notified, because the process may exit next. Never rejects.
+   */
+  async onCommit(): Promise<void> {
+    const { clock, server } = this.context;
+    const applying = outsideOfRuns(() => this.apply());
+    await settledWithin(clock, server.settings.callTimeoutMs, applying);
   }
 
   /** Applies what has been committed, so that a process can exit after its commit. */
@@ -95,19 +101,24 @@ export class OutboxWriter {
     }
   }
 
-  /** Returns the delay until the next poll. */
-  private async poll(): Promise<number> {
-    const { clock, log } = this.context;
+  /** Logs a failure, and returns whether it succeeded. */
+  private async apply(): Promise<boolean> {
     try {
-      await (await this.loadJobs()).client.applyCommitted();
+      await (await this.loadJobs()).applyCommitted();
+      return true;
     } catch (error) {
-      log.warn(
+      this.context.log.warn(
         `A committed change to a stored job is delayed until the next read: ${errorMessage(error)}`,
         error,
       );
-      return Infinity;
+      return false;
     }
-    const elapsedMs = clock.now() - this.watchedSinceMs;
+  }
+
+  /** Returns the delay until the next poll. */
+  private async poll(): Promise<number> {
+    if (!(await this.apply())) return Infinity;
+    const elapsedMs = this.context.clock.now() - this.watchedSinceMs;
     return elapsedMs > WATCH.maxMs ? Infinity : Math.max(WATCH.minIntervalMs, WATCH.share * elapsedMs);
   }
 }

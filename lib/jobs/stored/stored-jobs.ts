@@ -76,6 +76,9 @@ export class StoredJobs {
     },
   });
 
+  /** The unsent wake-ups for changes from the outbox. Readers do not wait for them. */
+  private readonly relayedWakeUps = new Set<Promise<unknown>>();
+
   /** @param onDue wakes the local worker of a handler */
   constructor(
     access: ServerAccess,
@@ -83,7 +86,16 @@ export class StoredJobs {
     private readonly times: CronTicks,
     private readonly onDue: (handler: string) => void = () => undefined,
   ) {
-    this.client = new ScheduleClient(access, times, (row, nowMs) => void this.wake(row, nowMs));
+    this.client = new ScheduleClient(access, times, (row, nowMs) => {
+      const waking: Promise<unknown> = this.wake(row, nowMs).then(() => this.relayedWakeUps.delete(waking));
+      this.relayedWakeUps.add(waking);
+    });
+  }
+
+  /** Applies the committed changes in the outbox, and wakes the workers of their jobs. */
+  async applyCommitted(): Promise<void> {
+    await this.client.applyCommitted();
+    await Promise.all(this.relayedWakeUps);
   }
 
   /** Lets all processes know that there are stored jobs to look for. */
