@@ -5,7 +5,8 @@
  */
 
 export { QueueModule, type QueueModuleOptions } from './queue.module.js';
-export { QueueService, type PopOptions, type RedriveOptions, type TakeOptions } from './queue.service.js';
+export { QueueService, type RedriveOptions } from './queue.service.js';
+export type { PopOptions, TakeOptions } from './receive-options.js';
 export { queueServiceToken } from './queue.tokens.js';
 export { Consumes, type ConsumesOptions } from './consumes.decorator.js';
 export type { DeadLetter, DeadLetterPage, ListDeadOptions } from './dead-letter-list.js';

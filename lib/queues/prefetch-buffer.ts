@@ -1,8 +1,9 @@
 /** Holds the messages that a `@Consumes` method has received ahead of its handlers. */
 import { setImmediate } from '../common/native-scheduling.js';
 import type { Message } from './message.js';
-import type { PrefetchTarget, TimedDelivery } from './queue-receiver.js';
-import type { QueueHandle } from './queue-runtime.js';
+import type { TimedDelivery } from './pending-receive.js';
+import type { PrefetchTarget } from './queue-receiver.js';
+import type { PrefetchedMessage, QueueHandle } from './queue-runtime.js';
 
 /** No further messages are requested while the waiting payloads have this many characters. */
 const MAX_SIZE = 8_000_000;
@@ -15,7 +16,7 @@ export class PrefetchBuffer implements PrefetchTarget {
    * request that refills it is sent.
    */
   nextTurn: Promise<void> | undefined;
-  private readonly waiting: { readonly message: Message; readonly size: number }[] = [];
+  private readonly waiting: PrefetchedMessage[] = [];
   private size = 0;
   private takenInTurn = 0;
   private handle: QueueHandle | undefined;
@@ -46,9 +47,8 @@ export class PrefetchBuffer implements PrefetchTarget {
     if (!handle || deliveries.length === 0) return;
     for (const received of deliveries)
       try {
-        const size = received.delivery.data.length;
-        this.waiting.push({ message: handle.messageOf(received, this.visibilityMs, true), size });
-        this.size += size;
+        this.waiting.push(handle.prefetch(received, this.visibilityMs));
+        this.size += received.delivery.data.length;
       } catch (error) {
         this.onUnreadable(error);
       }
@@ -56,19 +56,21 @@ export class PrefetchBuffer implements PrefetchTarget {
   }
 
   shift(): Message | undefined {
-    const first = this.waiting.shift();
-    if (!first) return undefined;
-    this.size -= first.size;
-    if (++this.takenInTurn >= this.capacity / 2) this.endTurn();
-    return first.message;
+    for (let first = this.waiting.shift(); first; first = this.waiting.shift()) {
+      this.size -= first.received.delivery.data.length;
+      if (++this.takenInTurn >= this.capacity / 2) this.endTurn();
+      const message = this.handle?.start(first);
+      if (message) return message;
+    }
+    return undefined;
   }
 
   /** Stops prefetching, and returns the waiting messages to their queue without counting their deliveries. */
   release(): void {
     this.handle?.receiver.prefetchTargets.delete(this);
+    for (const prefetched of this.waiting.splice(0)) this.handle?.requeue(prefetched);
     this.handle = undefined;
     this.size = 0;
-    for (const { message } of this.waiting.splice(0)) message.requeue();
   }
 
   private endTurn(): void {

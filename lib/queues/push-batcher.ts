@@ -44,10 +44,7 @@ export class PushBatcher {
     name: string,
   ) {
     this.sender = new RequestSender(context, name);
-    this.commits = new CommitWatcher(
-      context,
-      async () => (await store.announceCommits?.(queue.name)) === true,
-    );
+    this.commits = new CommitWatcher(context, store, queue.name);
   }
 
   /**
@@ -69,7 +66,7 @@ export class PushBatcher {
         `Could not push to the queue ${queue.name} in a transaction: its backend is not PostgreSQL or MySQL. Store the queues in the database of the transaction, or push after the commit.`,
       );
     await store.pushInTransaction(transaction, queue, messages);
-    this.commits.watch();
+    await this.commits.watch();
     return messages.map(({ id }) => ({ id, duplicate: false }));
   }
 

@@ -1,15 +1,16 @@
 /** Receives and settles the messages of one queue. */
 import { nextTick } from '../common/native-scheduling.js';
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import { LinkedList, type Link } from '../common/linked-list.js';
+import { LinkedList } from '../common/linked-list.js';
 import type { Failure, Outcome } from '../core/outcome.js';
 import type { Timer } from '../common/clock.js';
 import type { IdlePoller } from './idle-poller.js';
+import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';
 import { unavailable } from './push-batcher.js';
 import type { QueueReporter } from './queue-reporter.js';
 import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';
 import type { Delivery, Settlement, QueueStore, ReceiveRequest, ReceiveResponse } from './queue-store.js';
 import { RequestSender, type QueueContext } from './request-sender.js';
+import { MAX_RETRY_MS, SettlementQueue } from './settlement-queue.js';
 import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
 
 /** The polling interval, in case a notification is lost. */
@@ -17,27 +18,8 @@ const POLL_MS = 5_000;
 /** The same for a queue that the {@link IdlePoller} watches; such a receive only deletes expired dead letters. */
 const IDLE_POLL_MS = 60_000;
 const RETRY_DELAY_MS = 250;
-/** Limits of one request, because a script blocks the server. A store may allow more, but only of bulk settlements. */
-const DEFAULT_MAX_SETTLEMENTS = 200;
+/** The limit of one request, because a script blocks the server. A store may allow more. */
 const DEFAULT_MAX_MESSAGES = 100;
-/** Bounded, because a settlement that the server always refuses would fail every receive sent with it. */
-const MAX_RETRY_MS = 300_000;
-
-export interface ReceiveOptions {
-  readonly max: number;
-  readonly visibilityMs: number;
-  /** `Infinity`: until `signal` aborts. */
-  readonly waitMs: number;
-  readonly signal: AbortSignal | undefined;
-  /** Whether the visibility timeout is renewed, so that part of it may have elapsed on arrival. */
-  readonly renew: boolean;
-}
-
-/** A delivery and the send time of its request, from which the visibility timeout is counted locally. */
-export interface TimedDelivery {
-  readonly delivery: Delivery;
-  readonly sentAtMs: number;
-}
 
 /** Takes messages beyond those that pending receives ask for. It causes no request of its own. */
 export interface PrefetchTarget {
@@ -47,63 +29,9 @@ export interface PrefetchTarget {
   add(deliveries: readonly TimedDelivery[]): void;
 }
 
-interface PendingSettlement {
-  readonly settlement: Settlement;
-  /** Whether to resend it after a failed request, because it has no caller that could. */
-  readonly isRetried: boolean;
-  /** Whether a store can apply it together with others: it acknowledges a message without a key. */
-  readonly isBulk: boolean;
-  firstFailureMs?: number;
-  settle(outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void;
-}
-
 interface UnconfirmedRequest {
   readonly request: ReceiveRequest;
   readonly sentAtMs: number;
-}
-
-class PendingReceive implements Link<PendingReceive> {
-  before: PendingReceive | undefined;
-  after: PendingReceive | undefined;
-  /** The last polling round that included it. */
-  round = 0;
-  /** Whether the server has reported the queue as empty. */
-  sawEmptyQueue = false;
-  /** Whether the next response ends the wait, even if it is empty. */
-  isLastPoll: boolean;
-  timer: Timer | undefined;
-  private readonly onAbort = (): void =>
-    this.end(() => {
-      this.reject(this.options.signal?.reason);
-      this.onCancel();
-    });
-
-  constructor(
-    readonly options: ReceiveOptions,
-    private readonly list: LinkedList<PendingReceive>,
-    private readonly resolve: (deliveries: readonly TimedDelivery[]) => void,
-    readonly reject: (reason: unknown) => void,
-    private readonly onCancel: () => void,
-  ) {
-    this.isLastPoll = options.waitMs === 0;
-    list.add(this);
-    if (options.signal) onceAborted(options.signal, this.onAbort);
-  }
-
-  complete(deliveries: readonly TimedDelivery[]): void {
-    this.end(() => this.resolve(deliveries));
-  }
-
-  fail(error: Error): void {
-    this.end(() => this.reject(error));
-  }
-
-  private end(settle: () => void): void {
-    if (!this.list.delete(this)) return;
-    this.timer?.clear();
-    if (this.options.signal) forgetAbort(this.options.signal, this.onAbort);
-    settle();
-  }
 }
 
 /**
@@ -113,11 +41,7 @@ class PendingReceive implements Link<PendingReceive> {
 export class QueueReceiver {
   readonly prefetchTargets = new Set<PrefetchTarget>();
   private readonly sender: RequestSender;
-  private settlements: PendingSettlement[] = [];
-  /** Failed settlements. They precede the next receive, which would otherwise redeliver their messages. */
-  private readonly retries: PendingSettlement[] = [];
-  /** The number of settlements in the request in flight. */
-  private settling = 0;
+  private readonly settlements: SettlementQueue;
   private readonly flushListeners: (() => void)[] = [];
   private readonly receives = new LinkedList<PendingReceive>();
   private isBusy = false;
@@ -141,6 +65,7 @@ export class QueueReceiver {
     private readonly poller: IdlePoller,
   ) {
     this.sender = new RequestSender(context, name);
+    this.settlements = new SettlementQueue(context);
   }
 
   /**
@@ -169,12 +94,7 @@ export class QueueReceiver {
         if (applied !== undefined) resolve(applied);
         else reject(unavailable(`${settlement.action} a message of the queue ${this.queue.name}`, outcome));
       };
-      this.settlements.push({
-        settlement,
-        isRetried,
-        isBulk: settlement.action === 'ack' && !hasKey,
-        settle,
-      });
+      this.settlements.add({ settlement, isRetried, isBulk: settlement.action === 'ack' && !hasKey, settle });
       this.schedule();
     });
   }
@@ -192,8 +112,7 @@ export class QueueReceiver {
     if (!direct.isNew(delivery.fence)) return;
     const { first } = receives;
     const sentAtMs = direct.earliestStartMs(visibilityMs, this.context.clock.now());
-    const isUsable =
-      first !== undefined && acceptsDirectDelivery(first) && first.options.visibilityMs === visibilityMs;
+    const isUsable = first?.acceptsDirectDelivery === true && first.options.visibilityMs === visibilityMs;
     if (!isUsable || sentAtMs === undefined) return this.poll();
     direct.accept(delivery);
     first.complete([{ delivery, sentAtMs }]);
@@ -212,7 +131,7 @@ export class QueueReceiver {
   };
 
   get unconfirmedSettlements(): number {
-    return this.settlements.length + this.retries.length + this.settling;
+    return this.settlements.size;
   }
 
   get isWaiting(): boolean {
@@ -246,12 +165,11 @@ export class QueueReceiver {
     const error = this.context.closed.reason as Error;
     this.timer?.clear();
     this.cancel(error);
-    for (const { settle } of this.retries.splice(0))
-      settle({ ok: false, certainty: 'unknown', error }, undefined);
+    this.settlements.close(error);
   }
 
   private get hasRetries(): boolean {
-    return this.retries.length > 0 || this.unconfirmed !== undefined;
+    return this.settlements.hasRetries || this.unconfirmed !== undefined;
   }
 
   private schedule(): void {
@@ -262,7 +180,7 @@ export class QueueReceiver {
 
   /** Runs on the next tick, so that all calls of the current one share a request. */
   private readonly sendIfNeeded = (): void => {
-    const hasUpdates = this.settlements.length > 0 || this.isWoken;
+    const hasUpdates = this.settlements.hasUnsent || this.isWoken;
     if (!hasUpdates && !this.hasRetries) while (this.flushListeners.length > 0) this.flushListeners.pop()?.();
     this.isBusy = hasUpdates || this.dueReceives().length > 0;
     if (this.isBusy) void this.context.root.runInAsyncScope(this.sendRequest, this);
@@ -271,12 +189,9 @@ export class QueueReceiver {
   private async sendRequest(): Promise<void> {
     const { store, queue, context, direct } = this;
     const failure = this.unconfirmed && (await this.recoverUnconfirmed(this.unconfirmed));
-    if (this.retries.length > 0) this.settlements = [...this.retries.splice(0), ...this.settlements];
-    const settlements = this.nextSettlements();
-    this.settling = settlements.length;
+    const batch = this.settlements.nextBatch(store.batchLimit);
+    const { sent: settlements, hasMoreRetries } = batch;
     this.isWoken = false;
-    const overflow = this.settlements.length;
-    const hasMoreRetries = this.settlements[0]?.firstFailureMs !== undefined;
     const receives = hasMoreRetries ? [] : this.dueReceives();
     for (const receive of receives) receive.round = this.round;
     const mayPrefetch = !hasMoreRetries && receives.length + settlements.length > 0;
@@ -286,7 +201,7 @@ export class QueueReceiver {
     const wanted = receives.reduce((sum, { options }) => sum + options.max, 0);
     const take = Math.min(wanted, maxMessages);
     const waits = receives.some(({ isLastPoll }) => !isLastPoll);
-    const acceptsDirect = waits && receives.every(acceptsDirectDelivery);
+    const acceptsDirect = waits && receives.every((receive) => receive.acceptsDirectDelivery);
     const unsubscribes = this.receives.size === 0 && direct.subscription !== undefined;
     const request = {
       settlements: settlements.map(({ settlement }) => settlement),
@@ -305,10 +220,9 @@ export class QueueReceiver {
     if (!failure) direct.onRequest(sentAtMs, waits ? { visibilityMs, acceptsDirect } : undefined);
     const outcome = failure ?? (await this.sender.send((id) => store.receive(id, queue, request)));
     this.respondedAtMs = context.clock.now();
-    this.settling = 0;
     this.lastFailure = outcome.ok ? undefined : outcome;
     if (outcome.ok) {
-      settlements.forEach(({ settle }, nth) => settle(outcome, outcome.value.settled[nth]));
+      batch.confirm(outcome);
       if (unsubscribes) direct.subscription = undefined;
       const taken = direct.onResponse(sentAtMs, outcome.value);
       this.distribute(taken, sentAtMs, request, target);
@@ -317,21 +231,10 @@ export class QueueReceiver {
     } else {
       if (outcome.certainty === 'unknown' && take + request.prefetch > 0)
         this.unconfirmed = { request, sentAtMs };
-      this.failSettlements(settlements, outcome);
-      // these have waited as long as those that were sent
-      this.failSettlements(this.settlements.splice(0, overflow), { ...outcome, certainty: 'denied' });
+      batch.fail(outcome);
       this.failReceives(outcome, receives);
     }
     nextTick(this.sendIfNeeded);
-  }
-
-  private nextSettlements(): PendingSettlement[] {
-    const max = this.store.batchLimit ?? DEFAULT_MAX_SETTLEMENTS;
-    let singles = 0;
-    const end = this.settlements.findIndex(
-      ({ isBulk }, nth) => nth >= max || (!isBulk && ++singles > DEFAULT_MAX_SETTLEMENTS),
-    );
-    return this.settlements.splice(0, end < 0 ? max : end);
   }
 
   /**
@@ -352,17 +255,6 @@ export class QueueReceiver {
     const isOver = context.closed.aborted || context.clock.now() - lost.sentAtMs >= MAX_RETRY_MS;
     if (outcome.ok || isOver) this.unconfirmed = undefined;
     return outcome.ok ? undefined : { ...outcome, certainty: 'denied' };
-  }
-
-  private failSettlements(settlements: readonly PendingSettlement[], failure: Failure): void {
-    const { clock, closed } = this.context;
-    const nowMs = clock.now();
-    for (const pending of settlements) {
-      pending.firstFailureMs ??= nowMs;
-      if (pending.isRetried && !closed.aborted && nowMs - pending.firstFailureMs < MAX_RETRY_MS)
-        this.retries.push(pending);
-      else pending.settle(failure, undefined);
-    }
   }
 
   /** The target with the most room, among those with this visibility timeout if one is given. */
@@ -397,13 +289,8 @@ export class QueueReceiver {
 
   /** Returns an unprocessed message without counting the delivery. */
   requeue(id: string, fence: string): void {
-    const settle = (): void => undefined;
-    this.settlements.push({
-      settlement: { action: 'return', id, fence, delayMs: 0, reason: '' },
-      isRetried: true,
-      isBulk: false,
-      settle,
-    });
+    const settlement = { action: 'return', id, fence, delayMs: 0, reason: '' } as const;
+    this.settlements.add({ settlement, isRetried: true, isBulk: false, settle: () => undefined });
     this.schedule();
   }
 
@@ -458,8 +345,4 @@ export class QueueReceiver {
     const timeout = new Error('the server did not respond in time');
     return unavailable(what, outcome ?? { ok: false, certainty: 'denied', error: timeout });
   }
-}
-
-function acceptsDirectDelivery({ options }: PendingReceive): boolean {
-  return options.max === 1 && options.renew;
 }

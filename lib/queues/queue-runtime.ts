@@ -6,10 +6,11 @@ import type { QueueSample } from '../runtime/queue-telemetry.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { ServerLink } from '../spi/server-link.js';
 import { IdlePoller } from './idle-poller.js';
-import { QueueReceiver, type TimedDelivery } from './queue-receiver.js';
+import type { TimedDelivery } from './pending-receive.js';
+import { QueueReceiver } from './queue-receiver.js';
 import { MemoryQueueStore } from './stores/memory/memory-queue-store.js';
 import { Message } from './message.js';
-import { VisibilityRenewer } from './visibility-renewer.js';
+import { VisibilityRenewer, type MessageLease } from './visibility-renewer.js';
 import { PushBatcher } from './push-batcher.js';
 import { QueueReporter } from './queue-reporter.js';
 import type { QueueSettingsResolver, ResolvedQueue } from './queue-settings.js';
@@ -39,6 +40,13 @@ export function createQueueStore(link: QueueLink, prefix: string, listener: Queu
   return new SqlQueueStore(link, prefix, listener);
 }
 
+/** A message that waits for a handler. */
+export interface PrefetchedMessage {
+  readonly received: TimedDelivery;
+  readonly data: unknown;
+  readonly hold: MessageLease;
+}
+
 /** This process's sending and receiving ends of one queue. */
 export class QueueHandle {
   constructor(
@@ -54,11 +62,36 @@ export class QueueHandle {
   }
 
   messageOf<T>(received: TimedDelivery, visibilityMs: number, renews: boolean): Message<T> {
-    const { receiver, renewer, input } = this;
-    const { name: queue, maxDeliveries, backoffMs } = this.queue;
     // parsed first: an unreadable message must not be renewed, or it would never be dead-lettered
     const data: unknown = JSON.parse(received.delivery.data);
-    const hold = renewer.hold(queue, received, visibilityMs, renews);
+    return this.createMessage(
+      received,
+      data,
+      this.renewer.hold(this.queue.name, received, visibilityMs, renews),
+    );
+  }
+
+  /** Keeps a message hidden until {@link start} or {@link requeue}. */
+  prefetch(received: TimedDelivery, visibilityMs: number): PrefetchedMessage {
+    const data: unknown = JSON.parse(received.delivery.data);
+    return { received, data, hold: this.renewer.holdPrefetched(this.queue.name, received, visibilityMs) };
+  }
+
+  /** Returns undefined, and the message to its queue, if a handler would lose it. */
+  start(prefetched: PrefetchedMessage): Message | undefined {
+    const hold = this.renewer.start(prefetched.hold);
+    if (!hold) this.requeue(prefetched);
+    return hold && this.createMessage(prefetched.received, prefetched.data, hold);
+  }
+
+  requeue({ received: { delivery }, hold }: PrefetchedMessage): void {
+    this.renewer.releasePrefetched(hold);
+    this.receiver.requeue(delivery.id, delivery.fence);
+  }
+
+  private createMessage<T>(received: TimedDelivery, data: unknown, hold: MessageLease): Message<T> {
+    const { receiver, renewer, input } = this;
+    const { name: queue, maxDeliveries, backoffMs } = this.queue;
     return new Message<T>(
       { queue, maxDeliveries, backoffMs, receiver, renewer, input },
       received,

@@ -274,7 +274,8 @@ export interface QueueListener {
  * 6. Messages are delivered in push order; those of one key only after their predecessor has left the queue. A delayed
  * message counts as pushed when it is due.
  * 7. A message is in exactly one queue. If the dead-letter queue is full, it stays in its source queue, hidden.
- * 8. A message that becomes available wakes one waiting process. A receive that leaves messages wakes the next.
+ * 8. A message that becomes available wakes one waiting process. A receive that leaves messages wakes the next. The
+ * notification has been sent when the method resolves.
  * 9. Receiving, counting and all dead-letter operations first delete a batch of expired dead letters.
  */
 export interface QueueStore {
@@ -299,6 +300,9 @@ export interface QueueStore {
    * @throws the driver's error, unchanged
    */
   pushInTransaction?(transaction: object, rules: QueueRules, messages: Batch): Promise<void>;
+
+  /** Makes waiting consumers poll for transactional pushes for at least five minutes, because their process may exit first. */
+  expectCommits?(queue: string): Promise<void>;
 
   /**
    * Wakes a waiting consumer if transactional pushes have been committed, because the commit itself notifies none.

@@ -1,6 +1,4 @@
 /** The public API of work queues. */
-import { AsyncResource } from 'node:async_hooks';
-import { randomBytes } from 'node:crypto';
 import {
   Injectable,
   type BeforeApplicationShutdown,
@@ -8,72 +6,49 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { Lazy } from '../common/lazy.js';
 import { pause } from '../common/timeouts.js';
-import { CallRunner } from '../core/outcome.js';
 import { assertKnownKeys } from '../core/options.js';
-import { RootClock } from '../common/root-clock.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
-import { PayloadChecker } from '../common/payload-checker.js';
 import { runtimeOf } from '../locks/runtime-of.js';
-import { durationMs, type Duration } from '../common/duration.js';
+import type { Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { Consumers } from './consumers.js';
 import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
-import type { TimedDelivery } from './queue-receiver.js';
 import type { Message } from './message.js';
 import { listMessages, type ListMessagesOptions, type QueuedMessagePage } from './message-list.js';
+import { MessageProducer } from './message-producer.js';
 import type { PrefetchBuffer } from './prefetch-buffer.js';
 import { unavailable } from './push-batcher.js';
-import {
-  createMessage,
-  checkMessages,
-  type PushAllOptions,
-  type Pushed,
-  type PushedMessage,
-  type PushOptions,
-} from './push-options.js';
+import type { PushAllOptions, Pushed, PushedMessage, PushOptions } from './push-options.js';
 import { QueueFullError } from './queue-errors.js';
+import { QueueLifecycle } from './queue-lifecycle.js';
 import { isDeadLetterQueue } from './queue-name.js';
 import {
   checkCount,
   QueueSettingsResolver,
-  VISIBILITY,
   type QueueSettings,
   type ResolvedQueue,
 } from './queue-settings.js';
-import type { NewMessage, QueueCounts } from './queue-store.js';
-import { transactionClientOf } from '../runtime/transaction-option.js';
+import type { QueueCounts } from './queue-store.js';
 import { queueServiceToken } from './queue.tokens.js';
-import { unsent, type QueueContext } from './request-sender.js';
-import { QueueRuntime } from './queue-runtime.js';
-import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
+import {
+  POP,
+  resolveReceive,
+  TAKE,
+  TAKE_MANY,
+  visibilityOf,
+  type PopOptions,
+  type TakeOptions,
+} from './receive-options.js';
+import { unsent } from './request-sender.js';
+import type { QueueRuntime } from './queue-runtime.js';
 import { openFeature } from '../runtime/open-feature.js';
 import { inputWarningsOf, type InputWarnings } from '../core/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
-import { checkPush, checkQueueSettings } from './input-checks.js';
-
-/** Options for waiting for a message. */
-export interface PopOptions {
-  /** How long to wait if no message is available; `Infinity` waits indefinitely. Default 0. */
-  readonly wait?: Duration;
-  /** Cancels the wait when aborted. */
-  readonly signal?: AbortSignal;
-}
-
-/** Options of `QueueService.take` and `takeMany`. */
-export interface TakeOptions extends PopOptions {
-  /**
-   * Visibility timeout: how long the message stays hidden from other consumers after its last renewal. Default:
-   * the queue's `visibility` ('30s').
-   */
-  readonly visibility?: Duration;
-  /** Whether to renew the visibility timeout automatically until the message is settled. Default true. */
-  readonly renew?: boolean;
-}
+import { checkQueueSettings } from './input-checks.js';
 
 /** Options of `QueueService.redrive`. */
 export interface RedriveOptions {
@@ -81,13 +56,7 @@ export interface RedriveOptions {
   readonly max?: number;
 }
 
-const PUSH_ALL: ReadonlySet<string> = new Set(['transaction']);
-const POP: ReadonlySet<string> = new Set(['wait', 'signal']);
-const TAKE: ReadonlySet<string> = new Set([...POP, 'visibility', 'renew']);
-const TAKE_MANY: ReadonlySet<string> = new Set(['max', ...TAKE]);
 const REDRIVE: ReadonlySet<string> = new Set(['max']);
-const WAIT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
-const MAX_ATOMIC_PUSH = 1_000;
 const MAX_TAKE = 100;
 /** Bulk operations run in batches with pauses, which leave the server to other clients. */
 const BATCH_SIZE = 100;
@@ -103,20 +72,11 @@ export class QueueService
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown, OnApplicationShutdown
 {
   private readonly lockContext: RuntimeContext;
-  private readonly telemetry: QueueTelemetry;
   private readonly resolver: QueueSettingsResolver;
   private readonly input: InputWarnings;
-  private readonly nonce = randomBytes(9).toString('base64url');
-  private readonly payloads = new PayloadChecker((message) => this.lockContext.log.warn(message));
-  /** Aborts when receiving stops. Pending requests are still sent until `closed` aborts. */
-  private readonly closing = new AbortController();
-  private readonly closed = new AbortController();
-  private closure: Promise<void> | undefined;
-  private readonly context: QueueContext;
+  private readonly lifecycle: QueueLifecycle;
+  private readonly producer: MessageProducer;
   private readonly consumers: Consumers;
-  private runtime: QueueRuntime | undefined;
-  private readonly opening = new Lazy(() => this.open());
-  private pushed = 0;
   private maxWaitMs = Infinity;
 
   /** @internal */
@@ -128,16 +88,13 @@ export class QueueService
   ) {
     const { context, queueTelemetry } = runtimeOf(locks);
     this.lockContext = context;
-    this.telemetry = queueTelemetry;
-    const { clock, callTimeoutMs, strict } = this.lockContext.server.settings;
+    const { strict } = context.server.settings;
     this.resolver = new QueueSettingsResolver(settings, strict, context.server.settings);
     this.input = inputWarningsOf(context);
     checkQueueSettings(this.input, settings);
-    const rootClock = new RootClock(clock);
-    const root = new AsyncResource('nestjs-interlock.queues');
-    const calls = new CallRunner(rootClock, callTimeoutMs);
-    this.context = { clock: rootClock, calls, closed: this.closed.signal, root };
-    this.consumers = new Consumers(this, context, queueTelemetry, this.closing.signal, providers, name);
+    this.lifecycle = new QueueLifecycle(context, queueTelemetry, this.resolver);
+    this.producer = new MessageProducer(context, queueTelemetry, this.lifecycle);
+    this.consumers = new Consumers(this, context, queueTelemetry, this.lifecycle.closing, providers, name);
   }
 
   /**
@@ -150,9 +107,7 @@ export class QueueService
    * @throws the driver's error if a push in a `transaction` fails; roll the transaction back
    */
   async push(queue: string, data: unknown, options?: PushOptions): Promise<Pushed> {
-    const rules = this.resolver.of(queue);
-    const pushed = await this.send(rules, [this.prepare(rules, data, options)], options?.transaction);
-    return pushed[0] as Pushed;
+    return this.producer.push(this.resolver.of(queue), data, options);
   }
 
   /**
@@ -166,13 +121,7 @@ export class QueueService
     messages: readonly PushedMessage[],
     options: PushAllOptions = {},
   ): Promise<readonly Pushed[]> {
-    const rules = this.resolver.of(queue);
-    assertKnownKeys('option of pushAll', options, PUSH_ALL);
-    const batch = checkMessages(messages).map(({ data, ...rest }) => this.prepare(rules, data, rest));
-    if (batch.length === 0) return [];
-    if (rules.maxLength < Infinity)
-      checkCount('The number of messages for a queue with a maxLength', batch.length, MAX_ATOMIC_PUSH);
-    return this.send(rules, batch, options.transaction);
+    return this.producer.pushAll(this.resolver.of(queue), messages, options);
   }
 
   /**
@@ -243,7 +192,7 @@ export class QueueService
 
   /** @internal Lists the queues in pages. */
   async *names(): AsyncGenerator<readonly string[]> {
-    const { store } = this.runtime ?? (await this.opening.get());
+    const { store } = this.lifecycle.runtime ?? (await this.lifecycle.open());
     const pages = store.names()[Symbol.asyncIterator]();
     for (;;) {
       const page = await this.lockContext.server.ask('list the queues', () => pages.next());
@@ -350,7 +299,7 @@ export class QueueService
    * @throws LockConfigurationError if the lock backend does not support queues, which fails application startup
    */
   async onModuleInit(): Promise<void> {
-    await openFeature(this.lockContext, 'Queues', () => this.opening.get());
+    await openFeature(this.lockContext, 'Queues', () => this.lifecycle.open());
   }
 
   onApplicationBootstrap(): void {
@@ -363,7 +312,7 @@ export class QueueService
     const reason = new LockUnavailableError(
       'The wait was cancelled because the application is shutting down.',
     );
-    this.runtime?.cancelWaits(reason, this.maxWaitMs);
+    this.lifecycle.runtime?.cancelWaits(reason, this.maxWaitMs);
   }
 
   /**
@@ -371,61 +320,24 @@ export class QueueService
    * down, the queues stay open as long as the locks do, so that other shutdown hooks can push.
    */
   onApplicationShutdown(): void {
-    if (!this.providers || !this.lockContext.shutdown.closing.aborted) void this.close();
+    if (!this.providers || !this.lockContext.shutdown.closing.aborted) void this.lifecycle.close();
   }
 
   /** @internal Waits up to `callTimeout` for pending pushes and settlements. */
   async flush(): Promise<void> {
-    await this.runtime?.flush();
+    await this.lifecycle.runtime?.flush();
   }
 
   /** @internal Lets the following requests fill the buffer, unless a crash would cost a message its only delivery. */
   prefetchInto(buffer: PrefetchBuffer, queue: string, visibility: Duration | undefined): void {
     const rules = this.resolver.of(queue);
-    if (this.runtime && rules.maxDeliveries > 1)
-      buffer.attach(this.runtime.of(rules), visibilityOf(rules, visibility));
+    if (this.lifecycle.runtime && rules.maxDeliveries > 1)
+      buffer.attach(this.lifecycle.runtime.of(rules), visibilityOf(rules, visibility));
   }
 
   /** The number of messages that this process has received and not yet settled. */
   get held(): number {
-    return this.runtime?.renewer.size ?? 0;
-  }
-
-  private prepare(rules: ResolvedQueue, data: unknown, options: PushOptions | undefined): NewMessage {
-    const message = createMessage(this.nextId(), data, options, rules);
-    checkPush(this.input, rules.name, options);
-    this.payloads.check(`a message for the queue ${rules.name}`, data, message.data, rules.strictPayloads);
-    return message;
-  }
-
-  private send(
-    rules: ResolvedQueue,
-    batch: readonly NewMessage[],
-    option: PushAllOptions['transaction'],
-  ): Promise<readonly Pushed[]> {
-    const transaction = transactionClientOf(option, 'the push');
-    const { tracer } = this.telemetry;
-    if (!tracer) return this.enqueue(rules, batch, transaction);
-    return tracer.sending(rules.name, batch.length, (metadata) =>
-      this.enqueue(rules, metadata ? batch.map((one) => ({ ...one, metadata })) : batch, transaction),
-    );
-  }
-
-  private async enqueue(
-    rules: ResolvedQueue,
-    batch: readonly NewMessage[],
-    transaction: object | undefined,
-  ): Promise<readonly Pushed[]> {
-    const runtime = this.runtime ?? (await this.opening.get());
-    const { pushes } = runtime.of(rules);
-    const pushed = await (transaction === undefined
-      ? pushes.push(batch)
-      : pushes.pushInTransaction(transaction, batch));
-    if (pushed === 'full') throw new QueueFullError(rules.name, rules.maxLength);
-    if (this.lockContext.events.observed)
-      for (const one of pushed)
-        this.lockContext.events.alert({ type: 'message-pushed', queue: rules.name, ...one });
-    return pushed;
+    return this.lifecycle.runtime?.renewer.size ?? 0;
   }
 
   private sourceQueue(queue: string, method: string): ResolvedQueue {
@@ -436,36 +348,22 @@ export class QueueService
     );
   }
 
-  private async receive<T>(
-    queue: string,
-    max: number,
-    { wait = 0, visibility, signal, renew = true }: TakeOptions,
-  ): Promise<Message<T>[]> {
+  private async receive<T>(queue: string, max: number, options: TakeOptions): Promise<Message<T>[]> {
     const rules = this.resolver.of(queue);
-    const waitMs = durationMs('wait', wait, WAIT);
-    const visibilityMs = visibilityOf(rules, visibility);
+    const receive = resolveReceive(rules, max, options);
     // the options of @Consumes, which waits without end, were checked at startup
-    const isConsumer = waitMs === Infinity && signal !== undefined;
-    if (!isConsumer) this.input.checkDurations('take()', { wait, visibility });
-    if (typeof renew !== 'boolean')
-      throw new LockConfigurationError(`renew is ${show(renew)}; expected true or false.`);
-    if (signal !== undefined && !(signal instanceof AbortSignal))
-      throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
-    const runtime = this.runtime ?? (await this.opening.get());
-    const { signal: closing } = this.closing;
+    const isConsumer = receive.waitMs === Infinity && receive.signal !== undefined;
+    if (!isConsumer)
+      this.input.checkDurations('take()', { wait: options.wait, visibility: options.visibility });
+    const runtime = this.lifecycle.runtime ?? (await this.lifecycle.open());
+    const { closing } = this.lifecycle;
     if (closing.aborted) throw unavailable(`take from the queue ${queue}`, unsent(closing.reason as Error));
     const handle = runtime.of(rules);
-    const taking = handle.receiver.take({
-      max,
-      visibilityMs,
-      waitMs: Math.min(waitMs, this.maxWaitMs),
-      signal,
-      renew,
-    });
+    const taking = handle.receiver.take({ ...receive, waitMs: Math.min(receive.waitMs, this.maxWaitMs) });
     const deliveries = await (isConsumer
       ? taking
       : watchedAtStartup(this.lockContext, taking, () => `a message of the queue ${queue}`));
-    return deliveries.map((one: TimedDelivery) => handle.messageOf<T>(one, visibilityMs, renew));
+    return deliveries.map((one) => handle.messageOf<T>(one, receive.visibilityMs, receive.renew));
   }
 
   private async inBatches(count: number, operation: (max: number) => Promise<number>): Promise<number> {
@@ -476,7 +374,7 @@ export class QueueService
       if (processed === 0 || done >= count) break;
       // the memory store has no other clients, and a test's clock may be stopped
       if (this.lockContext.server.kind !== 'memory')
-        await pause(this.context.clock, BATCH_PAUSE_MS, this.closing.signal);
+        await pause(this.lifecycle.context.clock, BATCH_PAUSE_MS, this.lifecycle.closing);
     }
     return done;
   }
@@ -487,45 +385,9 @@ export class QueueService
     operation: (runtime: QueueRuntime) => Promise<T>,
   ): Promise<T> {
     this.resolver.of(queue);
-    const runtime = this.runtime ?? (await this.opening.get());
+    const runtime = this.lifecycle.runtime ?? (await this.lifecycle.open());
     return this.lockContext.server.ask(what, () => operation(runtime));
   }
-
-  private nextId(): string {
-    return `${this.nonce}-${(++this.pushed).toString(36)}`;
-  }
-
-  private async open(): Promise<QueueRuntime> {
-    this.closing.signal.throwIfAborted();
-    const { lockContext, context, nonce } = this;
-    const runtime = await QueueRuntime.open(lockContext, context, nonce);
-    if (this.closure) runtime.close();
-    else {
-      lockContext.shutdown.closers.add(this.close);
-      this.telemetry.samplers.add(runtime.sample);
-    }
-    return (this.runtime = runtime);
-  }
-
-  private readonly close = (): Promise<void> => (this.closure ??= this.closeNow());
-
-  private async closeNow(): Promise<void> {
-    const { runtime, lockContext } = this;
-    const reason = new LockUnavailableError('the queues are closed because the application has shut down');
-    this.closing.abort(reason);
-    runtime?.stopReceiving(reason, this.resolver);
-    const flushed = runtime?.flush();
-    if (flushed) await flushed;
-    this.closed.abort(reason);
-    runtime?.close();
-    this.context.calls.stop();
-    lockContext.shutdown.closers.delete(this.close);
-    if (runtime) this.telemetry.samplers.delete(runtime.sample);
-  }
-}
-
-function visibilityOf(rules: ResolvedQueue, visibility: Duration | undefined): number {
-  return visibility === undefined ? rules.visibilityMs : durationMs('visibility', visibility, VISIBILITY);
 }
 
 function checkId(id: unknown): void {

@@ -1,12 +1,12 @@
 /** Renews the visibility timeouts of received messages. */
 import type { LockEvent } from '../core/events.js';
-import { HeldLock } from '../core/lease/held-lock.js';
+import { deadlineOf, HeldLock } from '../core/lease/held-lock.js';
 import { LeaseRenewer } from '../core/lease/lease-renewer.js';
 import type { RuntimeEvents } from '../runtime/runtime-context.js';
 import { BackendError } from '../spi/backend-error.js';
 import { LockLostError, type LossReason } from '../common/errors.js';
 import type { Grant, RenewOutcome } from '../spi/lock-backend.js';
-import type { TimedDelivery } from './queue-receiver.js';
+import type { TimedDelivery } from './pending-receive.js';
 import type { QueueStore } from './queue-store.js';
 import type { QueueContext } from './request-sender.js';
 
@@ -15,6 +15,9 @@ const LOSS_REASONS: Readonly<Record<LossReason, string>> = {
   silent: 'no renewal was confirmed within its visibility timeout, so it may have been redelivered',
   shutdown: 'the application was shut down',
 };
+
+/** The share of its visibility timeout that a prefetched message must have left to be handled. */
+const MIN_REMAINING_SHARE = 0.25;
 
 /** The lease on a received message. */
 export class MessageLease extends HeldLock {
@@ -48,9 +51,13 @@ export class MessageLease extends HeldLock {
   }
 }
 
-/** Keeps unsettled messages hidden from other consumers, using the batched lease renewal of locks. */
+/**
+ * Keeps unsettled messages hidden from other consumers, using the batched lease renewal of locks. Prefetched messages have
+ * requests of their own, because a batch is confirmed as a whole and theirs can take many round trips.
+ */
 export class VisibilityRenewer {
   private readonly renewer: LeaseRenewer;
+  private readonly prefetched: LeaseRenewer;
 
   constructor(
     private readonly context: QueueContext,
@@ -69,33 +76,50 @@ export class VisibilityRenewer {
       inspect: (): Promise<never> =>
         Promise.reject(new BackendError('Messages cannot be inspected.', 'denied')),
     };
-    this.renewer = new LeaseRenewer(
-      clock,
-      backend,
-      calls,
-      calls.limitMs,
-      (hold, reason) => this.reportLoss(hold as MessageLease, reason),
-      (event) => this.reportLongHold(event),
-    );
+    const onLost = (hold: HeldLock, reason: LossReason): void =>
+      this.reportLoss(hold as MessageLease, reason);
+    const onAlert = (event: LockEvent): void => this.reportLongHold(event);
+    this.renewer = new LeaseRenewer(clock, backend, calls, calls.limitMs, onLost, onAlert);
+    // Their renewal is limited by the visibility timeout alone, and their long wait is no sign of a hung handler.
+    this.prefetched = new LeaseRenewer(clock, backend, calls, Infinity, onLost, () => undefined);
   }
 
   get size(): number {
-    return this.renewer.size;
+    return this.renewer.size + this.prefetched.size;
   }
 
-  hold(
-    queue: string,
-    { delivery, sentAtMs }: TimedDelivery,
-    visibilityMs: number,
-    renews: boolean,
-  ): MessageLease {
-    const { id, fence } = delivery;
-    const ttlMs = visibilityMs;
-    const claim = { key: queue, owner: id, mode: 'exclusive', take: 1, of: 1, queue: false, ttlMs } as const;
-    const grant = { claim, fence: BigInt(fence), sentAtMs };
-    const hold = new MessageLease(queue, grant, renews, 0, this.context.clock, undefined);
+  hold(queue: string, received: TimedDelivery, visibilityMs: number, renews: boolean): MessageLease {
+    const hold = this.leaseOn(grantOf(queue, received, visibilityMs), renews);
     this.renewer.add(hold);
     return hold;
+  }
+
+  /** End the lease with {@link start} or {@link releasePrefetched}. */
+  holdPrefetched(queue: string, received: TimedDelivery, visibilityMs: number): MessageLease {
+    const hold = this.leaseOn(grantOf(queue, received, visibilityMs), true);
+    this.prefetched.add(hold);
+    return hold;
+  }
+
+  /**
+   * Replaces the lease of a prefetched message with one for its handler, which no renewal in flight holds up.
+   *
+   * @returns undefined if the message is lost, or too little time is left to renew it
+   */
+  start(prefetched: MessageLease): MessageLease | undefined {
+    const { grant, deadlineMs, remainingMs, renewal, stragglerTtlMs } = prefetched;
+    const { ttlMs } = grant.claim;
+    this.releasePrefetched(prefetched);
+    if (remainingMs < MIN_REMAINING_SHARE * ttlMs) return undefined;
+    const hold = this.leaseOn({ ...grant, sentAtMs: deadlineMs - deadlineOf(0, ttlMs) }, true);
+    hold.stragglerTtlMs = renewal ? ttlMs : stragglerTtlMs;
+    this.renewer.add(hold);
+    return hold;
+  }
+
+  releasePrefetched(hold: MessageLease): void {
+    this.prefetched.remove(hold);
+    if (hold.state === 'held') hold.state = 'released';
   }
 
   extend(hold: MessageLease, visibilityMs: number): Promise<boolean> {
@@ -115,16 +139,22 @@ export class VisibilityRenewer {
 
   /** Asks the server which messages are still held, after a reconnection. */
   revalidate(): void {
-    this.renewer.revalidate((hold) => hold.renews);
+    for (const renewer of [this.renewer, this.prefetched]) renewer.revalidate((hold) => hold.renews);
   }
 
-  /** Aborts the signals of all unsettled messages, and passes each to `handBack` first. */
+  /** Aborts the signals of all unsettled messages, and passes each to `requeue` first. */
   close(requeue: (queue: string, id: string, fence: string) => void): void {
-    for (const hold of this.renewer.all) {
-      requeue(hold.name, hold.grant.claim.owner, String(hold.grant.fence));
-      this.renewer.lose(hold, 'shutdown');
+    for (const renewer of [this.renewer, this.prefetched]) {
+      for (const hold of renewer.all) {
+        requeue(hold.name, hold.grant.claim.owner, String(hold.grant.fence));
+        renewer.lose(hold, 'shutdown');
+      }
+      renewer.stop();
     }
-    this.renewer.stop();
+  }
+
+  private leaseOn(grant: Grant, renews: boolean): MessageLease {
+    return new MessageLease(grant.claim.key, grant, renews, 0, this.context.clock, undefined);
   }
 
   private reportLoss({ name, grant, site, loss }: MessageLease, reason: LossReason): void {
@@ -153,4 +183,9 @@ export class VisibilityRenewer {
       heldMs,
     });
   }
+}
+
+function grantOf(key: string, { delivery, sentAtMs }: TimedDelivery, ttlMs: number): Grant {
+  const claim = { key, owner: delivery.id, mode: 'exclusive', take: 1, of: 1, queue: false, ttlMs } as const;
+  return { claim, fence: BigInt(delivery.fence), sentAtMs };
 }

@@ -13,7 +13,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { AppProcess } from './app-process.js';
 import type { FeatureCommands } from './apps/features.js';
-import { NEWEST, releasesFrom } from './releases/index.mjs';
+import { releasesFrom } from './releases/index.mjs';
 
 const NAME = 'mixed';
 /** Contains the characters that stored formats use as separators. */
@@ -44,11 +44,11 @@ describe.each(
     await server.stop();
   });
 
-  async function current(queue: string, name = NAME, create = true): Promise<Peer> {
+  async function current(queue: string, name = NAME, create = true, url = server.url): Promise<Peer> {
     const backends = {
       redis: () => redis(server.url),
-      postgres: () => postgres(server.url, { name, create }),
-      mysql: () => mysql(server.url, { name, create }),
+      postgres: () => postgres(url, { name, create }),
+      mysql: () => mysql(url, { name, create }),
     };
     const { backend } = await trial.start(backends[kind]());
     const ignore = (): void => undefined;
@@ -148,15 +148,45 @@ describe.each(
     expect(await old.do('take', 'crashed')).toMatchObject({ data: 1, deliveries: 2 });
   });
 
+  it('keeps the order when the release unblocks a message between two that are far apart', async () => {
+    const peer = await current('gap');
+    for (const key of ['a', 'b']) for (const data of ['0', `"${key}"`]) await peer.push(data, { key });
+    const first = await peer.take();
+    const second = await old.do('take', 'gap');
+    await peer.push('"c"');
+    await peer.end(first);
+    await old.do('ack', second.id);
+    expect(await peer.data()).toBe('"a""b""c"');
+  });
+
   if (kind !== 'redis')
-    it('works on the released schema with create: false, and warns if it is outdated', async () => {
+    it('works on the released schema for a role that may not create routines', async () => {
+      await using installed = await startOld('restricted');
+      await installed.do('push', 'mail', 1, {});
+      const database = server as PostgresServer | MariadbServer;
+      const statements = {
+        postgres: ["CREATE ROLE app LOGIN PASSWORD 'app'", 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app'],
+        mysql: [
+          "CREATE USER app IDENTIFIED BY 'app'",
+          'GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *.* TO app',
+        ],
+      };
+      for (const statement of statements[kind]) await database.query(statement);
+      const url = Object.assign(new URL(server.url), { username: 'app', password: 'app' }).href;
+      const peer = await current('mail', 'restricted', true, url);
+      expect(peer.store.warning).toContain('schema is outdated');
+      await peer.store.expectCommits!('mail');
+      await peer.push('2');
+      expect(await peer.data()).toBe('12');
+    });
+
+  if (kind !== 'redis')
+    it('works on the released schema with create: false, and warns that it is outdated', async () => {
       await using installed = await startOld('unmigrated');
       await installed.do('push', 'mail', 1, { key: 'k' });
       const peer = await current('mail', 'unmigrated', false);
       const { store } = peer;
-      // The queue routines have not changed since the newest release.
-      if (release === NEWEST) expect(store.warning).toBeUndefined();
-      else expect(store.warning).toMatch(/schema is outdated.*nestjs-interlock sql \w+ .*--name unmigrated/s);
+      expect(store.warning).toMatch(/schema is outdated.*nestjs-interlock sql \w+ .*--name unmigrated/s);
       await peer.push('2', { key: 'k', metadata });
       const first = await peer.take();
       expect(await peer.keep(first!, 60_000)).toBe('renewed');

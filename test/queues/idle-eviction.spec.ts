@@ -16,7 +16,8 @@ it('evicts the handles of idle queues and recreates them on use', async () => {
     await queues.push(`customer-${nth}`, nth);
     if (nth % 100 === 0) await clock.advance(1_000);
   }
-  const { handles } = queues['runtime' as never] as { readonly handles: ReadonlyMap<string, unknown> };
+  const { runtime } = queues['lifecycle' as never] as { runtime: { handles: ReadonlyMap<string, unknown> } };
+  const { handles } = runtime;
   expect(handles.size).toBeLessThanOrEqual(2_000);
   expect(handles.has('first')).toBe(false);
   await queues.push('first', 3);

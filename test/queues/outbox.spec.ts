@@ -3,7 +3,7 @@ import mysql2 from 'mysql2';
 import pg from 'pg';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
-import type { NewMessage } from '../../lib/queues/queue-store.js';
+import type { NewMessage, QueueRules } from '../../lib/queues/queue-store.js';
 import type { QueueTransaction } from '../../lib/queues/queue-transaction.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
@@ -164,6 +164,58 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     expect(taken.map(({ data, metadata }) => [JSON.parse(data) as string, metadata])).toEqual(
       payloads.map((payload) => [payload, 'trace']),
     );
+  });
+
+  describe('behind a backlog in the outbox', () => {
+    const BACKLOG = 1_500;
+    const commitAll = async (
+      arrivals: readonly NewMessage[],
+      rules: Partial<QueueRules> = {},
+    ): Promise<void> => {
+      const transaction = await begin();
+      await peer.store.pushInTransaction!(transaction, peer.rules(rules), arrivals);
+      await transaction.query('COMMIT');
+    };
+    const backlog = (options: Partial<NewMessage>, length = BACKLOG): NewMessage[] =>
+      Array.from({ length }, () => peer.arrival('bulk', options));
+
+    it.each([
+      ['has a higher priority', { priority: 1 }, { priority: -1 }, false],
+      ['has a higher priority and a short delay', { priority: 1 }, { delayMs: 0.001 }, false],
+      ['has a higher priority and a TTL', { priority: 1 }, { ttlMs: 3_600_000 }, false],
+      ['has a higher priority than a backlog with a key', { key: 'k' }, { priority: -1 }, false],
+      ['is the only one without a delay', { delayMs: 3_600_000 }, {}, false],
+      ['is the newest of a LIFO queue', {}, {}, true],
+    ] as const)('is delivered by the first request if it %s', async (_, bulk, urgent, newestFirst) => {
+      await commitAll(backlog(bulk), { newestFirst });
+      await commitAll([peer.arrival('urgent', urgent)], { newestFirst });
+      expect(await peer.data(1)).toBe('urgent');
+    });
+
+    it.each([{ key: 'k' }, { dedupe: { id: 'x', ttlMs: 60_000 } }])(
+      'is not overtaken if it has a higher priority and %j',
+      async (options) => {
+        await commitAll([
+          ...backlog({}),
+          peer.arrival('urgent', { priority: -1, ...options }),
+          ...backlog({}, 10),
+        ]);
+        expect(await peer.serve({ take: 1 })).toMatchObject({ taken: [], more: true });
+        expect(await peer.data(1)).toBe('urgent');
+      },
+    );
+
+    it('is not overtaken by a later push outside a transaction', async () => {
+      await commitAll([...backlog({ priority: 1 }, 2 * BACKLOG), peer.arrival('1')]);
+      await peer.push('2');
+      expect(await peer.data(2)).toBe('12');
+    });
+
+    it('counts towards the maxLength of other pushes', async () => {
+      await commitAll(backlog({}, 2 * BACKLOG));
+      expect(await peer.push('1', {}, { maxLength: 2 * BACKLOG })).toBe('full');
+      expect(await peer.push('1', {}, { maxLength: 2 * BACKLOG + 1 })).not.toBe('full');
+    });
   });
 
   it('refuses a pool and other objects that cannot join a transaction', async () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import {
   Consumes,
@@ -8,6 +8,8 @@ import {
   type PushOptions,
   type QueueSettings,
 } from 'nestjs-interlock/queues';
+import { sleep } from '../../lib/common/timeouts.js';
+import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { guardedApp } from '../support/apps/guarded-app.js';
 import { Gate } from '../support/gate.js';
 import { until } from '../support/until.js';
@@ -104,5 +106,116 @@ describe('@Consumes with prefetch', () => {
     expect(() =>
       Consumes('work', { prefetch: prefetch as number })(Worker.prototype, 'run', descriptor),
     ).toThrow(/^prefetch is .*; expected an integer/);
+  });
+});
+
+describe('a large prefetch on a slow server', () => {
+  const PREFETCHED = 1_000;
+
+  @Injectable()
+  class SlowWorker {
+    readonly started: Message[] = [];
+    gate = new Gate();
+
+    @Consumes('work', { prefetch: 2 * PREFETCHED, visibility: '12s' })
+    async run(message: Message): Promise<void> {
+      this.started.push(message);
+      await this.gate.opened;
+    }
+
+    next(): void {
+      this.gate.open();
+      this.gate = new Gate();
+    }
+  }
+
+  afterEach(() => {
+    jest.restoreAllMocks();
+  });
+
+  /** Starts a consumer with a running handler and a full buffer. Renewals then take this long per message. */
+  async function startSlow(msPerMessage: number) {
+    const { app, clock } = await guardedApp({ imports: [QueueModule.forRoot()], providers: [SlowWorker] });
+    const [queues, worker] = [app.get(QueueService), app.get(SlowWorker)];
+    await queues.pushAll(
+      'work',
+      Array.from({ length: PREFETCHED + 20 }, (_, data) => ({ data })),
+    );
+    await clock.settle();
+    while ((await queues.inspect('work')).inFlight < PREFETCHED) {
+      worker.next();
+      await clock.settle();
+    }
+    const { renew } = MemoryQueueStore.prototype;
+    const spy = jest.spyOn(MemoryQueueStore.prototype, 'renew');
+    spy.mockImplementation(async function (this: MemoryQueueStore, deliveries) {
+      await sleep(clock, deliveries.length * msPerMessage);
+      return renew.call(this, deliveries);
+    });
+    const finish = async (): Promise<void> => {
+      spy.mockRestore();
+      const closed = app.close();
+      await clock.settle();
+      worker.next();
+      // Ends the slow renewals that are still in flight.
+      await clock.advance(30_000);
+      await closed;
+    };
+    return { app, queues, clock, worker, finish };
+  }
+
+  it('does not cost the running handler its message, even if the others cannot be renewed in time', async () => {
+    const { clock, worker, finish } = await startSlow(20);
+    const running = worker.started.at(-1);
+    await clock.advance(60_000);
+    expect(running?.signal.aborted).toBe(false);
+    await finish();
+  });
+
+  it('does not cost a handler that starts during the renewal of the others its message', async () => {
+    const { clock, worker, finish } = await startSlow(20);
+    await clock.advance(5_000);
+    const before = worker.started.length;
+    worker.next();
+    await clock.advance(60_000);
+    expect(worker.started.slice(before).map(({ signal }) => signal.aborted)).toEqual([false]);
+    await finish();
+  });
+
+  it('starts no handler on a message that is about to be lost', async () => {
+    const { clock, worker, finish } = await startSlow(20);
+    await clock.advance(11_870);
+    const before = worker.started.length;
+    worker.next();
+    await clock.advance(5_000);
+    expect(worker.started.slice(before).map(({ signal }) => signal.aborted)).toEqual([false]);
+    await finish();
+  });
+
+  it('keeps the others if their renewal takes longer than callTimeout, and does not repeat it', async () => {
+    const { queues, clock, finish } = await startSlow(2);
+    const { held } = queues;
+    await clock.advance(40_000);
+    expect(queues.held).toBe(held);
+    const { calls } = jest.mocked(MemoryQueueStore.prototype.renew).mock;
+    expect(calls.filter(([deliveries]) => deliveries.length > 1).length).toBeLessThanOrEqual(10);
+    await finish();
+  });
+
+  it('sends the result of the running handler ahead of the messages that it returns', async () => {
+    const { app, clock, worker } = await startSlow(0);
+    const { receive } = MemoryQueueStore.prototype;
+    const spy = jest.spyOn(MemoryQueueStore.prototype, 'receive');
+    spy.mockImplementation(async function (this: MemoryQueueStore, ...args) {
+      await sleep(clock, 200);
+      return receive.apply(this, args);
+    });
+    const closed = app.close();
+    await clock.settle();
+    worker.next();
+    await clock.advance(2_000);
+    await closed;
+    const firstActions = spy.mock.calls.map(([, , { settlements }]) => settlements[0]?.action);
+    expect(firstActions.slice(0, 3)).toEqual(['return', 'ack', 'return']);
   });
 });

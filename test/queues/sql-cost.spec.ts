@@ -5,13 +5,20 @@ import pg from 'pg';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
-import { QueueService, type QueueTransaction } from 'nestjs-interlock/queues';
+import {
+  QueueService,
+  type Message,
+  type QueueSettings,
+  type QueueTransaction,
+} from 'nestjs-interlock/queues';
+import { QueueRoutines } from '../../lib/queues/stores/sql/queue-routines.js';
 import { SqlQueueStore } from '../../lib/queues/stores/sql/sql-queue-store.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { Pgbouncer } from '../support/servers/pgbouncer.js';
 import { ASKING, PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
+import { variants } from '../support/variants.js';
 
 const BACKLOG = 5_000;
 const TABLES = ['queue', 'queue_message', 'queue_note', 'queue_outbox'].map((part) => `interlock_${part}_v1`);
@@ -39,9 +46,9 @@ async function closeAll(): Promise<void> {
 }
 afterEach(closeAll);
 
-async function open(backend: LockBackend): Promise<QueueService> {
+async function open(backend: LockBackend, settings?: QueueSettings): Promise<QueueService> {
   const locks = new LockService(backend, { callTimeout: '30s' });
-  const queues = new QueueService(locks);
+  const queues = new QueueService(locks, settings);
   cleanups.push(
     () => locks.stop(),
     () => queues.onApplicationShutdown(),
@@ -145,6 +152,153 @@ describe('statements that were planned on empty tables', () => {
     expect(rows).toBeLessThan(BACKLOG / 3);
   });
 });
+
+/** Each returns a service with one connection, and a counter of the work that it has caused on the messages. */
+const MEASURED = [
+  {
+    kind: 'postgres',
+    begin: 'BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1',
+    open: async (settings: QueueSettings) => {
+      const pool = new pg.Pool({ connectionString: postgresServer.url, max: 1 });
+      cleanups.push(() => pool.end());
+      const work = async (): Promise<number> => {
+        await pool.query('SELECT pg_stat_force_next_flush()');
+        const { rows } = await pool.query<{ n: string }>(
+          `SELECT sum(idx_tup_read) AS n FROM pg_stat_user_indexes WHERE relname = 'interlock_queue_message_v1'`,
+        );
+        return Number(rows[0]?.n);
+      };
+      return { queues: await open(postgres(pool), settings), work };
+    },
+  },
+  {
+    kind: 'mysql',
+    begin: 'START TRANSACTION WITH CONSISTENT SNAPSHOT',
+    open: async (settings: QueueSettings) => {
+      const work = async (): Promise<number> => {
+        const [row] = await mariadbServer.query("SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_read_requests'");
+        return Number(row?.['Value']);
+      };
+      return { queues: await open(mysql(mariadbServer.url), settings), work };
+    },
+  },
+] as const;
+
+describe.each(variants(MEASURED))(
+  'beside a long transaction on $kind, consumed messages add no work',
+  (database) => {
+    const CONSUMED = 2_000;
+    const ROUNDS = 5;
+    let names = 0;
+
+    async function setUp(settings: QueueSettings = {}) {
+      const { queues, work } = await database.open({ visibility: '10m', maxDeliveries: 100, ...settings });
+      await (await connect(database.kind)).query(database.begin);
+      const queue = `beside-${++names}`;
+      const push = (length: number, key?: string) =>
+        queues.pushAll(
+          queue,
+          Array.from({ length }, (_, data) => ({ data, ...(key && { key }) })),
+        );
+      const take = (max: number) => queues.takeMany(queue, { max });
+      const ack = (messages: readonly Message[]) => Promise.all(messages.map((message) => message.ack()));
+      const consumeOthers = async (): Promise<void> => {
+        await push(CONSUMED);
+        await ack((await Promise.all(Array.from({ length: CONSUMED / 100 }, () => take(100)))).flat());
+      };
+      const expectCheap = async (round: () => Promise<unknown>): Promise<void> => {
+        const before = await work();
+        for (let nth = 0; nth < ROUNDS; nth++) await round();
+        const each = ((await work()) - before) / ROUNDS;
+        expect(each).toBeGreaterThan(0);
+        expect(each).toBeLessThan(CONSUMED / 2);
+      };
+      return { queues, queue, push, take, ack, consumeOthers, expectCheap };
+    }
+
+    it('for keys that have fallen behind by different amounts, beside new messages', async () => {
+      const { push, take, ack, consumeOthers, expectCheap } = await setUp();
+      const slow: Message[] = [];
+      for (const key of ['a', 'b']) {
+        await push(20, key);
+        slow.push(...(await take(1)));
+        await consumeOthers();
+      }
+      await ack(slow);
+      await expectCheap(async () => {
+        await push(1);
+        const messages = await take(10);
+        expect(messages.map(({ key }) => key)).toEqual(['a', 'b', undefined]);
+        await ack(messages);
+      });
+    });
+
+    it('for an old message that keeps failing in front of a backlog', async () => {
+      const { push, take, consumeOthers, expectCheap } = await setUp();
+      await push(1);
+      let [failing] = await take(1);
+      const id = failing?.id;
+      await consumeOthers();
+      await push(10);
+      await expectCheap(async () => {
+        await failing?.nack();
+        [failing] = await take(1);
+        expect(failing?.id).toBe(id);
+      });
+    });
+
+    it('in a LIFO queue with old messages', async () => {
+      const { push, take, ack, consumeOthers, expectCheap } = await setUp({ order: 'lifo' });
+      await push(10);
+      await consumeOthers();
+      await expectCheap(async () => {
+        await push(1);
+        await ack(await take(1));
+      });
+    });
+
+    it('for listing and counting', async () => {
+      const { queues, queue, push, consumeOthers, expectCheap } = await setUp();
+      await consumeOthers();
+      await push(1);
+      await expectCheap(async () => {
+        expect((await queues.listWaiting(queue, { limit: 1 })).messages).toHaveLength(1);
+        expect(await queues.inspect(queue)).toMatchObject({ waiting: 1 });
+      });
+    });
+  },
+);
+
+it.each(variants(MEASURED, 1))(
+  'a renewal of 2,000 messages on $kind takes two statements',
+  async (database) => {
+    const { queues } = await database.open({});
+    const renew = jest.spyOn(SqlQueueStore.prototype, 'renew');
+    await queues.pushAll(
+      'renewed',
+      Array.from({ length: 2_001 }, (_, data) => ({ data })),
+    );
+    await (await queues.take('renewed'))?.extend('1h');
+    const store = renew.mock.contexts[0] as SqlQueueStore;
+    const takes = Array.from({ length: 20 }, () => queues.takeMany('renewed', { max: 100, renew: false }));
+    const messages = (await Promise.all(takes)).flat();
+    await messages[1]?.ack();
+    const call = jest.spyOn(QueueRoutines.prototype, 'call');
+    const outcomes = await store.renew(
+      messages.map(({ id, fence }) => ({
+        queue: 'renewed',
+        id,
+        fence: String(fence),
+        visibilityMs: 3_600_000,
+      })),
+    );
+    expect(outcomes).toEqual(messages.map((_, nth) => (nth === 1 ? 'gone' : 'renewed')));
+    expect(call).toHaveBeenCalledTimes(2);
+    const { messages: listed } = await queues.listInFlight('renewed');
+    expect(Math.min(...listed.map(({ dueInMs = 0 }) => dueInMs))).toBeGreaterThan(600_000);
+    await Promise.all(messages.map((message) => message.ack()));
+  },
+);
 
 it('a request carries 1,000 plain messages, but only 200 that the server handles one by one', async () => {
   const queues = await open(postgres(postgresServer.url));

@@ -4,7 +4,7 @@ import { FIRST, PRIORITY } from '../../../sql/schema/queues/tables.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { ListCursor, ListedMessage, ListedPage, MessageQuery } from '../../queue-store.js';
 import { decodePayload, withinBytes } from '../../stored-format.js';
-import { select, type Select } from './select.js';
+import { fromQueueRow, select, type Select } from './select.js';
 
 /** A listed message without its payload. `tieBreaker` is its id. */
 interface Entry extends ListCursor {
@@ -22,6 +22,8 @@ interface Scan {
 }
 
 const START: Position = { place: FIRST, tieBreaker: '' };
+/** The columns with the lower bound of each shelf, which skips the dead rows before it. */
+const BOUNDS = { 1: 'high_from', 2: 'usual_from', 3: 'low_from', l: 'later_from', f: 'flying_from' } as const;
 const STEP = BigInt(PRIORITY);
 
 /** Lists messages with non-locking queries. Queue names include the prefix. */
@@ -61,9 +63,10 @@ export class MessageLister {
   }
 
   private inFlight(scan: Scan, { place, tieBreaker }: Position = START): Promise<Entry[]> {
+    const bound = fromQueueRow(this.link, scan.queue, BOUNDS.f);
     const text = `SELECT CONCAT_WS(' ', fence, id, OCTET_LENGTH(data)) FROM ${this.names.messages}${this.sql.forceIndex('shelves')}
-      WHERE queue = ? AND shelf = 'f' AND ${following('fence', place, scan)}`;
-    return this.merge(scan, 'in-flight', [{ text, values: [scan.queue, tieBreaker] }]);
+      WHERE queue = ? AND shelf = 'f' AND spot >= ${bound.text} AND ${following('fence', place, scan)}`;
+    return this.merge(scan, 'in-flight', [{ text, values: [scan.queue, ...bound.values, tieBreaker] }]);
   }
 
   /** Messages in the outbox come last, because their position is decided when they leave it. */
@@ -71,7 +74,7 @@ export class MessageLister {
     const section = after?.section ?? 'ready';
     const found: Entry[] = [];
     if (section === 'ready') {
-      const selects = ['1', '2', '3'].map((shelf) => this.onShelf(scan, shelf, after ?? START));
+      const selects = ([1, 2, 3] as const).map((shelf) => this.onShelf(scan, shelf, after ?? START));
       found.push(...(await this.merge(scan, 'ready', selects)));
     }
     if (section !== 'outbox' && found.length < scan.count)
@@ -108,10 +111,11 @@ export class MessageLister {
     return this.merge(scan, 'blocked', selects);
   }
 
-  private onShelf(scan: Scan, shelf: string, { place, tieBreaker }: Position): Select {
+  private onShelf(scan: Scan, shelf: keyof typeof BOUNDS, { place, tieBreaker }: Position): Select {
+    const bound = fromQueueRow(this.link, scan.queue, BOUNDS[shelf]);
     const text = `SELECT CONCAT_WS(' ', spot, id, OCTET_LENGTH(data)) FROM ${this.names.messages}${this.sql.forceIndex('shelves')}
-      WHERE queue = ? AND shelf = '${shelf}' AND ${following('spot', place, scan)}`;
-    return { text, values: [scan.queue, tieBreaker] };
+      WHERE queue = ? AND shelf = '${shelf}' AND spot >= ${bound.text} AND ${following('spot', place, scan)}`;
+    return { text, values: [scan.queue, ...bound.values, tieBreaker] };
   }
 
   /** Empty if the schema has no outbox. */

@@ -11,7 +11,7 @@ import {
 import { queueNames, type QueueNames } from '../../../sql/schema/queues/definitions.js';
 import { FIRST, PRIORITY } from '../../../sql/schema/queues/tables.js';
 import { expand } from '../../../sql/schema/queues/template.js';
-import { select } from './select.js';
+import { fromQueueRow, select } from './select.js';
 
 const PAGE = 500;
 const COUNTERS = ['high', 'usual', 'low', 'behind', 'later', 'flying'];
@@ -35,15 +35,25 @@ export class QueueReader {
     queue: string,
     dead: string,
   ): Promise<{ readonly counts: QueueCounts; readonly hasExpired: boolean }> {
-    const { queues, notes, outbox } = this.names;
+    const { notes, outbox } = this.names;
     const { nowUs } = this.sql;
+    const own = fromQueueRow(
+      this.link,
+      queue,
+      `CONCAT_WS(' ', 'queue', paused, ${COUNTERS.join(', ')}, high_from, usual_from, low_from)`,
+    );
+    const ofDead = fromQueueRow(
+      this.link,
+      dead,
+      `CONCAT_WS(' ', 'dead', ${COUNTERS.join(' + ')}, usual, usual_from)`,
+    );
     // One statement, so that a message that moves meanwhile is counted once.
     const selects = [
-      `SELECT CONCAT_WS(' ', 'queue', paused, ${COUNTERS.join(', ')}, high_from, usual_from, low_from) FROM ${queues} WHERE name = ?`,
-      `SELECT CONCAT_WS(' ', 'dead', ${COUNTERS.join(' + ')}, usual, usual_from) FROM ${queues} WHERE name = ?`,
+      own.text,
+      ofDead.text,
       `SELECT CONCAT_WS(' ', 'cutoff', ${nowUs} - mark) FROM ${notes} WHERE name = ?`,
     ];
-    const values = [queue, dead, `${dead} r`];
+    const values = [...own.values, ...ofDead.values, `${dead} r`];
     if (this.hasOutbox()) {
       const undelayed = 'CASE WHEN delay = 0 THEN pushed END';
       selects.push(
@@ -111,11 +121,12 @@ export class QueueReader {
   ): Promise<StoredDeadLetterPage> {
     const { sql, names } = this;
     const from = decodeCursor(after) ?? { place: FIRST, id: '' };
+    const bound = fromQueueRow(this.link, dead, 'usual_from');
     const sizes = await this.query(
       what,
       `SELECT CONCAT_WS(' ', spot, id, OCTET_LENGTH(data)) FROM ${names.messages}${sql.forceIndex('shelves')}
-        WHERE queue = ? AND shelf = '2' AND spot >= ${from.place} AND (spot > ${from.place} OR id > ?) ORDER BY spot, id LIMIT ${limit + 1}`,
-      [dead, from.id],
+        WHERE queue = ? AND shelf = '2' AND spot >= ${bound.text} AND spot >= ${from.place} AND (spot > ${from.place} OR id > ?) ORDER BY spot, id LIMIT ${limit + 1}`,
+      [dead, ...bound.values, from.id],
     );
     const found = sizes.map((row) => {
       const [place = '', id = '', size] = row.split(' ');

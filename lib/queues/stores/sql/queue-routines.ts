@@ -24,6 +24,7 @@ type OlderVersion = Exclude<RoutineVersion, typeof VERSION>;
 
 /** The consequences of falling back to each older version. */
 const LIMITATIONS: Readonly<Record<OlderVersion, string>> = {
+  3: 'with more work beside long transactions, slower renewals, and transactional pushes that can be delayed or overtaken',
   2: 'in smaller and slower batches, without prefetching, and on PostgreSQL with commits that delay one another',
   1: 'without transactional pushes, prefetching, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry',
 };
@@ -128,7 +129,7 @@ export class QueueRoutines {
     if (!(error instanceof BackendError)) throw error;
     const serverMessage = schemaProblemOf(error.cause instanceof BackendError ? error.cause : error);
     if (serverMessage === undefined) throw error;
-    for (const version of [2, 1] as const) {
+    for (const version of [3, 2, 1] as const) {
       if (!(await this.isUsable(version))) continue;
       this.calls = this.callsOf(version);
       this.fallback = { version, serverMessage };

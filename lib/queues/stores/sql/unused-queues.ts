@@ -57,10 +57,8 @@ export class UnusedQueues {
     if (queues.length === 0) return;
     const isListed = `name IN (${queues.map(() => '?').join(', ')})`;
     // If the queue is used again meanwhile, its next receive records the retention again.
-    await this.run(
-      `DELETE FROM {{notes}} WHERE ${isListed}`,
-      queues.map((queue) => `${queue} r`),
-    );
+    const notes = queues.flatMap((queue) => [`${queue} r`, `${queue} g`]);
+    await this.run(`DELETE FROM {{notes}} WHERE name IN (${notes.map(() => '?').join(', ')})`, notes);
     await this.run(`DELETE FROM {{queues}} WHERE ${isListed} AND ${isUnused}`, queues);
   }
 

@@ -29,8 +29,8 @@ export interface EntryRoutine extends Omit<QueueRoutine, 'definition'> {
 export type EntryKind = 'push' | 'step';
 
 /** A change to any routine increments it for all, and the old ones stay for older releases. */
-export const VERSION = 3;
-export type RoutineVersion = 1 | 2 | typeof VERSION;
+export const VERSION = 4;
+export type RoutineVersion = 1 | 2 | 3 | typeof VERSION;
 
 export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
 
@@ -39,6 +39,7 @@ const ARITIES: Readonly<Record<RoutineVersion, Readonly<Record<EntryKind, number
   1: { push: 7, step: 15 },
   2: { push: 7, step: 17 },
   3: { push: 7, step: 18 },
+  4: { push: 7, step: 18 },
 };
 
 interface Language {

@@ -28,6 +28,9 @@ export const TIMED_OUT = '9000000000000000001';
 /** The distance between priorities, which exceeds any timestamp. */
 export const PRIORITY = '1000000000000000000';
 
+/** As an argument of a routine, it exceeds any message count or duration. */
+export const NO_LIMIT = 1e15;
+
 /** The lengths of columns. The MySQL routines repeat them. */
 const LENGTHS = { queue: 200, id: 64, line: 32, turn: 2_000, note: 300, death: 2_000 } as const;
 
@@ -115,8 +118,10 @@ export const MESSAGES = table(
  * - `o` and a hash of a `dedupe.id`: `value` is the original message's ID, `mark` the time or 0
  * - `k` and a hash of a key with messages: `mark` is a lower bound for the blocked ones; `value` is the head's ID,
  *   unless a version 1 routine chose it
+ * - `g`: `value` lists ranges of `spot` without a deliverable message, and `mark` is a hash of the queue's row for
+ *   which they hold; see `split_gaps.sql`
  * - `r`, for a dead-letter queue: `mark` is the retention
- * - `t`, on PostgreSQL: the queue had a transactional push recently
+ * - `t`, on PostgreSQL: the queue had a transactional push recently, or one is yet to be committed
  */
 export const NOTES = table(
   'queue_note_v1',
@@ -125,7 +130,7 @@ export const NOTES = table(
 );
 
 /**
- * Messages pushed in a user's transaction. After the commit, the next operation on their queue moves them to {@link MESSAGES}.
+ * Messages pushed in a user's transaction. After the commit, the next operations on their queue move them to {@link MESSAGES}.
  *
  * - `pushed`: the time of the insert, from which `delay`, `ttl` (-1 for none) and `once_ttl` count
  * - `direction`: -1 in a LIFO queue, otherwise 1

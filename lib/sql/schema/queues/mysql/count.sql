@@ -1,9 +1,14 @@
 -- Updates the counters for messages that moved between two shelves. '' stands for outside the queue, and `p_spot` is
--- their lowest position on the new shelf. Each bound is assigned after its counter, and sees the new value.
+-- their lowest position on the new shelf. Each bound is assigned after its counter, and sees the new value. For messages
+-- from outside, the caller splits the gaps.
 CREATE PROCEDURE IF NOT EXISTS {{count}}(
   p_queue VARCHAR(200) {{ascii}}, p_from VARCHAR(32) {{ascii}}, p_to VARCHAR(32) {{ascii}}, p_spot BIGINT, p_count BIGINT
 ) SQL SECURITY INVOKER
 BEGIN
+  IF p_from <> '' AND p_to IN ('1', '2', '3') THEN
+    CALL {{split_gaps}}(p_queue, p_to, p_spot, p_spot);
+  END IF;
+
   UPDATE {{queues}}
      SET high = high + p_count * ((p_to = '1') - (p_from = '1')),
          usual = usual + p_count * ((p_to = '2') - (p_from = '2')),

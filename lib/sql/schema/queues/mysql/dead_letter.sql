@@ -30,6 +30,7 @@ BEGIN
        SET queue = p_dead_queue, shelf = '2', spot = v_last, place = v_last, until = {{never}}, fence = v_last,
            deliveries = 0, heads = 0, death = CONCAT(p_now, v_failure)
      WHERE id = p_id;
+    CALL {{split_gaps}}(p_dead_queue, '2', v_last, NULL);
     CALL {{count}}(p_dead_queue, '', '2', v_last, 1);
     CALL {{count}}(p_queue, v_shelf, '', 0, 1);
     IF v_is_head THEN

@@ -33,5 +33,8 @@ BEGIN
   END IF;
 
   UPDATE {{messages}} SET shelf = v_shelf, spot = v_place, heads = v_is_head WHERE id = p_id;
+  IF p_from = '' THEN
+    CALL {{split_gaps}}(p_queue, v_shelf, v_place, v_place);
+  END IF;
   CALL {{count}}(p_queue, p_from, v_shelf, v_place, 1);
 END;

@@ -5,7 +5,7 @@ CREATE PROCEDURE IF NOT EXISTS {{purge}}(
 this: BEGIN
   DECLARE v_shelf, v_line VARCHAR(32) {{ascii}};
   DECLARE v_id VARCHAR(64) {{ascii}};
-  DECLARE v_from, v_behind, v_is_head BIGINT;
+  DECLARE v_from, v_behind, v_is_head, v_rest, v_count BIGINT;
 
   IF p_id <> '' THEN
     DELETE FROM {{messages}} WHERE id = p_id AND queue = p_queue AND shelf = '2';
@@ -32,10 +32,13 @@ this: BEGIN
       END IF;
     ELSEIF v_behind > 0 THEN
       -- The messages that are still blocked wait behind one in flight.
-      SELECT m.id INTO v_id FROM {{messages}} AS m FORCE INDEX (shelves)
-       WHERE m.queue = p_queue AND m.shelf > 'k' AND m.shelf < 'l' ORDER BY m.shelf, m.spot LIMIT 1;
-      DELETE FROM {{messages}} WHERE id = v_id;
-      UPDATE {{queues}} SET behind = IF(v_id IS NULL, 0, behind - 1) WHERE name = p_queue;
+      SET v_rest = p_limit - p_deleted;
+      DELETE m FROM (SELECT b.id FROM {{messages}} AS b FORCE INDEX (shelves)
+                      WHERE b.queue = p_queue AND b.shelf > 'k' AND b.shelf < 'l' ORDER BY b.shelf, b.spot LIMIT v_rest) AS blocked
+        STRAIGHT_JOIN {{messages}} AS m FORCE INDEX (PRIMARY) ON m.id = blocked.id;
+      SET v_count = ROW_COUNT(), p_deleted = p_deleted + v_count;
+      UPDATE {{queues}} SET behind = IF(v_count < v_rest, 0, behind - v_count) WHERE name = p_queue;
+      LEAVE this;
     ELSE
       LEAVE this;
     END IF;

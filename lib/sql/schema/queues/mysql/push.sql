@@ -25,7 +25,7 @@ BEGIN
   DECLARE v_now, v_last, v_previous_request, v_previous_until, v_outbox_from, v_length, v_new BIGINT;
   DECLARE v_may_overflow, v_is_full, v_is_head TINYINT DEFAULT FALSE;
   DECLARE v_current_batch BIGINT DEFAULT -1;
-  DECLARE v_nth, v_batch, v_batch_size, v_batch_deduplicated, v_priority, v_delay, v_once_ttl, v_spot, v_size BIGINT;
+  DECLARE v_nth, v_batch, v_batch_size, v_batch_deduplicated, v_priority, v_delay, v_once_ttl, v_spot, v_last_spot, v_size BIGINT;
   DECLARE v_id, v_original VARCHAR(64) {{ascii}};
   DECLARE v_line, v_once, v_shelf VARCHAR(32) {{ascii}};
   -- The messages whose outcome depends on those before them.
@@ -37,7 +37,7 @@ BEGIN
      WHERE v_may_overflow OR t.line <> '' OR t.once <> ''
      ORDER BY t.n;
   DECLARE added CURSOR FOR
-    SELECT LEFT(m.shelf, 1), MIN(m.spot), COUNT(*)
+    SELECT LEFT(m.shelf, 1), MIN(m.spot), MAX(m.spot), COUNT(*)
       FROM JSON_TABLE(p_messages, '$[*]' COLUMNS (n FOR ORDINALITY, id VARCHAR(64) {{ascii}} PATH '$[3]')) AS t
       STRAIGHT_JOIN {{messages}} AS m FORCE INDEX (PRIMARY) ON m.id = t.id
      WHERE SUBSTRING(v_outcomes, t.n, 1) <> 'd'
@@ -69,8 +69,9 @@ BEGIN
       LEAVE request;
     END IF;
 
-    CALL {{admit}}(p_queue, p_dead_queue, v_outbox_from);
-    SELECT {{length_of(q)}} INTO v_length FROM {{queues}} AS q WHERE q.name = p_queue;
+    CALL {{admit}}(p_queue, p_dead_queue, 0, v_outbox_from);
+    CALL {{count_outbox}}(p_queue, v_outbox_from, p_max_length, v_length);
+    SELECT v_length + {{length_of(q)}} INTO v_length FROM {{queues}} AS q WHERE q.name = p_queue;
     SET v_last = GREATEST(v_last, v_now - 1), v_may_overflow = v_length + p_count > p_max_length;
 
     OPEN dependent;
@@ -134,15 +135,16 @@ BEGIN
      WHERE SUBSTRING(v_outcomes, t.n, 1) <> 'd';
 
     OPEN added;
-    FETCH added INTO v_shelf, v_spot, v_size;
+    FETCH added INTO v_shelf, v_spot, v_last_spot, v_size;
     WHILE v_shelf IS NOT NULL DO
+      CALL {{split_gaps}}(p_queue, v_shelf, v_spot, IF(p_direction < 0, v_last_spot, NULL));
       CALL {{count}}(p_queue, '', v_shelf, v_spot, v_size);
       SET v_shelf = NULL;
-      FETCH added INTO v_shelf, v_spot, v_size;
+      FETCH added INTO v_shelf, v_spot, v_last_spot, v_size;
     END WHILE;
     CLOSE added;
 
-    UPDATE {{queues}} SET last = v_last + p_count WHERE name = p_queue;
+    CALL {{save}}(p_queue, v_last + p_count);
     CALL {{put_note}}(v_sender_note, p_request, v_result, {{request_expiry(v_previous_until, v_now)}});
   END;
   COMMIT AND NO CHAIN NO RELEASE;

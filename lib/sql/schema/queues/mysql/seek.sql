@@ -3,7 +3,7 @@
 CREATE PROCEDURE IF NOT EXISTS {{seek}}(p_queue VARCHAR(200) {{ascii}}, p_shelf CHAR(1) {{ascii}}, p_from BIGINT)
 SQL SECURITY INVOKER
 this: BEGIN
-  DECLARE v_count, v_first BIGINT;
+  DECLARE v_count, v_first, v_to, v_gap_end BIGINT;
 
   SELECT CASE p_shelf WHEN '1' THEN q.high WHEN '2' THEN q.usual WHEN '3' THEN q.low WHEN 'l' THEN q.later ELSE q.flying END
     INTO v_count FROM {{queues}} AS q WHERE q.name = p_queue;
@@ -11,10 +11,15 @@ this: BEGIN
     LEAVE this;
   END IF;
 
-  SELECT m.spot INTO v_first FROM {{messages}} AS m FORCE INDEX (shelves)
-   WHERE m.queue = p_queue AND m.shelf = p_shelf AND m.spot >= p_from
-   ORDER BY m.spot LIMIT 1;
+  WHILE v_first IS NULL AND p_from < {{never}} DO
+    CALL {{next_gap}}(p_queue, p_shelf, p_from, v_to, v_gap_end);
+    SELECT m.spot INTO v_first FROM {{messages}} AS m FORCE INDEX (shelves)
+     WHERE m.queue = p_queue AND m.shelf = p_shelf AND m.spot >= p_from AND m.spot <= v_to
+     ORDER BY m.spot LIMIT 1;
+    SET p_from = v_gap_end;
+  END WHILE;
   IF v_first IS NULL THEN
+    UPDATE {{notes}} SET value = '' WHERE name = CONCAT(p_queue, ' g');
     SELECT COUNT(*), COALESCE(MIN(m.spot), {{never}}) INTO v_count, v_first FROM {{messages}} AS m FORCE INDEX (shelves)
      WHERE m.queue = p_queue AND m.shelf = p_shelf;
   END IF;

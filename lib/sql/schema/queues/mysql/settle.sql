@@ -9,13 +9,15 @@ CREATE PROCEDURE IF NOT EXISTS {{settle}}(
   INOUT p_last BIGINT, OUT p_applied MEDIUMTEXT {{ascii}}, INOUT p_dead_letters MEDIUMTEXT {{ascii}}, INOUT p_stuck BIGINT
 ) SQL SECURITY INVOKER
 BEGIN
+  -- Renewals have requests of their own.
+  DECLARE v_renews TINYINT DEFAULT JSON_UNQUOTE(JSON_EXTRACT(p_settlements, '$[0][0]')) = 'keep';
   DECLARE v_nth, v_is_acknowledged, v_given_fence, v_delay BIGINT;
   DECLARE v_action VARCHAR(8) {{ascii}};
   DECLARE v_id VARCHAR(64) {{ascii}};
   DECLARE v_cause VARCHAR(2000) {{ascii}};
   DECLARE v_shelf, v_to, v_line VARCHAR(32) {{ascii}};
   DECLARE v_place, v_spot, v_until, v_fence, v_deliveries, v_is_head BIGINT;
-  -- The settlements that need more than the DELETE below, which has the same join.
+  -- The settlements that need more than the UPDATE or DELETE below, which have the same joins.
   DECLARE remaining CURSOR FOR
     SELECT s.n, s.action, s.id, s.fence, s.delay, s.cause, m.id IS NOT NULL, m.line
       FROM JSON_TABLE(p_settlements, '$[*]' COLUMNS (
@@ -23,21 +25,33 @@ BEGIN
              fence BIGINT PATH '$[2]', delay BIGINT PATH '$[3]', cause VARCHAR(2000) {{ascii}} PATH '$[4]',
              repeats INT PATH '$[5]')) AS s
       LEFT JOIN {{messages}} AS m FORCE INDEX (PRIMARY)
-        ON m.id = s.id AND s.action = 'ack' AND s.repeats = 0 AND m.queue = p_queue AND m.shelf = 'f' AND m.fence <= s.fence
-     WHERE m.id IS NULL OR m.heads = 1
+        ON m.id = s.id AND m.queue = p_queue AND m.shelf = 'f'
+       AND IF(v_renews, s.action = 'keep' AND m.fence = s.fence, s.action = 'ack' AND s.repeats = 0 AND m.fence <= s.fence)
+     WHERE m.id IS NULL OR (m.heads = 1 AND NOT v_renews)
      ORDER BY s.n;
   DECLARE CONTINUE HANDLER FOR NOT FOUND BEGIN END;
 
   SET p_applied = REPEAT('1', p_count);
   OPEN remaining;
 
-  -- Acknowledgements of messages in flight, all at once.
-  DELETE m FROM JSON_TABLE(p_settlements, '$[*]' COLUMNS (
-                  action VARCHAR(8) PATH '$[0]', id VARCHAR(64) {{ascii}} PATH '$[1]',
-                  fence BIGINT PATH '$[2]', repeats INT PATH '$[5]')) AS s
-    STRAIGHT_JOIN {{messages}} AS m FORCE INDEX (PRIMARY) ON m.id = s.id
-   WHERE s.action = 'ack' AND s.repeats = 0 AND m.queue = p_queue AND m.shelf = 'f' AND m.fence <= s.fence;
-  CALL {{count}}(p_queue, 'f', '', 0, ROW_COUNT());
+  -- Renewals or acknowledgements of messages in flight, all at once.
+  IF v_renews THEN
+    UPDATE JSON_TABLE(p_settlements, '$[*]' COLUMNS (
+             action VARCHAR(8) PATH '$[0]', id VARCHAR(64) {{ascii}} PATH '$[1]',
+             fence BIGINT PATH '$[2]', delay BIGINT PATH '$[3]')) AS s
+      STRAIGHT_JOIN {{messages}} AS m FORCE INDEX (PRIMARY) ON m.id = s.id
+       SET m.spot = p_now + s.delay
+     WHERE s.action = 'keep' AND m.queue = p_queue AND m.shelf = 'f' AND m.fence = s.fence;
+    SELECT p_now + MIN(s.delay) INTO v_spot FROM JSON_TABLE(p_settlements, '$[*]' COLUMNS (delay BIGINT PATH '$[3]')) AS s;
+    UPDATE {{queues}} SET flying_from = LEAST(flying_from, v_spot) WHERE name = p_queue AND flying > 0;
+  ELSE
+    DELETE m FROM JSON_TABLE(p_settlements, '$[*]' COLUMNS (
+                    action VARCHAR(8) PATH '$[0]', id VARCHAR(64) {{ascii}} PATH '$[1]',
+                    fence BIGINT PATH '$[2]', repeats INT PATH '$[5]')) AS s
+      STRAIGHT_JOIN {{messages}} AS m FORCE INDEX (PRIMARY) ON m.id = s.id
+     WHERE s.action = 'ack' AND s.repeats = 0 AND m.queue = p_queue AND m.shelf = 'f' AND m.fence <= s.fence;
+    CALL {{count}}(p_queue, 'f', '', 0, ROW_COUNT());
+  END IF;
 
   settlements: LOOP
     SET v_nth = NULL, v_shelf = NULL;

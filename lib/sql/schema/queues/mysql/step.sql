@@ -35,10 +35,10 @@ BEGIN
   DECLARE v_sender_note VARCHAR(300) {{ascii}} DEFAULT CONCAT(p_queue, ' s', p_sender);
   DECLARE v_receives TINYINT DEFAULT p_action = 'serve' AND p_take + p_prefetch > 0;
   DECLARE v_has_expired_letters, v_is_cut_short, v_is_paused TINYINT DEFAULT FALSE;
-  DECLARE v_due, v_outbox_from BIGINT DEFAULT {{never}};
+  DECLARE v_due, v_outbox_from, v_outbox_place BIGINT DEFAULT {{never}};
   DECLARE v_handled, v_stuck BIGINT DEFAULT 0;
   DECLARE v_applied, v_dead_letters, v_saved MEDIUMTEXT {{ascii}} DEFAULT '';
-  DECLARE v_now, v_last, v_dead_last, v_pushed, v_previous_request, v_previous_until BIGINT;
+  DECLARE v_now, v_last, v_dead_last, v_pushed, v_backlog, v_previous_request, v_previous_until BIGINT;
   -- The deliveries are the messages in flight until `v_hidden_until` whose tokens lie above this, up to `v_last`.
   DECLARE v_fence_before, v_hidden_until BIGINT;
   DECLARE CONTINUE HANDLER FOR NOT FOUND BEGIN END;
@@ -102,7 +102,10 @@ BEGIN
         UPDATE {{queues}} SET paused = (p_action = 'pause') WHERE name = p_queue;
       END IF;
       IF p_action IN ('serve', 'purge', 'redrive') THEN
-        CALL {{admit}}(p_queue, p_dead_queue, v_outbox_from);
+        CALL {{admit}}(p_queue, p_dead_queue, IF(v_receives, v_now, 0), v_outbox_from);
+      END IF;
+      IF v_receives AND v_outbox_from < {{never}} THEN
+        CALL {{admit_urgent}}(p_queue, v_now, v_outbox_from, v_outbox_place);
       END IF;
       IF v_has_expired_letters THEN
         CALL {{lock}}(p_dead_queue, v_dead_last);
@@ -123,11 +126,12 @@ BEGIN
       SET v_fence_before = v_last, v_hidden_until = v_now + p_visibility;
       IF v_receives THEN
         CALL {{deliver}}(p_queue, p_dead_queue, p_max_dead, p_keep_dead, v_now, p_take, p_prefetch, p_max_bytes, p_visibility,
-                         v_outbox_from, v_last, v_handled, v_is_cut_short, v_dead_letters, v_stuck);
+                         v_outbox_from, v_outbox_place, v_last, v_handled, v_is_cut_short, v_dead_letters, v_stuck);
       ELSEIF p_action = 'purge' THEN
         CALL {{purge}}(p_queue, p_take, p_id, v_handled);
       ELSEIF p_action = 'redrive' THEN
-        CALL {{redrive}}(p_queue, p_dead_queue, v_now, p_take, p_id, p_max_length, p_direction, v_last, v_handled);
+        CALL {{count_outbox}}(p_queue, v_outbox_from, p_max_length, v_backlog);
+        CALL {{redrive}}(p_queue, p_dead_queue, v_now, p_take, p_id, p_max_length - v_backlog, p_direction, v_last, v_handled);
       END IF;
 
       SELECT IF(v_is_cut_short OR v_outbox_from < {{never}}, v_now, {{due_of(q)}}), q.paused INTO v_due, v_is_paused
@@ -136,7 +140,7 @@ BEGIN
         SET v_is_cut_short = TRUE;
       END IF;
 
-      UPDATE {{queues}} SET last = v_last WHERE name = p_queue;
+      CALL {{save}}(p_queue, v_last);
       IF p_sender <> '' THEN
         CALL {{put_note}}(v_sender_note, p_request, CONCAT_WS(' ', v_fence_before, v_last, v_hidden_until, v_applied, v_dead_letters),
                           {{request_expiry(v_previous_until, v_now)}});

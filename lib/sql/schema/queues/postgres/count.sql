@@ -1,8 +1,12 @@
 -- Updates the counters for messages that moved between two shelves. '' stands for outside the queue, and `p_spot` is
--- their lowest position on the new shelf.
+-- their lowest position on the new shelf. For messages from outside, the caller splits the gaps.
 CREATE OR REPLACE FUNCTION {{count}}(q record, p_from text, p_to text, p_spot bigint, p_count bigint)
 RETURNS record LANGUAGE plpgsql AS $$
 BEGIN
+  IF p_from <> '' AND p_to IN ('1', '2', '3') THEN
+    q := {{split_gaps}}(q, p_to, p_spot, p_spot);
+  END IF;
+
   CASE p_from
     WHEN '' THEN NULL;
     WHEN 'f' THEN

@@ -25,7 +25,7 @@ BEGIN
        SET queue = d.name, shelf = '2', spot = d.last, place = d.last, until = {{never}}, fence = d.last,
            deliveries = 0, heads = 0, death = q.now || v_failure
      WHERE ctid = m.row_id;
-    d := {{count}}(d, '', '2', d.last, 1);
+    d := {{count}}({{split_gaps}}(d, '2', d.last, NULL), '', '2', d.last, 1);
     q := {{count}}(q, m.shelf, '', 0, 1);
     IF m.heads = 1 THEN
       q := {{advance_key}}(q, m.line);

@@ -1,8 +1,8 @@
 -- Puts up to `p_take` messages in flight, then up to `p_prefetch` more that have no TTL and were never delivered. They
 -- get consecutive fencing tokens, and `q.handled` counts them.
 --
--- Each round reads the front of the best shelf, up to the first message that cannot be delivered, and updates those rows
--- in one statement.
+-- Each round reads the front of the best shelf, up to a gap or the first message that cannot be delivered, and updates
+-- those rows in one statement.
 CREATE OR REPLACE FUNCTION {{deliver}}(q record, p_take bigint, p_prefetch bigint, p_max_bytes bigint, p_visibility bigint)
 RETURNS record LANGUAGE plpgsql AS $$
 DECLARE
@@ -14,6 +14,8 @@ DECLARE
   v_expired int := 0;
   v_shelf text;
   v_from bigint;
+  v_to bigint;
+  v_limit bigint;
   v_rows tid[];
   v_obstacle text;
   m record;
@@ -21,6 +23,9 @@ BEGIN
   WHILE v_delivered < p_take + p_prefetch AND q.high + q.usual + q.low > 0 LOOP
     v_shelf := CASE WHEN q.high > 0 THEN '1' WHEN q.usual > 0 THEN '2' ELSE '3' END;
     v_from := CASE v_shelf WHEN '1' THEN q.high_from WHEN '2' THEN q.usual_from ELSE q.low_from END;
+    v_to := ({{next_gap}}(q.gaps, v_from))[1];
+    -- A scan for more messages than the shelf has would read all the dead rows after them.
+    v_limit := LEAST(p_take + p_prefetch - v_delivered, CASE v_shelf WHEN '1' THEN q.high WHEN '2' THEN q.usual ELSE q.low END);
     v_rows := '{}';
     v_obstacle := NULL;
 
@@ -29,11 +34,11 @@ BEGIN
              r.line <> '' AND r.deliveries = 0 AND {{time_of(r.place)}} >= v_unordered_from AS is_unordered,
              q.dead_queue <> '' AND (r.death <> '' OR (r.deliveries = 0 AND r.until <= q.now)) AS is_expired
         FROM {{messages}} AS r
-       WHERE r.queue = q.name AND r.shelf = v_shelf AND r.spot >= v_from
-       ORDER BY r.spot LIMIT p_take + p_prefetch - v_delivered
+       WHERE r.queue = q.name AND r.shelf = v_shelf AND r.spot >= v_from AND r.spot <= v_to
+       ORDER BY r.spot LIMIT v_limit
     LOOP
       v_obstacle := CASE WHEN v_delivered >= p_take AND NOT m.can_wait THEN 'end'
-                         WHEN m.is_unordered THEN 'limit'
+                         WHEN m.is_unordered OR m.spot > q.outbox_place THEN 'limit'
                          WHEN m.is_expired THEN 'expired'
                          WHEN v_delivered > 0 AND v_bytes + m.size > p_max_bytes THEN 'limit' END;
       v_from := m.spot;

@@ -6,6 +6,7 @@ CREATE OR REPLACE FUNCTION {{lock}}(p_queue text, p_dead_queue text)
 RETURNS record LANGUAGE plpgsql AS $$
 DECLARE
   q record;
+  v_gaps record;
 BEGIN
   -- Shorter than the caller's timeout, so that a blocked request has a known outcome.
   IF current_setting('lock_timeout') = '0' THEN
@@ -22,6 +23,10 @@ BEGIN
            {{never}} AS scheduled,
            -- The push time of the first committed message that is still in the outbox.
            {{never}} AS outbox_from,
+           -- The place of the first of them that is due.
+           {{never}} AS outbox_place,
+           -- The start and end of each gap, which split_gaps.sql describes.
+           '{}'::bigint[] AS gaps, false AS has_stored_gaps,
            -- The parts of the response, which step.sql describes.
            0::bigint AS handled, 0::bigint AS stuck, false AS is_cut_short,
            ''::text AS applied, ''::text AS dead_letters, ''::text AS wakeups
@@ -32,6 +37,12 @@ BEGIN
        FOR UPDATE;
     IF FOUND THEN
       q.now := {{now}};
+      SELECT n.mark, n.value INTO v_gaps FROM {{find_note}}(p_queue || ' g') AS n WHERE n.value <> '';
+      q.has_stored_gaps := FOUND;
+      -- The routines of an older release change the queue without splitting its gaps.
+      IF q.has_stored_gaps AND v_gaps.mark = hashtextextended({{state_of(q)}}, 0) THEN
+        q.gaps := string_to_array(v_gaps.value, ' ')::bigint[];
+      END IF;
       RETURN q;
     END IF;
 

@@ -50,9 +50,9 @@ BEGIN
     RETURN;
   END IF;
 
-  q := {{admit}}(q);
+  q := {{admit}}(q, 0);
   q.last := GREATEST(q.last, q.now - 1);
-  v_length := {{length_of(q)}};
+  v_length := {{length_of(q)}} + {{count_outbox}}(q, p_max_length);
   v_may_overflow := v_length + p_count > p_max_length;
 
   -- The messages whose outcome depends on those before them.
@@ -117,8 +117,9 @@ BEGIN
              LATERAL (SELECT g.priority * {{priority_step}} + p_direction * (q.last + g.n + g.delay) AS place) AS p
       RETURNING shelf, spot
     )
-    SELECT a.shelf, min(a.spot) AS spot, count(*) AS size FROM added AS a GROUP BY a.shelf
+    SELECT a.shelf, min(a.spot) AS spot, max(a.spot) AS last_spot, count(*) AS size FROM added AS a GROUP BY a.shelf
   LOOP
+    q := {{split_gaps}}(q, m.shelf, m.spot, CASE WHEN p_direction < 0 THEN m.last_spot END);
     q := {{count}}(q, '', m.shelf, m.spot, m.size);
     IF m.shelf = 'l' THEN
       q.scheduled := LEAST(q.scheduled, m.spot);

@@ -1,4 +1,4 @@
--- Writes back the row that lock.sql has read.
+-- Writes back the row and the gaps that lock.sql has read.
 CREATE OR REPLACE FUNCTION {{save}}(q record)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -10,4 +10,11 @@ BEGIN
          later = q.later, later_from = q.later_from,
          flying = q.flying, flying_from = q.flying_from
    WHERE ctid = q.row_id;
+
+  IF q.high + q.usual + q.low = 0 THEN
+    q.gaps := '{}';
+  END IF;
+  IF cardinality(q.gaps) > 0 OR q.has_stored_gaps THEN
+    PERFORM {{put_note}}(q.name || ' g', hashtextextended({{state_of(q)}}, 0), array_to_string(q.gaps, ' '), {{never}});
+  END IF;
 END $$;

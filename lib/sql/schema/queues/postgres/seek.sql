@@ -6,15 +6,21 @@ DECLARE
   v_count bigint := CASE p_shelf WHEN '1' THEN q.high WHEN '2' THEN q.usual WHEN '3' THEN q.low
                                  WHEN 'l' THEN q.later WHEN 'f' THEN q.flying END;
   v_first bigint;
+  v_gap bigint[];
 BEGIN
   IF v_count = 0 THEN
     RETURN q;
   END IF;
 
-  SELECT m.spot INTO v_first FROM {{messages}} AS m
-   WHERE m.queue = q.name AND m.shelf = p_shelf AND m.spot >= p_from
-   ORDER BY m.spot LIMIT 1;
-  IF NOT FOUND THEN
+  WHILE v_first IS NULL AND p_from < {{never}} LOOP
+    v_gap := {{next_gap}}(CASE WHEN p_shelf IN ('l', 'f') THEN '{}' ELSE q.gaps END, p_from);
+    SELECT m.spot INTO v_first FROM {{messages}} AS m
+     WHERE m.queue = q.name AND m.shelf = p_shelf AND m.spot >= p_from AND m.spot <= v_gap[1]
+     ORDER BY m.spot LIMIT 1;
+    p_from := v_gap[2];
+  END LOOP;
+  IF v_first IS NULL THEN
+    q.gaps := '{}';
     SELECT count(*), COALESCE(min(m.spot), {{never}}) INTO v_count, v_first FROM {{messages}} AS m
      WHERE m.queue = q.name AND m.shelf = p_shelf;
   END IF;

@@ -8,7 +8,9 @@ RETURNS record LANGUAGE plpgsql AS $$
 DECLARE
   v_applied int[] := array_fill(0, ARRAY[jsonb_array_length(p_settlements)]);
   v_rows tid[];
-  v_acknowledged int[];
+  v_spots bigint[];
+  -- The indexes of the settlements that are applied all at once.
+  v_bulk int[];
   v_keys text[];
   v_key text;
   v_nth int;
@@ -17,25 +19,38 @@ DECLARE
   s record;
   m record;
 BEGIN
-  -- Acknowledgements of messages in flight, all at once.
-  SELECT array_agg(a.row_id), array_agg(t.n), array_agg(a.line) FILTER (WHERE a.heads = 1)
-    INTO v_rows, v_acknowledged, v_keys
-    FROM jsonb_array_elements(p_settlements) WITH ORDINALITY AS t(e, n), {{find_message}}(t.e->>1) AS a
-   WHERE t.e->>0 = 'ack' AND t.e->5 = '0' AND a.queue = q.name AND a.shelf = 'f' AND a.fence <= (t.e->2)::bigint;
-  IF v_rows IS NOT NULL THEN
-    DELETE FROM {{messages}} WHERE ctid = ANY (v_rows);
-    q := {{count}}(q, 'f', '', 0, cardinality(v_rows));
-    FOREACH v_key IN ARRAY COALESCE(v_keys, '{}') LOOP
-      q := {{advance_key}}(q, v_key);
-    END LOOP;
-    IF cardinality(v_rows) = cardinality(v_applied) THEN
-      q.applied := repeat('1', cardinality(v_rows));
-      RETURN q;
+  -- Renewals or acknowledgements of messages in flight, all at once. Renewals have requests of their own.
+  IF p_settlements->0->>0 = 'keep' THEN
+    SELECT array_agg(a.row_id), array_agg(t.n), array_agg(q.now + (t.e->3)::bigint), q.now + min((t.e->3)::bigint)
+      INTO v_rows, v_bulk, v_spots, v_spot
+      FROM jsonb_array_elements(p_settlements) WITH ORDINALITY AS t(e, n), {{find_message}}(t.e->>1) AS a
+     WHERE t.e->>0 = 'keep' AND a.queue = q.name AND a.shelf = 'f' AND a.fence = (t.e->2)::bigint;
+    IF v_rows IS NOT NULL THEN
+      UPDATE {{messages}} AS r SET spot = v_spots[t.n]
+        FROM unnest(v_rows) WITH ORDINALITY AS t(row_id, n) WHERE r.ctid = t.row_id;
+      q := {{count}}(q, 'f', 'f', v_spot, cardinality(v_rows));
+      q.scheduled := LEAST(q.scheduled, v_spot);
     END IF;
-    FOREACH v_nth IN ARRAY v_acknowledged LOOP
-      v_applied[v_nth] := 1;
-    END LOOP;
+  ELSE
+    SELECT array_agg(a.row_id), array_agg(t.n), array_agg(a.line) FILTER (WHERE a.heads = 1)
+      INTO v_rows, v_bulk, v_keys
+      FROM jsonb_array_elements(p_settlements) WITH ORDINALITY AS t(e, n), {{find_message}}(t.e->>1) AS a
+     WHERE t.e->>0 = 'ack' AND t.e->5 = '0' AND a.queue = q.name AND a.shelf = 'f' AND a.fence <= (t.e->2)::bigint;
+    IF v_rows IS NOT NULL THEN
+      DELETE FROM {{messages}} WHERE ctid = ANY (v_rows);
+      q := {{count}}(q, 'f', '', 0, cardinality(v_rows));
+      FOREACH v_key IN ARRAY COALESCE(v_keys, '{}') LOOP
+        q := {{advance_key}}(q, v_key);
+      END LOOP;
+    END IF;
   END IF;
+  IF cardinality(v_bulk) = cardinality(v_applied) THEN
+    q.applied := repeat('1', cardinality(v_bulk));
+    RETURN q;
+  END IF;
+  FOREACH v_nth IN ARRAY COALESCE(v_bulk, '{}') LOOP
+    v_applied[v_nth] := 1;
+  END LOOP;
 
   -- The others, in order.
   FOR s IN

@@ -15,7 +15,8 @@ CREATE OR REPLACE FUNCTION {{step}}(
   p_queue text, p_dead_queue text,
   -- '' if the request needs no deduplication
   p_sender text, p_request bigint,
-  -- serve (settle and deliver), keep (renew), purge, redrive, pause or resume; on a dead-letter queue also expire or reclaim
+  -- serve (settle and deliver), keep (renew), purge, redrive, pause, resume or expect (the commit of a transactional
+  -- push); on a dead-letter queue also expire or reclaim
   p_action text,
   p_max_deliveries bigint, p_max_dead bigint, p_keep_dead bigint,
   p_take bigint, p_visibility bigint,
@@ -41,6 +42,7 @@ DECLARE
   -- The deliveries are the messages in flight until `v_hidden_until` whose tokens lie above this, up to `q.last`.
   v_fence_before bigint;
   v_hidden_until bigint;
+  v_waiters text;
   q record;
 BEGIN
   -- The startup check.
@@ -94,7 +96,10 @@ BEGIN
     q.paused := CASE p_action WHEN 'pause' THEN 1 WHEN 'resume' THEN 0 ELSE q.paused END;
 
     IF p_action IN ('serve', 'purge', 'redrive') THEN
-      q := {{admit}}(q);
+      q := {{admit}}(q, CASE WHEN v_receives THEN q.now ELSE 0 END);
+    END IF;
+    IF v_receives AND q.outbox_from < {{never}} THEN
+      q := {{admit_urgent}}(q);
     END IF;
     IF v_has_expired_letters THEN
       PERFORM {{save}}({{expire}}({{lock}}(p_dead_queue, ''), p_keep_dead));
@@ -117,7 +122,14 @@ BEGIN
     ELSIF p_action = 'purge' THEN
       q := {{purge}}(q, p_take, p_id);
     ELSIF p_action = 'redrive' THEN
-      q := {{redrive}}(q, p_take, p_id, p_max_length, p_direction);
+      q := {{redrive}}(q, p_take, p_id, p_max_length - {{count_outbox}}(q, p_max_length), p_direction);
+    ELSIF p_action = 'expect' THEN
+      PERFORM {{expect_commits}}(q);
+      -- Wakes every consumer that does not poll for commits yet.
+      WHILE v_waiters IS DISTINCT FROM q.ears LOOP
+        v_waiters := q.ears;
+        q := {{wake}}(q, q.now + 250000);
+      END LOOP;
     END IF;
 
     v_due := CASE WHEN q.is_cut_short OR q.outbox_from < {{never}} THEN q.now ELSE {{due_of(q)}} END;
