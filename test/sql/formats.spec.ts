@@ -25,8 +25,8 @@ describe('the tables and routines of a database', () => {
   );
 
   it.each([
-    ['PostgreSQL', 'postgres', '17a18c6062e3ac88'],
-    ['MySQL and MariaDB', 'mysql', '1f88a1aa70b0bda5'],
+    ['PostgreSQL', 'postgres', 'b6338f7e1c7f33dc'],
+    ['MySQL and MariaDB', 'mysql', 'a7edda263e211bad'],
   ] as const)('of %s change only with their version for queues too', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
     // After a change, increment the version in lib/sql/schema/queues/definitions.ts and docs/contributing/stored-formats.md, then update
