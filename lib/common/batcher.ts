@@ -16,6 +16,8 @@ export interface BatcherOptions<T, R> {
   readonly concurrency?: number;
   /** Sends at the end of the current tick instead of synchronously, so that its items share a request. */
   readonly deferred?: boolean;
+  /** Replaces `nextTick` for a `deferred` batcher, to gather items for longer. */
+  readonly defer?: (send: () => void) => void;
   /** Called when the last request has ended and nothing is pending. */
   onIdle?(): void;
 }
@@ -73,7 +75,7 @@ export class Batcher<T, R> {
     if (!this.options.deferred) return this.dispatch();
     if (this.isScheduled) return;
     this.isScheduled = true;
-    nextTick(() => {
+    (this.options.defer ?? nextTick)(() => {
       this.isScheduled = false;
       this.dispatch();
       if (this.isIdle) this.options.onIdle?.();

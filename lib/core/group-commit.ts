@@ -1,6 +1,6 @@
 /** Combines the acquires and releases of a busy process into shared requests. */
 import { Batcher } from '../common/batcher.js';
-import { nextTick } from '../common/native-scheduling.js';
+import { nextTick, setImmediate } from '../common/native-scheduling.js';
 import { BackendError } from '../spi/backend-error.js';
 import type {
   ContendedBatching,
@@ -17,7 +17,7 @@ const MAX_BATCH_SIZE = 64;
 const MAX_BATCHES = 4;
 
 /**
- * The batches of one server. A batch is open until it is full or the current tick ends, and occupies one slot of the
+ * The batches of one server. A batch is open until it is full or the current work ends, and occupies one slot of the
  * request limiter from its first entry on. No entry waits here: the backlog stays in the limiter, where it can time
  * out or be cancelled.
  */
@@ -31,6 +31,8 @@ export class GroupCommit {
     batchSize: () => MAX_BATCH_SIZE,
     concurrency: Infinity,
     deferred: true,
+    // Handoffs and timers resume their callers one by one, so only a whole iteration of the event loop gathers them.
+    defer: (send) => (this.takesContendedKeys ? setImmediate(send) : nextTick(send)),
   });
 
   /** @param onBatchEnd frees a batch's slot; has no outcome if nothing was sent */
@@ -45,6 +47,14 @@ export class GroupCommit {
   /** Whether retries, claims of held keys and releases with a waiter are worth adding. */
   get takesContendedKeys(): boolean {
     return this.contended?.batchesContendedKeys === true;
+  }
+
+  /**
+   * Whether this many outstanding requests call for a new batch. A batch that skips contended keys costs them a round
+   * trip, so it is worthwhile only when no slot is free.
+   */
+  isWanted(demand: number, capacity: number): boolean {
+    return demand > capacity || (demand > MAX_BATCHES && this.takesContendedKeys);
   }
 
   /** Whether the next entry joins a batch that already has a slot. */

@@ -17,29 +17,3 @@ export const RECOUNT_THRESHOLD = 32;
  */
 export const ADMITS_US = 1_000;
 export const REFUSES_US = 10;
-
-/** The summary's fields, as SQL expressions. */
-export interface HolderSummary {
-  readonly mode: string;
-  readonly permits: string;
-  readonly taken: string;
-  readonly heads: string;
-  /** In microseconds; 0 if the holders disagree on the permits, which disables the summary. */
-  readonly countedAt: string;
-}
-
-export function encodeSummary({ mode, permits, taken, heads, countedAt }: HolderSummary): string {
-  return `concat_ws(' ', '${SUMMARY_PREFIX}', ${mode}, ${permits}, ${taken}, ${heads}, ${countedAt})`;
-}
-
-/** The summary after adding the claim in the routine's `p_` parameters. */
-export function summaryWithClaim(summary: HolderSummary): string {
-  const { permits, taken, heads, countedAt } = summary;
-  return encodeSummary({
-    mode: 'p_mode',
-    permits: `least(p_permits, coalesce(${permits}, p_permits))`,
-    taken: `${taken} + p_take`,
-    heads: `${heads} + 1`,
-    countedAt: `CASE WHEN ${heads} = 0 OR ${permits} = p_permits THEN ${countedAt} ELSE 0 END`,
-  });
-}
