@@ -26,7 +26,7 @@ export async function lockRandomKeys(terms: RandomKeyTerms): Promise<RandomKeyRe
   const { library, prefix, keys, callers, workMs, startAtMs, forMs } = terms;
   const locks = await instanceOf(library);
   await sleep(Math.max(0, startAtMs - monotonicMs()));
-  const endAtMs = startAtMs + forMs;
+  const endAtMs = monotonicMs() + forMs;
   const waitsMs: number[] = [];
   let started = 0;
   let completed = 0;

@@ -27,25 +27,28 @@ describeSqlRoutines(POSTGRES, shared, async (user) => {
   return Object.assign(new URL(server.url), { username: user }).href;
 });
 
-it.each(releasesFrom('6381548'))('a batch hands a lock to %s, and queues a claim behind it', async (release) => {
-  const name = `batch_${release}`;
-  await using old = await AppProcess.start('locks', release, shared, name);
-  const fixture = new BackendFixture();
-  try {
-    const { backend } = await fixture.start(postgres(server.url, { name }));
-    const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
-    const first = await granted(backend, claim());
-    const holding = old.do('hold', 'room', { wait: '1m' });
-    await until(async () => (await backend.inspect(first.claim.key))?.waiting === 1, 'the older waiter');
-    // A retry of the older waiter may have locked the row.
-    await until(async () => (await contendedOutcomes(backend, [first]))[0] === 'released', 'the release');
-    const { id, fence } = await holding;
+it.each(releasesFrom('6381548'))(
+  'a batch hands a lock to %s, and queues a claim behind it',
+  async (release) => {
+    const name = `batch_${release}`;
+    await using old = await AppProcess.start('locks', release, shared, name);
+    const fixture = new BackendFixture();
+    try {
+      const { backend } = await fixture.start(postgres(server.url, { name }));
+      const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
+      const first = await granted(backend, claim());
+      const holding = old.do('hold', 'room', { wait: '1m' });
+      await until(async () => (await backend.inspect(first.claim.key))?.waiting === 1, 'the older waiter');
+      // A retry of the older waiter may have locked the row.
+      await until(async () => (await contendedOutcomes(backend, [first]))[0] === 'released', 'the release');
+      const { id, fence } = await holding;
 
-    const next = claim();
-    expect(await contendedOutcomes(backend, [next])).toEqual(['busy']);
-    await old.do('release', id);
-    expect([fence > first.fence, (await waitFor(backend, next)).fence > fence]).toEqual([true, true]);
-  } finally {
-    await fixture.stopAll();
-  }
-});
+      const next = claim();
+      expect(await contendedOutcomes(backend, [next])).toEqual(['busy']);
+      await old.do('release', id);
+      expect([fence > first.fence, (await waitFor(backend, next)).fence > fence]).toEqual([true, true]);
+    } finally {
+      await fixture.stopAll();
+    }
+  },
+);
