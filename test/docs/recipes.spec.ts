@@ -52,7 +52,7 @@ const { PartnerApi } = await importSnippet<{ PartnerApi: Type<PartnerApi> }>(
 
 const times = <T>(length: number, call: () => T): T[] => Array.from({ length }, call);
 const inTransaction = <T>(work: () => Promise<T>): Promise<T> =>
-  trackTransaction({ connection: root, transaction: (run) => run(undefined) }, work);
+  trackTransaction({ connection: {}, transaction: (run) => run(undefined) }, work);
 
 /** The shortest time in which six calls have started. */
 function shortestSpanOfSix(startsMs: readonly number[]): number {
