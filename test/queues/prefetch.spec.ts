@@ -129,8 +129,10 @@ describe('a large prefetch on a slow server', () => {
     }
   }
 
-  afterEach(() => {
+  let finish: (() => Promise<void>) | undefined;
+  afterEach(async () => {
     jest.restoreAllMocks();
+    await finish?.();
   });
 
   /** Starts a consumer with a running handler and a full buffer. Renewals then take this long per message. */
@@ -152,8 +154,7 @@ describe('a large prefetch on a slow server', () => {
       await sleep(clock, deliveries.length * msPerMessage);
       return renew.call(this, deliveries);
     });
-    const finish = async (): Promise<void> => {
-      spy.mockRestore();
+    finish = async (): Promise<void> => {
       const closed = app.close();
       await clock.settle();
       worker.next();
@@ -161,45 +162,41 @@ describe('a large prefetch on a slow server', () => {
       await clock.advance(30_000);
       await closed;
     };
-    return { app, queues, clock, worker, finish };
+    return { app, queues, clock, worker };
   }
 
   it('does not cost the running handler its message, even if the others cannot be renewed in time', async () => {
-    const { clock, worker, finish } = await startSlow(20);
+    const { clock, worker } = await startSlow(20);
     const running = worker.started.at(-1);
     await clock.advance(60_000);
     expect(running?.signal.aborted).toBe(false);
-    await finish();
   });
 
   it('does not cost a handler that starts during the renewal of the others its message', async () => {
-    const { clock, worker, finish } = await startSlow(20);
+    const { clock, worker } = await startSlow(20);
     await clock.advance(5_000);
     const before = worker.started.length;
     worker.next();
     await clock.advance(60_000);
     expect(worker.started.slice(before).map(({ signal }) => signal.aborted)).toEqual([false]);
-    await finish();
   });
 
   it('starts no handler on a message that is about to be lost', async () => {
-    const { clock, worker, finish } = await startSlow(20);
+    const { clock, worker } = await startSlow(20);
     await clock.advance(11_870);
     const before = worker.started.length;
     worker.next();
     await clock.advance(5_000);
     expect(worker.started.slice(before).map(({ signal }) => signal.aborted)).toEqual([false]);
-    await finish();
   });
 
   it('keeps the others if their renewal takes longer than callTimeout, and does not repeat it', async () => {
-    const { queues, clock, finish } = await startSlow(2);
+    const { queues, clock } = await startSlow(2);
     const { held } = queues;
     await clock.advance(40_000);
     expect(queues.held).toBe(held);
     const { calls } = jest.mocked(MemoryQueueStore.prototype.renew).mock;
     expect(calls.filter(([deliveries]) => deliveries.length > 1).length).toBeLessThanOrEqual(10);
-    await finish();
   });
 
   it('sends the result of the running handler ahead of the messages that it returns', async () => {
@@ -210,6 +207,7 @@ describe('a large prefetch on a slow server', () => {
       await sleep(clock, 200);
       return receive.apply(this, args);
     });
+    finish = undefined;
     const closed = app.close();
     await clock.settle();
     worker.next();
