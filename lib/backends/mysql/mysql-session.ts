@@ -101,11 +101,11 @@ export class MysqlSession implements SqlSession {
     this.server = `MySQL at ${this.address}`;
     const query = (statement: MysqlStatement): Promise<unknown> => this.query(statement);
     this.procedures = new ProcedureCaller(this.names, query, context, this.server);
-    this.updates = new RowUpdates(query, this.procedures);
+    this.updates = new RowUpdates(query, this.procedures, context);
     const reading = defaultDecoding(options);
     const keepsSessionState = connect !== undefined && !resetOnRelease;
     if (keepsSessionState) {
-      this.fastPath = this.updates.createFastPath(context.clock, this.names);
+      this.fastPath = this.updates.createFastPath(this.names);
       this.wakeups = new WakeupConnection(
         context.clock,
         () => `CALL ${procedureName(this.names, 'sleep')}(?, ?)`,

@@ -1,6 +1,6 @@
 /** Runs the single UPDATE statements of fast-path-sql.ts. */
-import type { Clock } from '../../common/clock.js';
-import type { Claim } from '../../spi/lock-backend.js';
+import { settledWithin } from '../../common/timeouts.js';
+import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlValue } from '../shared/sql/sql-request.js';
 import { fastPathSql, reserveSql } from './fast-path-sql.js';
@@ -17,6 +17,9 @@ export interface UpdateResult {
   readonly insertId: number | string;
 }
 
+/** Applies if the backend is started without a call timeout. */
+const DEFAULT_WAKE_LIMIT_MS = 500;
+
 export class RowUpdates {
   private prepares = true;
   /** The last released key had waiters, so the next one probably does too. */
@@ -25,11 +28,12 @@ export class RowUpdates {
   constructor(
     private readonly query: (statement: MysqlStatement) => Promise<unknown>,
     private readonly procedures: ProcedureCaller,
+    private readonly context: Pick<BackendContext, 'clock' | 'callTimeoutMs'>,
   ) {}
 
-  createFastPath(clock: Clock, names: MysqlNames): FastPath {
+  createFastPath(names: MysqlNames): FastPath {
     const texts = fastPathSql(names);
-    const fastPath: FastPath = new FastPath(clock, {
+    const fastPath: FastPath = new FastPath(this.context.clock, {
       // For a held key, the procedure answers a non-waiting claim in one round trip and without locking.
       allowsTry: false,
       maxHoldMs: Infinity,
@@ -60,8 +64,18 @@ export class RowUpdates {
     this.expectsWaiters = reply === '1';
     if (reply !== '1') return reply || undefined;
     fastPath.markContended(key);
-    if (!inOneCall) this.procedures.call('wake', [key]).catch(() => undefined);
+    if (!inOneCall) await this.wake(key);
     return reply;
+  }
+
+  /**
+   * A release awaits this, because its process may exit as soon as it resolves. It waits for at most half its time limit,
+   * because it is committed and must not be reported as a timeout.
+   */
+  private async wake(key: string): Promise<void> {
+    const { clock, callTimeoutMs } = this.context;
+    const limitMs = callTimeoutMs === undefined ? DEFAULT_WAKE_LIMIT_MS : callTimeoutMs / 2;
+    await settledWithin(clock, limitMs, this.procedures.call('wake', [key]));
   }
 
   private async tryUpdate(sql: string, values: unknown[]): Promise<string | undefined> {

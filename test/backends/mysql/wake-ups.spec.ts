@@ -2,7 +2,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
+import { ProcedureCaller } from '../../../lib/backends/mysql/procedure-caller.js';
 import { isGrant, type Claim, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import { Gate } from '../../support/gate.js';
 import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlWakeupFixture, NoPollingClock } from '../../support/backends/mysql-wakeup-fixture.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
@@ -59,6 +61,21 @@ describe.each(MYSQL_FLAVORS)('waiters on $name', ({ start }) => {
       if (place) expect(isGrant(await place.retry())).toBe(true);
     }
     expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
+  });
+
+  it('are woken before the release resolves, since its process may exit, but never hold it up for long', async () => {
+    const [holder, waiter] = [await trial.startWithoutPolling(), await trial.startWithoutPolling()];
+    const held = await granted(holder, trial.claimOf('holder'));
+    await busy(waiter, trial.claimOf('waiter'));
+    const events: string[] = [];
+    const call = jest.spyOn(ProcedureCaller.prototype, 'call').mockImplementation(async (procedure) => {
+      await sleep(20);
+      events.push(procedure);
+      // The response never arrives.
+      return new Gate<string>().opened;
+    });
+    events.push(await holder.release(held).finally(() => call.mockRestore()));
+    expect(events).toEqual(['wake', 'released']);
   });
 
   it('sleep again after a spurious wake-up', async () => {
