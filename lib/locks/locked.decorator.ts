@@ -111,8 +111,8 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
         jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
         body,
         response: () => HandlerResponse.ofMethod(target, property, args),
-        whenBusy: (error) => applyOnBusy(busy, error, args),
-        outage: outageHandlerOf(onUnavailable, args),
+        whenBusy: (error) => applyOnBusy(busy, error, args, self),
+        outage: outageHandlerOf(onUnavailable, args, self),
       };
       if (observable) return defer(() => runtimeOf(injectedLocks(self, locks, site)).calls.observe(call));
       const result = run(self, locks, call, schedule && { site, self, guard: wrapper, schedule });

@@ -254,3 +254,36 @@ describe('in an application', () => {
     await driver.locks.stop();
   });
 });
+
+describe('a fallback function', () => {
+  function describeCall(this: Orders, { args }: { readonly args: readonly unknown[] }): string {
+    return `${this.shop} ${args.join()}`;
+  }
+
+  class Orders {
+    constructor(readonly shop: string) {}
+
+    @OncePerKey('order:<id>', { ...hour, onDuplicate: describeCall, onUnavailable: describeCall })
+    async place(id: string): Promise<string> {
+      return `placed ${id}`;
+    }
+
+    @Locked('order:<id>', { wait: 0, onBusy: describeCall, onUnavailable: describeCall })
+    async settle(id: string): Promise<string> {
+      return `settled ${id}`;
+    }
+  }
+
+  test('receives the object whose method was called as this', async () => {
+    const driver = new LockDriver();
+    const north = provideLocks(new Orders('north'), driver.locks);
+    const south = provideLocks(new Orders('south'), driver.locks);
+    await north.place('7');
+    expect([await north.place('7'), await south.place('7')]).toEqual(['north 7', 'south 7']);
+    await driver.occupy('order:8');
+    expect(await south.settle('8')).toBe('south 8');
+    driver.goDown();
+    expect([await north.place('9'), await south.settle('9')]).toEqual(['north 9', 'south 9']);
+    await driver.locks.stop();
+  });
+});

@@ -34,12 +34,14 @@ export function checkFallback(option: string, value: unknown, words = ['throw', 
   throw new LockConfigurationError(`${option} is ${show(value)}; expected ${expected} or a function.`);
 }
 
+/** @param self the object of a decorated method, which a function receives as `this` */
 export function applyFallback<Call extends { readonly error: Error }>(
   fallback: Fallback<Call>,
   call: Call,
+  self?: unknown,
 ): unknown {
   if (fallback === 'throw') throw call.error;
-  return fallback === 'skip' ? undefined : fallback(call);
+  return fallback === 'skip' ? undefined : fallback.call(self, call);
 }
 
 /** False for a shutdown, and for a failure that no retry can fix, which a fallback would hide forever. */

@@ -154,17 +154,23 @@ function patternOf(key: unknown, site: string): string {
   return texts.join(', ').slice(0, MAX_PATTERN_LENGTH) || site;
 }
 
-export function applyOnBusy(onBusy: OnBusy, error: LockTimeoutError, args: readonly unknown[]): unknown {
-  return applyFallback(onBusy, { error, args });
+export function applyOnBusy(
+  onBusy: OnBusy,
+  error: LockTimeoutError,
+  args: readonly unknown[],
+  self?: unknown,
+): unknown {
+  return applyFallback(onBusy, { error, args }, self);
 }
 
 export function outageHandlerOf(
   onUnavailable: OnUnavailable | undefined,
   args: readonly unknown[],
+  self?: unknown,
 ): OutageHandler | undefined {
   if (onUnavailable === undefined || onUnavailable === 'throw') return undefined;
   return {
     skips: onUnavailable === 'skip',
-    answer: (error) => applyFallback(onUnavailable, { error, args }),
+    answer: (error) => applyFallback(onUnavailable, { error, args }, self),
   };
 }

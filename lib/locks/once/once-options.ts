@@ -115,19 +115,24 @@ export class OncePolicy {
    * Returns the parts of a guarded call that the options determine.
    *
    * @param sites the labels under which other guards know the same method
+   * @param self the object of a decorated method
    */
-  describe(args: readonly unknown[], sites: readonly string[]): Omit<GuardedCall, 'site' | 'keys' | 'body'> {
+  describe(
+    args: readonly unknown[],
+    sites: readonly string[],
+    self?: unknown,
+  ): Omit<GuardedCall, 'site' | 'keys' | 'body'> {
     const { lock, withinMs, onDuplicate, onUnavailable } = this;
     return {
       options: lock,
       skips: false,
       whenBusy: (error) => applyFallback('throw', { error }),
-      outage: outageHandlerOf(onUnavailable, args),
+      outage: outageHandlerOf(onUnavailable, args, self),
       once: {
         withinMs,
         sites,
         skips: onDuplicate === 'skip',
-        whenDuplicate: (error) => applyFallback(onDuplicate, { error, args }),
+        whenDuplicate: (error) => applyFallback(onDuplicate, { error, args }, self),
       },
     };
   }

@@ -69,7 +69,7 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
 
     const wrapper = wrapMethod(method, (self, args) => {
       const call: GuardedCall = {
-        ...policy.describe(args, [site]),
+        ...policy.describe(args, [site], self),
         site,
         keys: () => keysOf(keyFactory, args, self, site),
         response: () => HandlerResponse.ofMethod(target, property, args),
