@@ -49,14 +49,6 @@ export class GroupCommit {
     return this.contended?.batchesContendedKeys === true;
   }
 
-  /**
-   * Whether this many outstanding requests call for a new batch. A batch that skips contended keys costs them a round
-   * trip, so it is worthwhile only when no slot is free.
-   */
-  isWanted(demand: number, capacity: number): boolean {
-    return demand > capacity || (demand > MAX_BATCHES && this.takesContendedKeys);
-  }
-
   /** Whether the next entry joins a batch that already has a slot. */
   get isOpen(): boolean {
     return this.unsent % MAX_BATCH_SIZE > 0;

@@ -59,7 +59,7 @@ export class QueueTicket extends AsyncResource implements Link<QueueTicket> {
  * Bounds the requests in flight to one server and queues the rest locally, where they can still be cancelled or
  * overtaken. Requests that free server state have priority over new claims. Renewals and heartbeats bypass the limiter.
  *
- * Under a high demand, consecutive batchable requests share a slot, if the backend supports that.
+ * While the demand exceeds the capacity, consecutive batchable requests share a slot, if the backend supports that.
  */
 export class RequestLimiter {
   private readonly groupCommit: GroupCommit | undefined;
@@ -171,7 +171,7 @@ export class RequestLimiter {
     const { groupCommit } = this;
     if (!groupCommit || this.isUnresponsive) return undefined;
     const demand = this.inFlight + groupCommit.savedSlots + this.waiting;
-    const isWanted = groupCommit.isOpen || groupCommit.isWanted(demand, this.capacity);
+    const isWanted = groupCommit.isOpen || demand > this.capacity;
     return isWanted && request.isBatchable?.(groupCommit) ? groupCommit : undefined;
   }
 

@@ -298,16 +298,6 @@ describe('a PostgreSQL batch of contended keys', () => {
     expect(counts.map(({ failed }) => failed)).toEqual([0, 0]);
   });
 
-  it('is used before the pool is exhausted, but not for a few requests', async () => {
-    const own = postgres(fixture.server.url);
-    const counts = countBatches(own);
-    const locks = await service(own);
-    await Promise.all(times(4, (n) => locks.acquire(`few${n}`)));
-    expect(counts.sent).toBe(0);
-    await Promise.all(times(9, (n) => locks.acquire(`more${n}`)));
-    expect(counts.sent).toBe(1);
-  });
-
   it('serves every caller, one at a time, although responses are lost', async () => {
     const proxy = await FaultProxy.to(fixture.server.port, Math.random, PostgresProxyConnection);
     closers.push(() => proxy.stop());
