@@ -311,6 +311,12 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(tryBatch).toHaveBeenCalled();
   });
 
+  it('batches and inspects through a wrapper that inherits from the backend', async () => {
+    const { backend: wrapper } = await fixture.connect(Object.create(create(2)) as LockBackend);
+    const { fence } = await grantedInBatch(wrapper, claim('a'));
+    expect(await wrapper.inspect('trial:a')).toMatchObject({ holders: [{ fence }] });
+  });
+
   it('batches on a backend that is not wrapped', async () => {
     const plain = database.create(fixture.server.url, 2);
     const tryBatch = jest.spyOn(SqlBackend.prototype, 'tryContendedBatch');

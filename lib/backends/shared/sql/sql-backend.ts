@@ -71,8 +71,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
   /** The number of each claim's requests that have had no reply, and so may still reach the server. */
   private readonly unanswered = new WeakMap<Claim, number>();
   private readonly blocked = new BlockedClaims();
-  private readonly listing = new SqlListing((request) => this.execute(request));
-  private readonly batches: SqlBatches;
+  private createdBatches: SqlBatches | undefined;
 
   constructor(
     traits: SqlTraits,
@@ -90,19 +89,6 @@ export class SqlBackend implements LockBackend, ContendedBatching {
       failoverMs: BRIEF_FAILOVER_MS,
     });
     this.users = new BackendUsers(traits.name);
-    this.batches = new SqlBatches({
-      lockDelayMs: traits.lockDelayMs,
-      session: () => this.opened,
-      send: (request) => {
-        this.releases.flush();
-        return this.watch(request());
-      },
-      channelOf: (claim) => this.termsOf(claim).channel,
-      onClaimSent: (claim) => this.countUnanswered(claim, 1),
-      onClaimSkipped: (claim) => this.countUnanswered(claim, -1),
-      onClaimReply: (claim, reply, sentAtMs, place) => this.toOutcome(claim, reply, sentAtMs, place),
-      onReleased: ({ key }) => this.poller?.freed(key),
-    });
   }
 
   async start(context: BackendContext): Promise<void> {
@@ -364,6 +350,28 @@ export class SqlBackend implements LockBackend, ContendedBatching {
 
   private watch<Reply>(reply: Promise<Reply>): Promise<Reply> {
     return this.recovery?.watch(reply) ?? reply;
+  }
+
+  // These two are not bound in the constructor, because a wrapper that inherits from this object holds the session.
+  private get listing(): SqlListing {
+    return new SqlListing((request) => this.execute(request));
+  }
+
+  private get batches(): SqlBatches {
+    this.createdBatches ??= new SqlBatches({
+      lockDelayMs: this.traits.lockDelayMs,
+      session: () => this.opened,
+      send: (request) => {
+        this.releases.flush();
+        return this.watch(request());
+      },
+      channelOf: (claim) => this.termsOf(claim).channel,
+      onClaimSent: (claim) => this.countUnanswered(claim, 1),
+      onClaimSkipped: (claim) => this.countUnanswered(claim, -1),
+      onClaimReply: (claim, reply, sentAtMs, place) => this.toOutcome(claim, reply, sentAtMs, place),
+      onReleased: ({ key }) => this.poller?.freed(key),
+    });
+    return this.createdBatches;
   }
 
   private get opened(): SqlSession {
