@@ -8,6 +8,7 @@ import {
   type PendingClaim,
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
+import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../lib/spi/contended-batch.js';
 import type { Clock } from '../../../lib/common/clock.js';
 import type { SendTimeRecorder } from '../backends/send-time-recorder.js';
 
@@ -34,6 +35,8 @@ export class Ledger {
     string,
     { readonly owner: string; readonly first: bigint; readonly end: bigint }
   >();
+  /** The backend's own queue entries, by their wrappers. */
+  private readonly places = new WeakMap<PendingClaim, PendingClaim>();
   private backendClock: Clock | undefined;
 
   /** @param departures actual send times, if this process may be paused; otherwise a claim counts from the call */
@@ -44,7 +47,7 @@ export class Ledger {
   ) {}
 
   /** Wraps a backend to record its confirmations. */
-  over = (inner: LockBackend): LockBackend => {
+  over = (inner: LockBackend & Partial<ContendedBatching>): LockBackend => {
     const written = Object.create(inner) as LockBackend;
     return Object.assign(written, {
       start: (context: BackendContext) => {
@@ -61,6 +64,24 @@ export class Ledger {
           return results.map((result) =>
             typeof result === 'string' ? result : this.granted(result, sentAtMs),
           );
+        },
+      }),
+      ...(inner.tryContendedBatch && {
+        tryContendedBatch: async (entries: readonly ContendedEntry[]) => {
+          const unwrapped = entries.map((entry) =>
+            entry.type === 'claim' && entry.place ? { ...entry, place: this.places.get(entry.place) } : entry,
+          );
+          const response = inner.tryContendedBatch?.call(written, unwrapped);
+          const sentAtMs = this.clock.now();
+          const results = (await response) ?? [];
+          return entries.map((entry, nth) => {
+            const record = (result: ContendedResult): ContendedResult => {
+              if (typeof result === 'string' || entry.type === 'release') return result;
+              return isGrant(result) ? this.granted(result, sentAtMs) : this.placeOver(entry.claim, result);
+            };
+            const result = results[nth] ?? 'skipped';
+            return result instanceof Promise ? result.then(record) : record(result);
+          });
         },
       }),
       ...(inner.reserve && {
@@ -118,7 +139,7 @@ export class Ledger {
   }
 
   private placeOver(claim: Claim, place: PendingClaim): PendingClaim {
-    return {
+    const wrapper: PendingClaim = {
       busy: place.busy,
       onHint: (wake) => place.onHint(wake),
       retry: () => this.recordClaim(claim, () => place.retry()),
@@ -128,6 +149,8 @@ export class Ledger {
       },
       leave: () => place.leave?.(),
     };
+    this.places.set(wrapper, place);
+    return wrapper;
   }
 
   /**
