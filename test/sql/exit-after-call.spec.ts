@@ -1,6 +1,6 @@
 /**
  * On PostgreSQL, a notification follows its commit in a statement of its own. Here the caller loses its connections as soon
- * as its call resolves, and the receiver's clock stands still, so only a notification that was already sent can wake it.
+ * as its call resolves, and the receiver's clock is stopped, so only a notification that was already sent can wake it.
  */
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Socket } from 'node:net';
