@@ -80,7 +80,6 @@ function timesBest(column: string, peers: readonly string[], results: Results): 
 
 async function measure(library: LockLibrary, rig: Rig, collides: boolean): Promise<Measurement> {
   const replicas = rig.sharedReplicas(library, PROCESSES);
-  // Connects them in turn, because `bare` creates its table without a lock.
   for (const one of replicas) await one.run('warmUp', { library: idOf(library), forMs: 0 });
   const forMs = rig.size(SAMPLE_MS);
   const extra: Record<string, number> = {};

@@ -3,7 +3,8 @@ import pg from 'pg';
 import { pollUntilGranted, type OpenLocks } from '../library.js';
 import './count.js';
 
-const TABLE = `CREATE TABLE IF NOT EXISTS bare (
+/** The advisory lock serializes the workers, because PostgreSQL fails when two sessions create the same table. */
+const TABLE = `SELECT pg_advisory_xact_lock(-1, -1); CREATE TABLE IF NOT EXISTS bare (
   key text COLLATE "C" PRIMARY KEY, owner text COLLATE "C" NOT NULL, held_until timestamptz NOT NULL
 ) WITH (fillfactor = 50)`;
 

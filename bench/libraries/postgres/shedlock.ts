@@ -3,7 +3,8 @@ import pg from 'pg';
 import { pollUntilGranted, type OpenLocks } from '../library.js';
 import './count.js';
 
-const TABLE = `CREATE TABLE IF NOT EXISTS shedlock (
+/** The advisory lock serializes the workers, because PostgreSQL fails when two sessions create the same table. */
+const TABLE = `SELECT pg_advisory_xact_lock(-1, -1); CREATE TABLE IF NOT EXISTS shedlock (
   name varchar(64) PRIMARY KEY, lock_until timestamp NOT NULL, locked_at timestamp NOT NULL, locked_by varchar(255) NOT NULL
 )`;
 const NOW = "timezone('utc', current_timestamp)";
