@@ -217,6 +217,27 @@ describe('waiters', () => {
     await clock.advance(7_000);
     expect(await operator.inspect('k')).not.toHaveProperty('waitingCallers');
   });
+
+  it('are no longer counted after a shutdown that began while their report was in flight', async () => {
+    const store = new MemoryReportStore(server.link());
+    let isInFlight = false;
+    const write: MemoryReportStore['write'] = async (topic, id, text, ttlMs) => {
+      if (text.includes('"callers"')) {
+        isInFlight = true;
+        await sleep(300);
+      }
+      await store.write(topic, id, text, ttlMs);
+    };
+    const reports = (): object => ({ write, read: (topic: string) => store.read(topic) });
+    const [a, b, operator] = [await instance('a'), await instance('b', { reports }), await instance('c')];
+    checkout(a, 'k');
+    await clock.settle();
+    void failureOf(b.acquire('k', { wait: '20s' }));
+    for (let n = 0; n < 20 && !isInFlight; n++) await clock.advance(100);
+    expect(isInFlight).toBe(true);
+    await Promise.all([b.stop(), clock.advance(400)]);
+    expect(await operator.inspect('k')).not.toHaveProperty('waitingCallers');
+  });
 });
 
 describe('a deadlock', () => {

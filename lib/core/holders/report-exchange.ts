@@ -25,6 +25,7 @@ export interface Received<T> {
 /** No method rejects: locks work without reports. */
 export class ReportExchange {
   private readonly id = randomBytes(12).toString('hex');
+  private readonly lastWrites = new Map<TopicName, Promise<unknown>>();
   private store: ReportStore | undefined;
   private refusals = 0;
   private hasWarned = false;
@@ -41,10 +42,19 @@ export class ReportExchange {
     return this.isRunning() && (this.backend.reports !== undefined || this.backend.link !== undefined);
   }
 
-  /** Resolves with false if the server did not confirm. */
+  /**
+   * Resolves with false if the server did not confirm. Waits for the topic's previous write, which could otherwise
+   * overwrite this one or make its compare-and-set fail.
+   */
   async write(topic: TopicName, body: unknown, ttlMs: number): Promise<boolean> {
     const text = asciiJson(JSON.stringify({ ttlMs, body }));
-    const outcome = await this.send((store) => store.write(`${this.prefix}~${topic}`, this.id, text, ttlMs));
+    const previous = this.lastWrites.get(topic);
+    const writing = this.send(async (store) => {
+      await previous;
+      await store.write(`${this.prefix}~${topic}`, this.id, text, ttlMs);
+    });
+    this.lastWrites.set(topic, writing);
+    const outcome = await writing;
     if (outcome.ok) this.refusals = 0;
     else this.onWriteFailure(outcome);
     return outcome.ok;

@@ -17,7 +17,7 @@ export class ReportPublisher {
   private owners: ReadonlySet<string> = new Set();
   /** Describes the waits in the last report; empty if it had none. */
   private waits = '';
-  /** Also true while such a report is being written. */
+  /** Whether the server may have a report with waits: also while one is being written, or its successor has failed. */
   private mayShowWaits = false;
   private writtenAtMs = -Infinity;
   private notBeforeMs = -Infinity;
@@ -35,7 +35,7 @@ export class ReportPublisher {
     if (dueAtMs > nowMs) return dueAtMs - nowMs;
     this.mayShowWaits ||= waits !== '';
     const isWritten = await this.exchange.write('holders', report, ACTIVITY_TTL_MS);
-    this.mayShowWaits = waits !== '';
+    if (isWritten) this.mayShowWaits = waits !== '';
     this.notBeforeMs = nowMs + (isWritten ? MIN_INTERVAL_MS : RETRY_MS);
     // Readers ignore old waits, so their end needs no second attempt.
     if (isWritten || !waits) this.waits = waits;
