@@ -209,7 +209,11 @@ describe.each(worlds.filter(([name]) => !OMITTED.includes(name)))('the command l
     await holder.acquire('seat:12');
     await holder.acquire('report:today', { permits: 3, take: 2 });
     void waiter.acquire('seat:12', { wait: '1m' }).catch(() => undefined);
-    await until(async () => (await holder.inspect('seat:12'))?.waiting === 1, 'web-2 waits');
+    // the previous test's waiters count for some seconds more if their withdrawal timed out
+    await until(async () => {
+      const { waiting, waitingCallers = waiting } = (await holder.inspect('seat:12')) ?? {};
+      return waiting === 1 && waitingCallers === 1;
+    }, 'only web-2 waits');
   };
   afterEach(async () => {
     await waiter?.stop();

@@ -4,8 +4,8 @@ import * as mysqlSchema from '../../lib/backends/mysql/migration.js';
 import { mysqlNames } from '../../lib/backends/mysql/mysql-names.js';
 import * as postgresSchema from '../../lib/backends/postgres/migration.js';
 import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
-import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
 import { featureObjects } from '../../lib/sql/schema/registry.js';
+import { queueDefinitions } from '../support/queue-schema.js';
 
 const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
 const mysql = (): string => mysqlSchema.scriptOf(mysqlSchema.migrationOf(mysqlNames()));

@@ -1,11 +1,12 @@
 /** Calls the lock procedures of the version in use. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
+import { migrationCommand } from '../../sql/schema/migration-command.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import type { SqlRoutine, SqlValue } from '../shared/sql/sql-request.js';
 import { procedureReply } from './mysql-client.js';
 import { cannotCall } from './mysql-error.js';
-import { procedureName, type MysqlNames } from './mysql-names.js';
+import { namedIn, procedureName, type MysqlNames } from './mysql-names.js';
 import type { MysqlStatement } from './mysql-request.js';
 
 /** Locks work without these, one request at a time. */
@@ -54,16 +55,17 @@ export class ProcedureCaller {
       return await this.call(procedure, parameters);
     } catch (error) {
       if (!cannotCall(error)) throw error;
-      if (!this.retryAtMs.has(procedure))
-        this.context.warn?.(
-          new BackendError(
-            `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. Run the migration, and grant EXECUTE on ${procedureName(this.names, procedure)}.`,
-            'denied',
-          ),
-        );
+      if (!this.retryAtMs.has(procedure)) this.warnOfMissingBatch(procedure, error);
       this.retryAtMs.set(procedure, this.context.clock.now() + BATCH_RETRY_MS);
       return '';
     }
+  }
+
+  private warnOfMissingBatch(procedure: BatchProcedure, error: unknown): void {
+    const command = migrationCommand({ kind: 'mysql', nameOf: (part) => namedIn(this.names, part) });
+    const remedy = `Run the migration (the output of ${command}), and grant EXECUTE on ${procedureName(this.names, procedure)}`;
+    const message = `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. ${remedy}.`;
+    this.context.warn?.(new BackendError(message, 'denied'));
   }
 }
 

@@ -8,12 +8,12 @@ import { provideTable } from '../../../lib/sql/schema/feature-table.js';
 import { runCommandLine } from '../../../lib/cli/run.js';
 import { JOBS } from '../../../lib/sql/schema/job-table.js';
 import { LATCH_TABLE } from '../../../lib/sql/schema/latch-table.js';
-import { queueDefinitions } from '../../../lib/sql/schema/queues/definitions.js';
 import type { SqlLink } from '../../../lib/spi/server-link.js';
 import { provideTables } from '../../../lib/sql/schema/signal-tables.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { startError, useLock } from './start-backend.js';
+import { queueDefinitions } from '../../support/queue-schema.js';
 
 let server: PostgresServer;
 let certificate: Certificate;

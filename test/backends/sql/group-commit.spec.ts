@@ -504,7 +504,7 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     await fixture.server.query('DROP PROCEDURE interlock_batch_uncontended_v9');
     for (; offsetMs < 120_000; offsetMs += 60_000)
       expect(await batch(old, [claim('a')])).toEqual(['skipped']);
-    expect(warnings).toEqual([expect.stringContaining('Run the migration')]);
+    expect(warnings).toEqual([expect.stringContaining('`npx nestjs-interlock sql mysql`')]);
     await compete([locks]);
     for (const sql of migrationStatements()) await fixture.server.query(sql);
     await grantedInBatch(old, claim('a'));

@@ -9,6 +9,12 @@ export const HOLDER_DETAILS = [
     before: '/ 1$/m.test(people.output)',
     now: String.raw`/^seat:12 .* (1\+|6)( |$)/m.test(people.output)`,
   },
+  // the previous test's waiters count for some seconds more if their withdrawal timed out
+  {
+    file: CLI,
+    before: "(await holder.inspect('seat:12'))?.waiting === 1",
+    now: "holder.inspect('seat:12').then((lock) => lock?.waiting === 1 && (lock.waitingCallers ?? 1) === 1)",
+  },
   { file: CLI, before: 'line.split(/ {2,}/)', now: 'line.split(/ {2,}/).slice(0, 6)' },
   { file: CLI, before: "'WAITING PROCESSES'", now: "'WAITING'" },
   {

@@ -1,5 +1,4 @@
 /** The names, versions and definitions of all queue tables and routines. Each routine is a file in `postgres/` or `mysql/`. */
-import { tableText } from '../feature-table.js';
 import type { SqlKind } from '../../dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { scripts as mysql } from './mysql/scripts.generated.js';
@@ -116,10 +115,4 @@ export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] 
 /** Returns the routines in as few statements as the database allows, which shortens startup. */
 export function queueRoutineGroups(namespace: SqlNamespace): readonly QueueRoutine[] {
   return LANGUAGES[namespace.kind].group(queueRoutines(namespace));
-}
-
-/** Returns idempotent statements that create the whole queue schema. */
-export function queueDefinitions(namespace: SqlNamespace): readonly string[] {
-  const tables = QUEUE_TABLES.map((table) => tableText(namespace.nameOf(table.part), table, namespace.kind));
-  return [...tables, ...queueRoutines(namespace).map(({ definition }) => definition)];
 }
