@@ -30,7 +30,8 @@ const isExhaustive = matcher(
   'test/conformance/{memory-with-latency,memory-locks-with-latency,mysql-variants,redis-valkey,redis-cluster}',
   'test/conformance/node-redis-{cluster,sentinel}',
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
-  'test/latches/stores/{mongodb-replica-set,zookeeper,etcd,mysql}',
+  'test/latches/stores/{mongodb,mongodb-replica-set,zookeeper,etcd,mysql}',
+  'test/signals/stores/mysql',
   'test/conformance/{redis-sentinel,etcd-cluster,mongodb-replica-set,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay,mongodb-lock-delay}',
   'test/console/page/accessibility',
@@ -44,8 +45,8 @@ const isExhaustive = matcher(
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,jobs/model/mutants,core/sharing-model/mutants,backends/redis/*-world}',
   'test/bench/{against,all-scenarios}',
-  // demos that repeat one scenario on each backend
-  'test/sample/{ticket-shop,nightly-report}',
+  // demos that repeat a fault of other tests
+  'test/sample/{ticket-shop,nightly-report,pipeline}',
 );
 
 /** CI repeats these on Nest 10 and 11, because they reach Nest's internals, lifecycle or companion packages. */

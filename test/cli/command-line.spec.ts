@@ -190,8 +190,8 @@ async function worldOf(name: string): Promise<World> {
   return world;
 }
 
-/** A sampled run has one Redis topology here, and runs `doctor` on all. */
-const OMITTED = IS_SAMPLED ? [REDLOCK, 'redis', 'redis+sentinel'] : [REDLOCK];
+/** A sampled run has one Redis topology and one SQL database here, and runs `doctor` on all. */
+const OMITTED = IS_SAMPLED ? [REDLOCK, 'redis', 'redis+sentinel', 'mysql'] : [REDLOCK];
 
 describe.each(worlds.filter(([name]) => !OMITTED.includes(name)))('the command line on %s', (name) => {
   let world: World;

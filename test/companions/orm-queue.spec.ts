@@ -4,6 +4,7 @@ import { expect, test } from '@jest/globals';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
+import { variants } from '../support/variants.js';
 
 const COMMON = [
   'Prisma',
@@ -32,7 +33,7 @@ async function run(library: CompiledLibrary, program: string, ...args: string[])
   return JSON.parse(stdout);
 }
 
-test.each(DATABASES)(
+test.each(variants(DATABASES))(
   'a push commits and rolls back with the transaction of each library on $name, and is refused outside one',
   async ({ start, clients }) => {
     const program = 'test/companions/orm-queue-app';

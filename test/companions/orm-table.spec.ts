@@ -30,7 +30,7 @@ const SQL_VARIANTS: SetupName[] = [
   'nestjs-cls on TypeORM',
 ];
 
-/** In a sampled run, these variants get only the shapes that between them use every wrapped method. */
+/** Between them, these use every wrapped method. A sampled run has no others for the variants, or on MySQL. */
 const CANARY_SHAPES: ShapeName[] = [
   'read before the lock, repeatable read',
   'savepoint that rolls back',
@@ -80,7 +80,7 @@ const DATABASES: Database[] = [
       name: 'MySQL',
       kind: 'mysql',
       start: () => MysqlServer.start(),
-      setups: [...SQL, ...variants(SQL_VARIANTS)],
+      setups: IS_SAMPLED ? SQL : [...SQL, ...SQL_VARIANTS],
     },
     { name: 'MariaDB', kind: 'mysql', start: () => MariadbServer.start(), setups: SQL },
   ]),
@@ -166,7 +166,7 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
 
   test.each(setups)('%s: each call shape loses no update and leaves no lock, or warns', (setup) => {
     const all = expectationsOf(setup, kind);
-    const isCanary = IS_SAMPLED && SQL_VARIANTS.includes(setup);
+    const isCanary = IS_SAMPLED && (kind === 'mysql' || SQL_VARIANTS.includes(setup));
     return check(
       setup,
       true,

@@ -4,11 +4,11 @@ import { CURRENT, type SharedServer } from './app-process.js';
 /** The version that writes, and the one that reads. */
 export type Direction = readonly [from: string, to: string];
 
-/** An upgrade and a rollback. A sampled run rolls back on one server per family of stores: Redis, SQL and documents. */
+/** An upgrade and a rollback. A sampled run rolls back only on Redis and PostgreSQL. */
 export function directionsOf(release: string, { kind }: SharedServer): readonly Direction[] {
   const both: Direction[] = [
     [release, CURRENT],
     [CURRENT, release],
   ];
-  return kind === 'redis' || kind === 'postgres' || kind === 'mongodb' ? both : variants(both);
+  return kind === 'redis' || kind === 'postgres' ? both : variants(both);
 }

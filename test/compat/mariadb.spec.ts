@@ -2,17 +2,18 @@ import { afterAll, expect, it } from '@jest/globals';
 import { MARIADB_DATABASE } from '../support/backends/sql-databases.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AppProcess, CURRENT } from './app-process.js';
-import { releasesFrom } from './releases/index.mjs';
+import { NEWEST, releasesFrom } from './releases/index.mjs';
 import { describeSharedLocks } from './shared-locks.js';
 import { describeSharedSchedules } from './shared-schedules.js';
 import { describeSqlRoutines } from './sql-routines.js';
 import { describeStoredData } from './stored-data.js';
+import { IS_SAMPLED } from '../support/variants.js';
 
 const server = await MariadbServer.start();
 afterAll(() => server.stop());
 const shared = { kind: 'mysql', url: server.url } as const;
 
-describeSharedLocks('6381548', shared);
+describeSharedLocks(IS_SAMPLED ? NEWEST : '6381548', shared);
 describeStoredData('ae6d43f', shared);
 describeSharedSchedules(shared);
 describeSqlRoutines(MARIADB_DATABASE, shared, async (user) => {

@@ -24,6 +24,7 @@ import { redis } from 'nestjs-interlock/redis';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
+import { variants } from '../support/variants.js';
 
 const DECORATORS: Record<string, () => MethodDecorator[]> = {
   using: () => [],
@@ -93,7 +94,7 @@ beforeAll(async () => {
 afterAll(() => server.stop());
 afterEach(() => void jest.restoreAllMocks());
 
-describe.each(['memory', 'Redis'])('on %s', (backend) => {
+describe.each(variants(['Redis', 'memory']))('on %s', (backend) => {
   test.each(CELLS)(
     '$entry returning $result, $scope scope, at $moment: guarded or reported',
     async (cell) => {

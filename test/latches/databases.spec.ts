@@ -14,6 +14,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { until } from '../support/until.js';
 import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
+import { variants } from '../support/variants.js';
 
 // the logged failures are intentional
 Logger.overrideLogger(false);
@@ -52,7 +53,8 @@ async function replica(by: LockBackend, settings: LockSettings = {}) {
   return { latches, counters: new CounterService(locks) };
 }
 
-describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
+// CI's sample is MariaDB, because it runs the suite in `stores` on PostgreSQL.
+describe.each(variants(DATABASES, -1))('latches on $name', ({ line, start, backend }) => {
   let server: PostgresServer | MariadbServer;
   beforeAll(async () => {
     server = await start();

@@ -1,7 +1,7 @@
 /**
  * `npm run smoke`: installs the package from a tarball and from git with each major version of Nest, loads it in both
  * module formats, compiles against it, and runs the README's first example with each build tool. A sampled run uses
- * only the newest Nest.
+ * only the tarball and the newest Nest.
  */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -320,6 +320,8 @@ await script(async () => {
     const [head] = (await run('git', ['rev-parse', 'HEAD'])).split('\n');
     const fromGit = `git+file://${root}#${head}`;
     const fromTarball = pack(scratch);
+    const onNewest = (source: string) =>
+      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6, mongodb: 7 }, source, prepared);
     const onOlderVersions = [
       (tarball: string) =>
         checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5, mongodb: 6 }, tarball, prepared),
@@ -327,7 +329,7 @@ await script(async () => {
     ];
     // all of them have to end before their files are removed
     const outcomes = await Promise.allSettled([
-      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6, mongodb: 7 }, fromGit, prepared),
+      IS_SAMPLED ? fromTarball.then(onNewest) : onNewest(fromGit),
       ...(IS_SAMPLED ? [] : onOlderVersions).map((check) => fromTarball.then(check)),
       fromTarball.then(async (tarball) => {
         await checkStarter(tarball, starterFolder);

@@ -13,6 +13,7 @@ import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { ASKING, PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
+import { variants } from '../support/variants.js';
 
 // the logged failures are intentional
 Logger.overrideLogger(false);
@@ -45,7 +46,7 @@ async function replica(backend: LockBackend): Promise<QueueService> {
   return queues;
 }
 
-describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
+describe.each(variants(DATABASES))('queues on $name', ({ start, backend }) => {
   let server: PostgresServer | MariadbServer;
   beforeAll(async () => {
     server = await start();

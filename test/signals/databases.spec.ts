@@ -12,6 +12,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { until } from '../support/until.js';
 import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
+import { variants } from '../support/variants.js';
 
 // the logged failures are intentional
 Logger.overrideLogger(false);
@@ -71,7 +72,8 @@ async function settled(...services: readonly SignalService[]): Promise<void> {
   for (const signals of services) await signals.tryWait('nothing', { timeout: 0 });
 }
 
-describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, sleepers }) => {
+// CI's sample is MariaDB, because it runs the suite in `stores` on PostgreSQL.
+describe.each(variants(DATABASES, -1))('signals on $name', ({ line, start, backend, slowDown, sleepers }) => {
   let server: PostgresServer | MariadbServer;
   let prefix: string;
   beforeAll(async () => {

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { createConnection, createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { IS_SAMPLED } from '../../support/variants.js';
+import { IS_SAMPLED, variants } from '../../support/variants.js';
 import { fenceGuard as mysqlGuard, migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
 import { TABLES } from '../../../lib/backends/mysql/mysql-names.js';
 import { fenceGuard as postgresGuard, postgres } from '../../../lib/backends/postgres/index.js';
@@ -52,7 +52,7 @@ const POSTGRES = {
   keepWaiters: `UPDATE interlock_waiter SET seen_at = now() + interval '900 ms'`,
 };
 
-const MYSQL = [...new Set([MARIADB, ...MYSQL_FLAVORS])].map(({ name, start }) => ({
+const MYSQL = variants([...new Set([MARIADB, ...MYSQL_FLAVORS])]).map(({ name, start }) => ({
   name,
   open: async () => new MysqlFixture(await start()),
   create: (url: string, connectionLimit: number, lockDelay = 0) => mysql(url, { connectionLimit, lockDelay }),

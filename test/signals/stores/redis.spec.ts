@@ -4,6 +4,7 @@ import { createClient } from 'redis';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { redisEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
+import { IS_SAMPLED } from '../../support/variants.js';
 
 let server: RedisServer;
 let client: ReturnType<typeof createClient>;
@@ -21,20 +22,21 @@ describeSignals('one Redis server', {
   processes: () => ({ url: server.url }),
 });
 
-describeSignals('one Redis server, with a client of node-redis', {
-  open: async () => {
-    await open();
-    // many backends at once share the client
-    EventEmitter.defaultMaxListeners = 100;
-    client = createClient({ url: server.url });
-    client.on('error', () => undefined);
-    await client.connect();
-  },
-  close: async () => {
-    client.destroy();
-    await server.stop();
-  },
-  create: () => redis(client),
-  entries,
-  processes: () => ({ url: server.url }),
-});
+if (!IS_SAMPLED)
+  describeSignals('one Redis server, with a client of node-redis', {
+    open: async () => {
+      await open();
+      // many backends at once share the client
+      EventEmitter.defaultMaxListeners = 100;
+      client = createClient({ url: server.url });
+      client.on('error', () => undefined);
+      await client.connect();
+    },
+    close: async () => {
+      client.destroy();
+      await server.stop();
+    },
+    create: () => redis(client),
+    entries,
+    processes: () => ({ url: server.url }),
+  });
