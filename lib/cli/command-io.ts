@@ -40,12 +40,14 @@ async function confirm(
   output: NodeJS.WritableStream,
 ): Promise<boolean> {
   const lines = createInterface({ input, output });
-  const ended = once(lines, 'close').then(() => '');
+  const ended = once(lines, 'close').then(() => undefined);
   const answered = new Promise<string>((resolve) => {
     lines.question(`${question} [y/N] `, resolve);
   });
   try {
-    return /^y(es)?$/i.test((await Promise.race([answered, ended])).trim());
+    const answer = await Promise.race([answered, ended]);
+    if (answer === undefined) output.write('\nThe input ended without an answer. In a script, pass --yes.\n');
+    return /^y(es)?$/i.test(answer?.trim() ?? '');
   } finally {
     lines.close();
   }

@@ -297,6 +297,7 @@ describe.each(worlds.filter(([name]) => !OMITTED.includes(name)))('the command l
       expect([code, output]).toEqual([1, 'Nothing was released.\n']);
       expect(notes).toMatch(/web-1~.*\nForce-release this lock\?.*\[y\/N\]/s);
     }
+    expect(refusals.map(({ notes }) => notes.includes('pass --yes'))).toEqual([false, true, false]);
     expect(await ownerOf('seat:12')).toMatch(/^web-1~/);
     expect(inTime(await start('release seat:12', { input: 'y\n' }).end)).toMatchObject({
       code: 0,
