@@ -43,8 +43,9 @@ export class Observations {
   /** Those in which the records were slow. */
   readonly overloads: Disturbance[] = [];
 
+  /** Omits the random suffix of run IDs, so that a seed always gives the same trace. */
   note(text: string): void {
-    this.trace.push(`${timeOf(Date.now())} ${text}`);
+    this.trace.push(`${timeOf(Date.now())} ${text.replaceAll(/(?<=Z)~[\da-f]{6}\b/g, '')}`);
   }
 
   addAlert(record: JobRecord): void {
