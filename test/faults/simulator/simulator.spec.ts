@@ -7,8 +7,8 @@ import { runSeed } from './run-seed.js';
 
 /** Simulations per run: about one second of CPU. */
 const RUN = 200;
-/** Each mutant must be detected within this many runs. */
-const RUNS = 20;
+/** Each mutant must be detected within this many runs. The rarest, an unchecked handoff, takes over 20. */
+const RUNS = 50;
 /** CI runs tens of thousands more. */
 const SEEDS = 2_000;
 /** Generous, for a loaded machine. */

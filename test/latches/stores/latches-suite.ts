@@ -9,6 +9,7 @@ import { beforeExpiry } from '../../support/before-expiry.js';
 import { latchRuntimeOf } from '../../../lib/latches/latch-runtime.js';
 import type { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { failure } from '../../support/failure.js';
+import { until } from '../../support/until.js';
 import { HOSTILE_KEYS } from '../../support/backends/hostile-keys.js';
 import { LatchProcesses } from '../support/latch-processes.js';
 
@@ -320,6 +321,7 @@ function barriers(scenario: Scenario): void {
     };
     const comers = [one, two, one, two].map(come);
     await fixture.pass(1_500);
+    await until(() => rounds.length >= 3, 'the first round ends');
     expect(rounds).toEqual([1, 1, 1]);
     await Promise.all([...comers, come(one), come(two)]);
     expect(rounds).toEqual([1, 1, 1, 2, 2, 2]);
