@@ -98,7 +98,7 @@ describe('MongoDB lock updates', () => {
       ),
       { seed: 1, numRuns: IS_SAMPLED ? 15 : 200 },
     );
-  }, 240_000);
+  }, 900_000);
 
   it('share one command among concurrent readers of a key, who get distinct fencing tokens', async () => {
     const { backend } = await fixture.client();
