@@ -233,7 +233,7 @@ describe('waiters', () => {
     checkout(a, 'k');
     await clock.settle();
     void failureOf(b.acquire('k', { wait: '20s' }));
-    for (let n = 0; n < 20 && !isInFlight; n++) await clock.advance(100);
+    await clock.advance(600);
     expect(isInFlight).toBe(true);
     await Promise.all([b.stop(), clock.advance(400)]);
     expect(await operator.inspect('k')).not.toHaveProperty('waitingCallers');

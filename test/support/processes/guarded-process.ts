@@ -51,6 +51,13 @@ export class GuardedProcess {
     this.signal(this.processId, 'SIGCONT');
   }
 
+  /** Sends SIGQUIT, also if it is paused, and gives it a few seconds to exit. */
+  async quit(): Promise<void> {
+    await this.thaw();
+    this.signal(this.processId, 'SIGQUIT');
+    await untilStopped(this.processId);
+  }
+
   /** Kills all its processes immediately, as in a crash. */
   async kill(): Promise<void> {
     frozen.delete(this);

@@ -20,7 +20,7 @@ export async function scratchFolder(name: string, user: string, parent = scratch
 
 /** A real database server on a free port and in a scratch folder. */
 export abstract class DatabaseServer implements AsyncDisposable {
-  private process: GuardedProcess | undefined;
+  protected process: GuardedProcess | undefined;
 
   protected constructor(
     readonly port: number,

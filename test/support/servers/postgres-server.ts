@@ -95,6 +95,12 @@ export class PostgresServer extends DatabaseServer {
     await this.query(`TRUNCATE ${name}_lock, ${name}_holder, ${name}_waiter, ${name}_gone`);
   }
 
+  /** A killed server leaks its shared memory segments. After a few thousand, no PostgreSQL starts on the machine. */
+  override async stop(): Promise<void> {
+    await this.process?.quit();
+    await super.stop();
+  }
+
   protected command(more: readonly string[]): [string, ...string[]] {
     const settings = [...this.settings, ...more].flatMap((setting) => ['-c', setting]);
     return [...plan().serve(this.port), ...settings];
