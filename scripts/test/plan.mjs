@@ -28,7 +28,7 @@ const isExhaustive = matcher(
   // a suite that CI runs, on another topology, driver, backend or setting
   'test/conformance/{mysql,postgres,redlock,zookeeper,etcd,mongodb}-locks*',
   'test/conformance/{memory-with-latency,memory-locks-with-latency,mysql-variants,redis-valkey,redis-cluster}',
-  'test/conformance/node-redis-{cluster,sentinel}',
+  'test/conformance/node-redis{,-cluster,-sentinel}',
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
   'test/latches/stores/{mongodb,mongodb-replica-set,zookeeper,etcd,mysql}',
   'test/signals/stores/mysql',
@@ -49,9 +49,12 @@ const isExhaustive = matcher(
   'test/sample/{ticket-shop,nightly-report,pipeline}',
 );
 
-/** CI repeats these on Nest 10 and 11, because they reach Nest's internals, lifecycle or companion packages. */
-const dependsOnNestVersion = matcher(
-  'test/e2e/{versions,internals,module,duplicate-modules,shutdown,shutdown-handlers,request-boundary,global-filter,scheduled,health}',
+/** CI repeats these on Nest 10 and 11, because they reach Nest's internals or companion packages. */
+const dependsOnNestVersion = matcher('test/e2e/{versions,internals,request-boundary,scheduled,health}');
+
+/** CI repeats these on Nest 10 only, because the module system and the order of hooks changed with Nest 11. */
+const dependsOnNestLifecycle = matcher(
+  'test/e2e/{module,duplicate-modules,shutdown,shutdown-handlers,global-filter}',
 );
 
 const isAboutTheLibrary = matcher(
@@ -85,6 +88,7 @@ export const needsBothCores = matcher(
  * @returns {Tier}
  */
 export function tierOf(project, file) {
+  if (project === 'nest-10' && dependsOnNestLifecycle(file)) return 'ci';
   if (project !== 'nest-12') return dependsOnNestVersion(file) ? 'ci' : 'exhaustive';
   if (isQuick(file)) return 'quick';
   return isExhaustive(file) ? 'exhaustive' : 'ci';

@@ -13,7 +13,7 @@ import {
   rowOf,
   storeOf,
 } from './support/schedule-rows.js';
-import { WORLDS, type Running } from './support/store-servers.js';
+import { TESTED_WORLDS, type Running } from './support/store-servers.js';
 
 /** Names that a collation, an encoding, a pattern or an escape could confuse. */
 const NAMES = [
@@ -24,7 +24,7 @@ const NAMES = [
   ['\uffff', '😀', '😁', 'a\u{10ffff}z', '界'.repeat(150), '😀'.repeat(75)],
 ].flat();
 
-describe.each(WORLDS)('the schedule store on $name', ({ name, start, kind }) => {
+describe.each(TESTED_WORLDS)('the schedule store on $name', ({ name, start, kind }) => {
   const fixture = new BackendFixture();
   let running: Running;
   let backends: LockBackend[];

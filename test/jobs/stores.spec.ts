@@ -14,7 +14,7 @@ import {
 } from '../../lib/jobs/records/job-log-store.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { IS_SAMPLED } from '../support/variants.js';
-import { WORLDS, type Running } from './support/store-servers.js';
+import { TESTED_WORLDS, WORLDS, type Running } from './support/store-servers.js';
 
 it('covers every kind of job log store', () => {
   expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOB_STORE_KINDS));
@@ -43,7 +43,7 @@ function only({ pages }: ExchangeResult): LogPage {
   return pages[0] as LogPage;
 }
 
-describe.each(WORLDS)('the job log store on $name', ({ start, kind }) => {
+describe.each(TESTED_WORLDS)('the job log store on $name', ({ start, kind }) => {
   const trial = new BackendFixture();
   let running: Running;
   let prefixes = 0;

@@ -16,8 +16,10 @@ export default {
   },
   // a selection: the next release has later versions of all its tests
   specs: [
-    'e2e/{entry-points,exception-filter,fail-closed,generators,handover,instances,interceptor-http}',
-    'e2e/{leader-only,observables,once-per-tick,results,testing-module}',
+    'e2e/{entry-points,fail-closed,handover,interceptor-http,leader-only,results}',
+    ...(process.env['INTERLOCK_SAMPLE']
+      ? []
+      : ['e2e/{exception-filter,generators,instances,observables,once-per-tick,testing-module}']),
   ],
   excluded: [
     {

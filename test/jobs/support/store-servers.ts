@@ -9,6 +9,7 @@ import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { DOCUMENT_SERVERS } from './document-servers.js';
+import { IS_SAMPLED } from '../../support/variants.js';
 
 export interface Running {
   readonly connect: () => LockBackend;
@@ -81,3 +82,8 @@ export const WORLDS: readonly World[] = [
     },
   })),
 ];
+
+/** A sampled run omits Sentinel and two of the document servers, which run the same stores as others. */
+export const TESTED_WORLDS = WORLDS.filter(
+  ({ name }) => !IS_SAMPLED || !/Sentinels|ZooKeeper|etcd/.test(name),
+);
