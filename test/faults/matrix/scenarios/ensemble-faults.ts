@@ -7,6 +7,8 @@ import type { FaultScenario } from './scenario.js';
 
 /** The time for three servers to detect an unresponsive leader and elect another. */
 const ELECTION_MS = 6_000;
+/** If the old primary is paused rather than dead, MongoDB confirms no majority write for this long after the election. */
+const PAUSED_PRIMARY_MS = 10_000;
 const RECONNECT_MS = 1_000;
 
 /** Starts two actors on the three-member cluster. */
@@ -16,9 +18,12 @@ async function startActors(ctx: RunContext): Promise<[Actor, Actor]> {
   return [await enter(), await enter()];
 }
 
-/** Pauses or kills the servers, alternating by run. Returns a function that restores them. */
+/** Runs alternate between pausing and killing. */
+const pausesServers = (ctx: RunContext): boolean => ctx.run % 2 === 1;
+
+/** Pauses or kills the servers. Returns a function that restores them. */
 async function takeDown(ctx: RunContext, servers: readonly Peer[]): Promise<() => Promise<unknown>> {
-  const isFrozen = ctx.run % 2 === 1;
+  const isFrozen = pausesServers(ctx);
   await Promise.all(servers.map((server) => (isFrozen ? server.freeze() : server.kill())));
   return () => Promise.all(servers.map((server) => (isFrozen ? server.thaw() : server.restart())));
 }
@@ -36,7 +41,9 @@ export const minorityLost: FaultScenario = {
     const heal = await takeDown(ctx, [lost]);
     ctx.healed();
     try {
-      const limitMs = isLeader ? ELECTION_MS : RECONNECT_MS;
+      const isMongodb = ctx.topology.servers.letter === 'G';
+      const electionMs = ELECTION_MS + (isMongodb && pausesServers(ctx) ? PAUSED_PRIMARY_MS : 0);
+      const limitMs = isLeader ? electionMs : RECONNECT_MS;
       await ctx.expectRecovery(limitMs, [holder, waiter]);
       await holder.release(lock);
       ctx.healed();
