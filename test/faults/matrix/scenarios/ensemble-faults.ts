@@ -41,7 +41,7 @@ export const minorityLost: FaultScenario = {
     const heal = await takeDown(ctx, [lost]);
     ctx.healed();
     try {
-      const isMongodb = ctx.topology.servers.letter === 'G';
+      const isMongodb = ctx.topology.letter === 'G';
       const electionMs = ELECTION_MS + (isMongodb && pausesServers(ctx) ? PAUSED_PRIMARY_MS : 0);
       const limitMs = isLeader ? electionMs : RECONNECT_MS;
       await ctx.expectRecovery(limitMs, [holder, waiter]);
