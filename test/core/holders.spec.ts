@@ -238,6 +238,25 @@ describe('waiters', () => {
     await Promise.all([b.stop(), clock.advance(400)]);
     expect(await operator.inspect('k')).not.toHaveProperty('waitingCallers');
   });
+
+  it('are no longer counted after a shutdown, even if the report of their end had failed', async () => {
+    const store = new MemoryReportStore(server.link());
+    const write = jest.fn(store.write.bind(store));
+    const reports = (): object => ({ write, read: (topic: string) => store.read(topic) });
+    const [a, b, operator] = [await instance('a'), await instance('b', { reports }), await instance('c')];
+    checkout(a, 'k');
+    await clock.settle();
+    const caller = new AbortController();
+    void failureOf(b.acquire('k', { wait: '20s', signal: caller.signal }));
+    await clock.advance(600);
+    write.mockRejectedValueOnce(new BackendError('no response', 'unknown'));
+    caller.abort();
+    await clock.advance(2_000);
+    expect(await operator.inspect('k')).toHaveProperty('waitingCallers', 1);
+    await b.stop();
+    await clock.advance(600);
+    expect(await operator.inspect('k')).not.toHaveProperty('waitingCallers');
+  });
 });
 
 describe('a deadlock', () => {
