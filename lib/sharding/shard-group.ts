@@ -37,6 +37,7 @@ export class ShardGroup {
   private readonly map: ShardMap;
   private membership: HeldLease | undefined;
   private firstPoll: Promise<void> | undefined;
+  private hasPolled = false;
   private loop: Promise<void> | undefined;
   private readonly releases = new Set<Promise<void>>();
   private lastWarning = '';
@@ -55,6 +56,11 @@ export class ShardGroup {
   /** The shards whose leases are valid now. */
   get owned(): readonly OwnedShard[] {
     return [...this.shards.values()].filter(({ owned }) => owned).sort((a, b) => a.index - b.index);
+  }
+
+  /** True until the first rebalance has ended, with or without success. */
+  get isStarting(): boolean {
+    return !this.hasPolled;
   }
 
   /** Resolves after the first rebalance. */
@@ -91,6 +97,7 @@ export class ShardGroup {
     } catch (error) {
       this.warn(error);
     }
+    this.hasPolled = true;
   }
 
   /** Reads the membership, then releases or acquires shards to meet the quota. */

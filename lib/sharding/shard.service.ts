@@ -113,9 +113,9 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     return (this.ending ??= this.context.shutdown.runStep(() => this.end()));
   }
 
-  /** @internal Owning no shards means nothing until the first assignment is complete. */
-  protected awaitsAssignment({ owned }: ShardGroup): boolean {
-    return this.state === 'running' && owned.length === 0;
+  /** @internal Shards are acquired one by one, so a run during the first assignment would get only some of them. */
+  protected awaitsAssignment({ isStarting }: ShardGroup): boolean {
+    return this.state === 'running' && isStarting;
   }
 
   /** @internal */

@@ -204,6 +204,16 @@ describe('sixteen shards', () => {
     expect(owned(second)).toEqual([]);
   });
 
+  it('all reach a run that starts while the first assignment is in flight', async () => {
+    const one = await replica(new ElectionFixture());
+    for (let turn = 0; turn < 10_000 && owned(one).length === 0; turn++) await Promise.resolve();
+    expect(owned(one)).toHaveLength(1);
+
+    const body = (shards: readonly Shard[]): number => shards.length;
+    const call = { site: 'Imports.run', sharding: GROUP, guard: {}, scheduled: undefined, body };
+    expect(await one.shards.run(call)).toBe(16);
+  });
+
   it('are worked on by one run of a method at a time', async () => {
     const troupe = new ElectionFixture();
     const one = await replica(troupe);
