@@ -6,7 +6,7 @@ const update = process.argv.includes('--update');
 
 /** @type {readonly [title: string, command: string, ...args: string[]][]} */
 const steps = [
-  ['format', 'prettier', update ? '--write' : '--check', '--log-level', 'warn', '.'],
+  ['format', 'oxfmt', update ? '--write' : '--check'],
   ['lint', 'oxlint', '--type-aware', '--deny-warnings'],
   ['types', 'tsc', '-p', 'tsconfig.json'],
   ['types of the page', 'tsc', '-p', 'lib/console/page'],

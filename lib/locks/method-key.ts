@@ -12,7 +12,9 @@ const CLASS_PLACEHOLDER = '<class>';
 
 /** A call's key: one or more templates, or a function of the arguments with the instance as `this`. */
 export type KeySource<A extends readonly unknown[] = readonly never[], T = object> =
-  string | readonly string[] | ((this: T, ...args: A) => Keys);
+  | string
+  | readonly string[]
+  | ((this: T, ...args: A) => Keys);
 
 /** Computes the keys of one call from its arguments and instance. */
 export type KeyFactory = (args: readonly unknown[], self: object) => Keys;

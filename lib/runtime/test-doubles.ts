@@ -5,7 +5,12 @@ export const DOUBLES: unique symbol = Symbol.for('nestjs-interlock.doubles');
 
 /** Names instead of classes, because a double may come from another loaded copy of this package. */
 export type ReplaceableClass =
-  'Elections' | 'LeaderRunner' | 'ShardService' | 'JobService' | 'CronTicks' | 'DuplicateRunDetector';
+  | 'Elections'
+  | 'LeaderRunner'
+  | 'ShardService'
+  | 'JobService'
+  | 'CronTicks'
+  | 'DuplicateRunDetector';
 
 /** Returns the class to instantiate for a lock service: `type`, or the subclass that replaces it. */
 export function implementationFor<T>(locks: object, name: ReplaceableClass, type: T): T {

@@ -71,7 +71,8 @@ export interface Grant {
 
 /** An operation in a batch: the first attempt to acquire an exclusive lock, or its release without `minHold`. */
 export type BatchEntry =
-  { readonly type: 'claim'; readonly claim: Claim } | { readonly type: 'release'; readonly grant: Grant };
+  | { readonly type: 'claim'; readonly claim: Claim }
+  | { readonly type: 'release'; readonly grant: Grant };
 
 /** The result of a {@link BatchEntry}. `skipped` means that it had no effect and must be sent on its own. */
 export type BatchResult = Grant | 'released' | 'skipped';

@@ -81,7 +81,9 @@ export interface FaultyCall {
 
 /** Selects the calls that fail and their faults: a list, or a function evaluated for each call. */
 export type FaultPlan =
-  FaultyCall | readonly FaultyCall[] | ((call: Omit<BackendCall, 'fault'>) => Fault | undefined);
+  | FaultyCall
+  | readonly FaultyCall[]
+  | ((call: Omit<BackendCall, 'fault'>) => Fault | undefined);
 
 type Subject = Pick<BackendCall, 'key' | 'owner'> & { readonly size?: number };
 

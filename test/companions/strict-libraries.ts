@@ -13,7 +13,13 @@ import { DataSource } from 'typeorm';
 import * as typeorm from 'typeorm-transactional';
 
 export type Mode =
-  'REQUIRED' | 'REQUIRES_NEW' | 'NESTED' | 'SUPPORTS' | 'MANDATORY' | 'NOT_SUPPORTED' | 'NEVER';
+  | 'REQUIRED'
+  | 'REQUIRES_NEW'
+  | 'NESTED'
+  | 'SUPPORTS'
+  | 'MANDATORY'
+  | 'NOT_SUPPORTED'
+  | 'NEVER';
 
 export interface Library {
   readonly module: ModuleMetadata;

@@ -9,7 +9,7 @@ import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 
 /** The requirements that depend on the backend alone. */
-const LINES = [1, 2, 4, 5, 6, 10, 11, 12, 13, 15, 16, 17, 19, 21, 26, 27, 28, 29, 30, 31, 32, 34, 36, 37, 38, 39, 41, 42, 47]; // prettier-ignore
+const LINES = [1, 2, 4, 5, 6, 10, 11, 12, 13, 15, 16, 17, 19, 21, 26, 27, 28, 29, 30, 31, 32, 34, 36, 37, 38, 39, 41, 42, 47]; // oxfmt-ignore
 
 function options(runner: CollectingRunner): ContractOptions {
   const clock = new ManualClock();

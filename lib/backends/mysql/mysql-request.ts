@@ -30,7 +30,8 @@ export interface RequestContext {
   readonly reading: MysqlReading | undefined;
   /** Undefined for a user-supplied pool, whose sessions must not be changed. */
   readonly setUp:
-    { readonly statements: readonly string[]; readonly done: WeakSet<CoreConnection> } | undefined;
+    | { readonly statements: readonly string[]; readonly done: WeakSet<CoreConnection> }
+    | undefined;
 }
 
 /**

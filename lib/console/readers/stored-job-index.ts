@@ -34,7 +34,8 @@ export class StoredJobIndex {
   private readonly throttle: ScanThrottle;
   private scans = 0;
   private lastScan:
-    { readonly startMs: number; readonly endMs: number; readonly serverMs: number } | undefined;
+    | { readonly startMs: number; readonly endMs: number; readonly serverMs: number }
+    | undefined;
 
   /** @param isSupported whether the backend keeps job records */
   constructor(

@@ -16,7 +16,13 @@ export interface Eligibility {
 
 /** The kind of decorator that guards a method. */
 export type GuardKind =
-  'locked' | 'leader-only' | 'once-per-tick' | 'once-per-key' | 'sharded' | 'on-elected' | 'on-deposed';
+  | 'locked'
+  | 'leader-only'
+  | 'once-per-tick'
+  | 'once-per-key'
+  | 'sharded'
+  | 'on-elected'
+  | 'on-deposed';
 
 /** One decorator on one method. Shared between loaded copies of this package, so member names must stay. */
 export interface GuardRecord {

@@ -17,7 +17,10 @@ import type { Host } from './host.js';
 
 /** A bug injected into the server. */
 export type ServerFlaw =
-  'release without compare' | 'claim forgets its owner' | 'no mark of the abandoned' | 'renew revives';
+  | 'release without compare'
+  | 'claim forgets its owner'
+  | 'no mark of the abandoned'
+  | 'renew revives';
 
 export interface Holder {
   readonly claim: Claim;

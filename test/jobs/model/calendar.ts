@@ -6,7 +6,9 @@ export interface CronSchedule {
   readonly timeZone: 'UTC' | 'Asia/Kathmandu' | 'Europe/Berlin';
 }
 export type Schedule =
-  CronSchedule | { readonly everyMs: number; readonly originMs?: number } | { readonly atMs: number };
+  | CronSchedule
+  | { readonly everyMs: number; readonly originMs?: number }
+  | { readonly atMs: number };
 
 export const HOUR_MS = 3_600_000;
 /** When the clocks change in Berlin. */

@@ -226,7 +226,7 @@ class StarvesWriters extends Delegate {
     const snapshot = await this.inner.inspect(claim.key);
     const passedOver = claim.mode === 'exclusive' && snapshot?.mode === 'shared';
     const answer = await this.inner.claim(passedOver ? { ...claim, queue: false } : claim);
-    return isGrant(answer) ? { ...answer, claim } : placeOf(answer, () => this.claim(claim), (wake) => answer.onHint(wake)); // prettier-ignore
+    return isGrant(answer) ? { ...answer, claim } : placeOf(answer, () => this.claim(claim), (wake) => answer.onHint(wake)); // oxfmt-ignore
   }
 }
 

@@ -24,7 +24,15 @@ import type { RoutineValue } from './queue-routines.js';
 type Row = readonly RoutineValue[];
 
 export type StepAction =
-  'serve' | 'keep' | 'purge' | 'redrive' | 'pause' | 'resume' | 'expect' | 'expire' | 'reclaim';
+  | 'serve'
+  | 'keep'
+  | 'purge'
+  | 'redrive'
+  | 'pause'
+  | 'resume'
+  | 'expect'
+  | 'expire'
+  | 'reclaim';
 
 /** The arguments of the step routine. */
 export interface StepRequest {

@@ -5,7 +5,7 @@ import { expectBackendError } from '../expectations.js';
 import { LONG_TTL_MS, type ContractFixture } from '../contract-fixture.js';
 
 /** Valid keys that have a special meaning to a server, path, pattern or JavaScript object. */
-// prettier-ignore
+// oxfmt-ignore
 const HOSTILE_NAMES = [
   'a', 'A', 'aa', 'aA', '.', '..', '../a', '/', '//', '/a', 'a/', 'a//b', 'a/b', ':', '::', 'a:', 'a:b', 'a::b',
   '-', '--', '_', 'a_b', 'axb', '@', '~', 'a~b', '0', '00', '-1', '1e3', 'null', 'undefined', 'true',
