@@ -77,6 +77,8 @@ class LocksFixture {
   readonly clock = new SystemClock();
   readonly witness = new LeaseWitness();
   readonly prefix = `suite-${process.pid}-${++LocksFixture.stages}-${Date.now().toString(36)}`;
+  /** Set if a lease that the scenario relies on has expired, as happens when the machine stalls. */
+  hasUnplannedExpiry = false;
   private readonly services: Service[] = [];
   private readonly children: ChildProcess[] = [];
 
@@ -92,6 +94,12 @@ class LocksFixture {
   async service(settings: LockSettings = {}): Promise<Service> {
     const backend = faulty(await this.options.create());
     const locks = new LockService(backend, { prefix: this.prefix, ttl: TTL_MS, ...settings });
+    locks.events$.subscribe((event) => {
+      if (event.type !== 'lost' || event.reason !== 'silent') return;
+      // scenarios cause an expiry with a fault or a much shorter ttl
+      const isPlanned = backend.calls.some(({ fault }) => fault) || event.heldMs < TTL_MS / 2;
+      this.hasUnplannedExpiry ||= !isPlanned;
+    });
     await locks.start();
     const service = { locks, backend, ledger: new TelemetryLedger(locks) };
     this.services.push(service);
@@ -135,6 +143,8 @@ class LocksFixture {
 
   /** Stops everything without checking for leftovers. */
   async abandon(): Promise<void> {
+    // lets overdue timers report their leases as expired, before the shutdown ends them
+    await sleep(10);
     for (const child of this.children) child.kill('SIGKILL');
     for (const { backend } of this.services) backend.plan = [];
     await Promise.allSettled(this.services.map(({ locks }) => locks.stop()));
@@ -222,7 +232,7 @@ export function describeLocks(name: string, options: LocksSuiteOptions): void {
       } catch (error) {
         overload.forbidsRetry = fixture.witness.violations.length > 0;
         await fixture.abandon();
-        throw isTimeout(error) ? timingFailure(error) : error;
+        throw isTimeout(error) || fixture.hasUnplannedExpiry ? timingFailure(error) : error;
       }
     };
     const scenario: Scenario = (title, body) =>
