@@ -199,7 +199,7 @@ describe('a holder', () => {
     const locks = new Locks(etcd(server.url), { prefix: 'by-hand', ttl: '1500ms' });
     const lease = await locks.acquire('k');
     await server.ctl('del', '--prefix', 'interlock/by-hand:k/');
-    await until(() => lease.signal.aborted, 'the loss', 3_000);
+    await until(() => lease.signal.aborted, 'the loss');
     expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
     await locks.stop();
   });

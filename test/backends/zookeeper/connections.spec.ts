@@ -12,7 +12,7 @@ import { systemClock, type Clock } from '../../../lib/common/clock.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { freePort } from '../../support/network/ports.js';
-import { until } from '../../support/until.js';
+import { until, untilReady } from '../../support/until.js';
 import { ticketOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
@@ -74,7 +74,7 @@ describe('a server', () => {
     proxy.pause();
     void backend.stop();
     // The session timeout alone would take ten seconds.
-    await until(() => proxy.connections === 0, 'the end of the connections', 6_000);
+    await untilReady(() => proxy.connections === 0, 'the end of the connections', 6_000);
   });
 
   it('that is unresponsive is detected even if all timers fire late', async () => {

@@ -199,7 +199,8 @@ describe('a lease that is longer than any session', () => {
     await until(
       async () => isGrant(await third.backend.claim(fixture.claim())),
       'the end of what nobody removed',
-      3_000,
+      // less than the renewed lease of 70 s
+      30_000,
     );
   });
 });

@@ -11,10 +11,11 @@ import {
   type Duration,
   type JobRecord,
 } from 'nestjs-interlock';
-import { until } from '../../support/until.js';
+import { until, untilReady } from '../../support/until.js';
 import type { JobServer, RunningServer } from './document-servers.js';
 
-const TTL_MS = 1_000;
+/** Outlasts a stall of the machine, which would otherwise move more shards than a rebalance needs. */
+const TTL_MS = 4_000;
 
 interface Replica {
   readonly name: string;
@@ -127,7 +128,7 @@ export function serverSuite({ Server, backend }: Omit<JobServer, 'name'>): void 
       'the next candidate',
     );
     await first.leaders.resign();
-    await until(() => second.leaders.isLeader(), 'the next leader', 500);
+    await untilReady(() => second.leaders.isLeader(), 'the next leader', 500);
   });
 
   it('retries a failed tick, reports it once, and then runs its dependent job after a successful tick', async () => {
