@@ -51,7 +51,7 @@ function fileToWrite(): string | undefined {
 async function store(file: string, report: Report): Promise<void> {
   const measured = resultsOf(report, await versions(), new Date().toISOString().slice(0, 10));
   const results = options.update ? mergeResults(await readResults(file), measured) : measured;
-  await writeFormatted(file, JSON.stringify(results));
+  await writeFormatted(file, JSON.stringify(results), 'json');
   if (file === RESULTS_FILE) await writePage(results);
 }
 

@@ -8,7 +8,7 @@ export const PAGE_FILE = fileURLToPath(new URL('../../docs/benchmarks.md', impor
 const TEMPLATE = new URL('./benchmarks.template.md', import.meta.url);
 
 export async function writePage(results: StoredResults): Promise<void> {
-  await writeFormatted(PAGE_FILE, await renderPage(results));
+  await writeFormatted(PAGE_FILE, await renderPage(results), 'markdown');
 }
 
 /** Fills the template's `<!-- environment -->`, `<!-- machine: scenario -->`, `<!-- table: name -->` and `{{scenario;entry;column}}` markers. */

@@ -71,7 +71,7 @@ async function runPeers(): Promise<number> {
   }
   console.table(results.map((result) => ({ ...result, violations: JSON.stringify(result.violations) })));
   if (values.write)
-    await writeFormatted(join(import.meta.dirname, 'other-libraries.json'), JSON.stringify(results));
+    await writeFormatted(join(import.meta.dirname, 'other-libraries.json'), JSON.stringify(results), 'json');
   return 0;
 }
 
@@ -95,7 +95,11 @@ function today(): string {
 async function store(latest: readonly CaseResult[]): Promise<void> {
   const file = join(import.meta.dirname, 'results.json');
   const results = mergeCases(JSON.parse(await readFile(file, 'utf8')) as CaseResult[], latest);
-  await writeFormatted(file, JSON.stringify(results));
+  await writeFormatted(file, JSON.stringify(results), 'json');
   const page = join(ROOT, 'docs', 'contributing', 'reliability.md');
-  await writeFormatted(page, replaceBetween(await readFile(page, 'utf8'), 'summary', summaryOf(results)));
+  await writeFormatted(
+    page,
+    replaceBetween(await readFile(page, 'utf8'), 'summary', summaryOf(results)),
+    'markdown',
+  );
 }
