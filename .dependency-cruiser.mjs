@@ -2,19 +2,19 @@
 const layers = [
   ['index.ts'],
   ['testing'],
-  ['module', 'cli', 'terminus', 'opentelemetry'],
+  ['module', 'cli', 'integrations/terminus', 'integrations/opentelemetry'],
   ['console'],
-  ['inventory', 'doubles'],
+  ['module/inventory', 'module/doubles'],
   ['jobs', 'sharding'],
   ['leadership', 'signals', 'queues', 'latches'],
-  ['locks'],
+  ['locks', 'integrations'],
   ['compat'],
   ['nest'],
   ['runtime'],
   ['core'],
   ['backends'],
-  ['reports'],
-  ['sql', 'documents'],
+  ['storage/reports'],
+  ['storage/sql', 'storage/documents'],
   ['spi'],
   ['common'],
 ];
@@ -26,19 +26,28 @@ const clients =
 const redisFamily = '^lib/backends/(redlock/|redis/index)';
 const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd|mongodb)/';
 
+/**
+ * Matches the files of a folder, without the subfolders that have a layer of their own.
+ * @param {string} folder
+ */
+function filesOf(folder) {
+  const nested = layers.flat().filter((other) => other.startsWith(`${folder}/`));
+  return `^lib/${nested.map((other) => `(?!${other}/)`).join('')}${folder}(/|$)`;
+}
+
 /** @returns {import('dependency-cruiser').IForbiddenRuleType[]} */
 function layerRules() {
   return layers.slice(1).flatMap((folders, layer) =>
     folders.map((folder) => ({
-      name: `${folder.replace('.ts', '')}-imports-downwards`,
+      name: `${folder.replace('/', '-')}-imports-downwards`,
       severity: 'error',
-      from: { path: `^lib/${folder.replace('.', '\\.')}`, pathNot: spec },
+      from: { path: filesOf(folder), pathNot: spec },
       to: {
         path: layers
           .slice(0, layer + 2)
           .flat()
           .filter((other) => other !== folder)
-          .map((other) => `^lib/${other}`),
+          .map(filesOf),
       },
     })),
   );
@@ -124,7 +133,7 @@ export default {
       name: 'features-use-no-backend',
       severity: 'error',
       from: {
-        path: '^lib/(queues|signals|latches|jobs|leadership|sharding|inventory|locks|compat|nest|runtime|core)/',
+        path: '^lib/(queues|signals|latches|jobs|leadership|sharding|module/inventory|integrations|locks|compat|nest|runtime|core)/',
         pathNot: spec,
       },
       to: { path: '^lib/backends/' },
@@ -139,10 +148,15 @@ export default {
     {
       name: 'optional-peers-stay-in-their-folders',
       comment:
-        'Whoever does not import nestjs-interlock/terminus or /opentelemetry has no need of those packages.',
+        'An application that does not import nestjs-interlock/terminus or /opentelemetry does not need those packages.',
       severity: 'error',
-      from: { path: '^lib/(?!terminus/|opentelemetry/)', pathNot: spec },
-      to: { path: ['^lib/(terminus|opentelemetry)/', 'node_modules/(@nestjs/terminus|@opentelemetry)/'] },
+      from: { path: '^lib/(?!integrations/(terminus|opentelemetry)/)', pathNot: spec },
+      to: {
+        path: [
+          '^lib/integrations/(terminus|opentelemetry)/',
+          'node_modules/(@nestjs/terminus|@opentelemetry)/',
+        ],
+      },
     },
     {
       name: 'testing-reaches-no-client',

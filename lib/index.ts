@@ -25,7 +25,7 @@ export type {
   OncePerKeyOptions,
   OnDuplicate,
 } from './locks/once/once-options.js';
-export type { OnceStatus } from './core/once-markers.js';
+export type { OnceStatus } from './core/server/once-markers.js';
 export type {
   Load,
   LoadContext,
@@ -85,14 +85,14 @@ export { ShardService } from './sharding/shard.service.js';
 export { shardServiceToken } from './sharding/shard.tokens.js';
 export type { ShardOptions } from './sharding/shard-settings.js';
 export type { Shard } from './sharding/shard.js';
-export type { GuardedMethod } from './inventory/guarded-methods.js';
-export { LockInventory } from './inventory/lock-inventory.js';
+export type { GuardedMethod } from './module/inventory/guarded-methods.js';
+export { LockInventory } from './module/inventory/lock-inventory.js';
 export type { GuardKind } from './nest/discovery/guard-record.js';
 
-export { currentLease } from './core/context.js';
-export { trackTransaction, type TransactionAdapter } from './core/transaction.js';
-export { trackTransactionsOf } from './nest/libraries/transactions/client-discovery.js';
-export { detached } from './core/scope-storage.js';
+export { currentLease } from './core/context/context.js';
+export { trackTransaction, type TransactionAdapter } from './core/context/transaction.js';
+export { trackTransactionsOf } from './integrations/transactions/client-discovery.js';
+export { detached } from './core/context/scope-storage.js';
 export { systemClock, SystemClock, type Clock, type Timer } from './common/clock.js';
 export type { Duration } from './common/duration.js';
 export {
@@ -118,14 +118,14 @@ export type {
   LockInfo,
   StuckLock,
 } from './core/holders/lock-info.js';
-export type { Census as LockCensus } from './core/census.js';
-export type { LockEvent, LockMessage, LockSubject } from './core/events.js';
+export type { Census as LockCensus } from './core/telemetry/census.js';
+export type { LockEvent, LockMessage, LockSubject } from './core/telemetry/events.js';
 export type { HealthOptions, LockHealth } from './core/health/health-checker.js';
-export { FenceGuard, StaleFenceError } from './core/fence-guard.js';
+export { FenceGuard, StaleFenceError } from './core/lease/fence-guard.js';
 export type { Lease } from './core/lease/lease.js';
 export type { Keys } from './common/key.js';
-export type { AdoptOptions, GuardOptions, LockOptions } from './core/options.js';
-export type { LockSettings } from './core/settings.js';
+export type { AdoptOptions, GuardOptions, LockOptions } from './core/input/options.js';
+export type { LockSettings } from './core/input/settings.js';
 
 export { memory, MemoryServer, type MemoryOptions } from './backends/memory/index.js';
 export {

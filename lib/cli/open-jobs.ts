@@ -1,4 +1,4 @@
-import type { LockSettings } from '../core/settings.js';
+import type { LockSettings } from '../core/input/settings.js';
 import { CronTicks } from '../jobs/schedule/cron-ticks.js';
 import { jobAdminOf, type JobAdmin } from '../jobs/stored/index.js';
 import { LockService } from '../locks/lock.service.js';

@@ -4,10 +4,10 @@
  */
 import type { Observable } from 'rxjs';
 import type { Clock } from '../common/clock.js';
-import type { LockEvent } from '../core/events.js';
+import type { LockEvent } from '../core/telemetry/events.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
-import type { LockOptions } from '../core/options.js';
-import type { ServerAccess } from '../core/server-access.js';
+import type { LockOptions } from '../core/input/options.js';
+import type { ServerAccess } from '../core/server/server-access.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import type { ClaimedRun } from '../nest/invocation/job-tracker.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';

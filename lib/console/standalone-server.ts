@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { userInfo } from 'node:os';
-import type { LockSettings } from '../core/settings.js';
+import type { LockSettings } from '../core/input/settings.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { ConsoleRouter, type RouterOptions } from './http/console-router.js';

@@ -1,14 +1,14 @@
 /** The framework-independent lock API that `LockService` extends. */
 import type { Observable } from 'rxjs';
 import type { LockBackend, NodeHealth } from '../spi/lock-backend.js';
-import type { Census } from './census.js';
+import type { Census } from './telemetry/census.js';
 import { Acquirer } from './acquire/acquirer.js';
 import { AcquirePipeline, assertHandoffSupported, assertModeSupported } from './acquire/acquire-pipeline.js';
 import { Adoption } from './lease/adoption.js';
-import { BackendLifecycle } from './backend-lifecycle.js';
-import { openScope, runInScope } from './context.js';
+import { BackendLifecycle } from './server/backend-lifecycle.js';
+import { openScope, runInScope } from './context/context.js';
 import { asError, LockConfigurationError, quote } from '../common/errors.js';
-import { LockEvents, type EventLog, type LockEvent, type LockMessage } from './events.js';
+import { LockEvents, type EventLog, type LockEvent, type LockMessage } from './telemetry/events.js';
 import { HealthChecker, type HealthOptions, type LockHealth } from './health/health-checker.js';
 import { CallSiteSampler } from './holders/call-site-sampler.js';
 import { acquireChain, LockCall } from './holders/lock-call.js';
@@ -26,7 +26,7 @@ import {
   type GuardOptions,
   type LockOptions,
   type ResolvedLockOptions,
-} from './options.js';
+} from './input/options.js';
 import {
   errorOf,
   leaseOf,
@@ -36,16 +36,16 @@ import {
 } from './acquire/acquire-failure.js';
 import { optionNames } from '../common/option-names.js';
 import { RootClock } from '../common/root-clock.js';
-import { OnceMarkers } from './once-markers.js';
-import { ServerLocks } from './server-locks.js';
-import { resolveSettings, type LockSettings, type ResolvedSettings } from './settings.js';
-import type { LockTracer } from './tracer.js';
-import { needsReader, needsSubscriber } from './lazy-result.js';
+import { OnceMarkers } from './server/once-markers.js';
+import { ServerLocks } from './server/server-locks.js';
+import { resolveSettings, type LockSettings, type ResolvedSettings } from './input/settings.js';
+import type { LockTracer } from './telemetry/tracer.js';
+import { needsReader, needsSubscriber } from './lease/lazy-result.js';
 import { LeaseSharing } from './boundaries/lease-sharing.js';
 import { findRunningScope, RequestScope } from './boundaries/request-scope.js';
-import { siteOf, UsageWarnings, withCallSite } from './usage-warnings.js';
-import { inputWarningsOf, type InputWarnings } from './input-warnings.js';
-import { mayBeFlawed } from './key-flaws.js';
+import { siteOf, UsageWarnings, withCallSite } from './input/usage-warnings.js';
+import { inputWarningsOf, type InputWarnings } from './input/input-warnings.js';
+import { mayBeFlawed } from './input/key-flaws.js';
 
 /** Bounds how long a health probe's lock survives a lost release. */
 const PROBE_TTL_MS = 10_000;

@@ -5,7 +5,7 @@ import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ANY_CRON } from '../nest/internals/schedule.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { LockConfigurationError } from '../common/errors.js';
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import type { JobChangeOptions } from './changes/change-options.js';
 import { JobChanges, type ChangeCall } from './changes/job-changes.js';
 import type { JoinedTransaction } from './changes/job-transactions.js';
@@ -28,7 +28,7 @@ import { currentRunScope, type CurrentJobRun } from './run-scope.js';
 import type { JobAdmin } from './stored/index.js';
 import { definitionAsWritten, type ScheduleOptions } from './stored/schedule-options.js';
 import type { StoredJobFilter, StoredJobPage } from './stored/stored-jobs.js';
-import { inputWarningsOf } from '../core/input-warnings.js';
+import { inputWarningsOf } from '../core/input/input-warnings.js';
 
 const CHANGE_OPTIONS: ReadonlySet<string> = new Set(['by', 'transaction']);
 

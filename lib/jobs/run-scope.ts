@@ -1,5 +1,5 @@
 /** The async context of a job run, exposed as `JobService.current`. */
-import { detached } from '../core/scope-storage.js';
+import { detached } from '../core/context/scope-storage.js';
 import { LockError, show } from '../common/errors.js';
 import { truncate } from '../common/describe-error.js';
 import type { JobCause, RunRequest } from './definitions/run-request.js';

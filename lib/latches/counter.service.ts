@@ -1,8 +1,8 @@
 /** The public API of counters and unique ids. */
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
-import { StaleFenceError } from '../core/fence-guard.js';
-import { assertKnownKeys } from '../core/options.js';
+import { StaleFenceError } from '../core/lease/fence-guard.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';

@@ -1,9 +1,9 @@
 /** Store access, retries and shutdown for the latch, barrier and counter services. */
 import { Lazy } from '../common/lazy.js';
 import { retry } from '../common/retry.js';
-import { checkSignal } from '../core/options.js';
-import { OwnerIds } from '../core/owner.js';
-import type { ServerAccess } from '../core/server-access.js';
+import { checkSignal } from '../core/input/options.js';
+import { OwnerIds } from '../core/lease/owner.js';
+import type { ServerAccess } from '../core/server/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { runtimeOf } from '../locks/runtime-of.js';
@@ -24,7 +24,7 @@ import { RedisLatchStore } from './stores/redis/redis-latch-store.js';
 import { SqlDocumentStore } from './stores/sql/sql-document-store.js';
 import { outlastingDeadlineMs } from '../spi/failover.js';
 import { openFeature } from '../runtime/open-feature.js';
-import { inputWarningsOf, type InputWarnings } from '../core/input-warnings.js';
+import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
 
 export const KINDS = ['memory', 'redis', 'postgres', 'mysql', 'documents'] as const;

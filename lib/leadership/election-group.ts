@@ -2,7 +2,7 @@
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import { errorMessage } from '../common/errors.js';
 import { RootClock } from '../common/root-clock.js';
-import { detached } from '../core/scope-storage.js';
+import { detached } from '../core/context/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
 import { LeaderWatcher, type Leader } from './leader-watcher.js';
 import { parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';

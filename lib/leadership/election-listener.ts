@@ -1,6 +1,6 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';

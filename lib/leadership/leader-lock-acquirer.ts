@@ -4,7 +4,7 @@ import type { LockSnapshot } from '../spi/lock-backend.js';
 import { CombinedSignal } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
 import type { HeldLease } from '../core/lease/lease.js';
-import type { LockOptions } from '../core/options.js';
+import type { LockOptions } from '../core/input/options.js';
 import { leaderKey, type ResolvedElection } from './leadership-settings.js';
 
 /** The lock service operations that the acquirer needs. */

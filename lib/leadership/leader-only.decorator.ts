@@ -1,6 +1,6 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { isObservable, type Observable } from 'rxjs';
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';

@@ -4,7 +4,7 @@ import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { Clock } from '../common/clock.js';
 import type { LeaderInfo } from '../common/errors.js';
 import { PollLoop } from '../common/poll-loop.js';
-import { detached } from '../core/scope-storage.js';
+import { detached } from '../core/context/scope-storage.js';
 import { leaderKey, parseLeaderOwner } from './leadership-settings.js';
 import { serializable } from '../common/serializable.js';
 

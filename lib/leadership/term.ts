@@ -1,9 +1,9 @@
 import { Observable } from 'rxjs';
 import type { Clock, Timer } from '../common/clock.js';
-import { isInScopeOf } from '../core/context.js';
+import { isInScopeOf } from '../core/context/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
-import { detached } from '../core/scope-storage.js';
+import { detached } from '../core/context/scope-storage.js';
 import { settledWithin } from '../common/timeouts.js';
 import type { ResolvedElection } from './leadership-settings.js';
 

@@ -1,6 +1,6 @@
 import { quote } from '../common/errors.js';
 import type { Keys } from '../common/key.js';
-import { identityOf } from '../core/owner.js';
+import { identityOf } from '../core/lease/owner.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 
 const MAX_NAMED = 3;

@@ -4,7 +4,7 @@ import type { ApplicationConfig } from '@nestjs/core';
 import { LockError } from '../common/errors.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { addFallbackFilter, isGateway } from '../nest/internals/enhancer-metadata.js';
-import { hasMethods } from '../nest/libraries/patch-method.js';
+import { hasMethods } from '../common/reflection.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 
 /** Adds itself to every gateway, behind the gateway's own filters. */

@@ -1,6 +1,6 @@
 /** Finds valid key templates that give all calls one key, or no call any. Each result is a warning. */
-import { flawOf } from '../core/key-flaws.js';
-import { KeyTemplate, type Placeholder } from '../core/key-template.js';
+import { flawOf } from '../core/input/key-flaws.js';
+import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
 import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { parametersOf } from './parameter-names.js';

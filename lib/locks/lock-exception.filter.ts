@@ -10,7 +10,7 @@ import {
   LockUnavailableError,
   NotLeaderError,
 } from '../common/errors.js';
-import { StaleFenceError } from '../core/fence-guard.js';
+import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { describeHolder } from '../core/holders/holder-text.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 

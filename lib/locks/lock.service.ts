@@ -8,13 +8,13 @@ import {
 import type { Cluster } from 'node:cluster';
 import { LockConfigurationError } from '../common/errors.js';
 import { optionNames } from '../common/option-names.js';
-import { inputWarningsOf } from '../core/input-warnings.js';
+import { inputWarningsOf } from '../core/input/input-warnings.js';
 import type { Lease } from '../core/lease/lease.js';
-import type { OnceStatus } from '../core/once-markers.js';
+import type { OnceStatus } from '../core/server/once-markers.js';
 import { refuseGenerator } from '../nest/invocation/guarded-method.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
 import { Locks } from '../core/locks.js';
-import type { LockSettings } from '../core/settings.js';
+import type { LockSettings } from '../core/input/settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
@@ -23,7 +23,7 @@ import { RUNNER, type GuardRunner } from '../compat/guard-runner.js';
 import { runnerForOldReleases } from '../compat/runner-for-old-releases.js';
 import { sharedJobTracker } from '../compat/shared-jobs.js';
 import { leaseOf, type AcquireReply } from '../core/acquire/acquire-failure.js';
-import { ServerAccess } from '../core/server-access.js';
+import { ServerAccess } from '../core/server/server-access.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -40,7 +40,7 @@ import type { Load, SingleFlightOptions } from './single-flight/flight-options.j
 import { SingleFlights } from './single-flight/single-flights.js';
 import { RUNTIME, type ServiceRuntime } from './service-runtime.js';
 import type { Keys } from '../common/key.js';
-import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/options.js';
+import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
 import { StartupWaits } from '../runtime/startup-waits.js';
 import { describeLockWait } from './describe-lock-wait.js';
 

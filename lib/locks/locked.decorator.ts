@@ -1,7 +1,7 @@
 /** `@Locked`: runs a method while holding a lock. */
 import { defer } from 'rxjs';
-import { currentLease } from '../core/context.js';
-import type { GuardOptions } from '../core/options.js';
+import { currentLease } from '../core/context/context.js';
+import type { GuardOptions } from '../core/input/options.js';
 import {
   applyOnBusy,
   outageHandlerOf,

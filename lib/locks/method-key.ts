@@ -1,6 +1,6 @@
 /** Compiles the key templates of `@Locked` into functions of a call's arguments. */
 import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
-import { KeyTemplate, type Placeholder } from '../core/key-template.js';
+import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
 import type { Keys } from '../common/key.js';
 import { classNameOf } from '../nest/discovery/class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';

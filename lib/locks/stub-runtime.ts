@@ -1,8 +1,8 @@
 /** Stands in for the runtime of a lock service that a test has replaced with a mock. */
 import { LockConfigurationError } from '../common/errors.js';
 import { HealthProblems } from '../core/health/health-problems.js';
-import { ServerAccess } from '../core/server-access.js';
-import { resolveSettings } from '../core/settings.js';
+import { ServerAccess } from '../core/server/server-access.js';
+import { resolveSettings } from '../core/input/settings.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
 import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import { GracefulShutdown } from '../runtime/shutdown.js';

@@ -6,9 +6,9 @@ import { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { jobRuntimeToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
-import { inventoryToken, LockInventory } from '../inventory/lock-inventory.js';
+import { inventoryToken, LockInventory } from './inventory/lock-inventory.js';
 import { JobService } from '../jobs/job.service.js';
-import { InertJobService } from '../doubles/inert-job.service.js';
+import { InertJobService } from './doubles/inert-job.service.js';
 import { JobRuntime } from '../jobs/job-runtime.js';
 import { jobServiceToken } from '../jobs/job.tokens.js';
 import { GatewayFilter } from '../locks/gateway-filter.js';
@@ -17,11 +17,11 @@ import { implementationFor } from '../runtime/test-doubles.js';
 import { shardServiceToken } from '../sharding/shard.tokens.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ShardService } from '../sharding/shard.service.js';
-import { LibraryHooks } from '../nest/libraries/library-hooks.js';
+import { LibraryHooks } from '../integrations/library-hooks.js';
 import { HandlerHook, type ScopedRequests } from '../nest/internals/handler-hook.js';
 import { addDoublesToOldPassThrough } from '../compat/runtime-of-old-release.js';
-import { PASS_THROUGH_FEATURES } from '../doubles/pass-through-features.js';
-import { DeclarationChecks } from '../inventory/declaration-checks.js';
+import { PASS_THROUGH_FEATURES } from './doubles/pass-through-features.js';
+import { DeclarationChecks } from './inventory/declaration-checks.js';
 
 export const LIBRARY_HOOKS = Symbol.for('nestjs-interlock.libraries');
 

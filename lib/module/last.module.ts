@@ -3,7 +3,7 @@ import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from
 import { ModulesContainer } from '@nestjs/core';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { LockService } from '../locks/lock.service.js';
-import { LockInventory } from '../inventory/lock-inventory.js';
+import { LockInventory } from './inventory/lock-inventory.js';
 import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
 import { postponeMongooseShutdown } from './mongoose-shutdown.js';
 

@@ -12,7 +12,7 @@ import {
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { flag, assertKnownKeys } from '../core/options.js';
+import { flag, assertKnownKeys } from '../core/input/options.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import {
@@ -28,7 +28,7 @@ import { checkObject, checkOptions, ROOT_SETTINGS, type LockModuleOptions } from
 import { OptionDependencies } from './option-dependencies.js';
 import { OptionsSource } from './options-source.js';
 import { StartupReport } from './startup-report.js';
-import type { LibraryHooks } from '../nest/libraries/library-hooks.js';
+import type { LibraryHooks } from '../integrations/library-hooks.js';
 
 export type { LockModuleOptions };
 

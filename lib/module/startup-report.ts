@@ -1,14 +1,14 @@
 /** Reports a lock service's configuration at startup. */
 import type { OnModuleInit } from '@nestjs/common';
 import { mayContainSecret } from '../common/redact.js';
-import { inputWarningsOf } from '../core/input-warnings.js';
+import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockModuleOptions } from './module-options.js';
 import type { OptionsSource } from './options-source.js';
-import type { LibraryHooks } from '../nest/libraries/library-hooks.js';
+import type { LibraryHooks } from '../integrations/library-hooks.js';
 
 /** A large cluster would otherwise fill the line. */
 const MAX_ADDRESSES = 7;

@@ -1,6 +1,6 @@
 import { describeError } from '../common/describe-error.js';
 import { settledWithin } from '../common/timeouts.js';
-import type { LockEvent } from '../core/events.js';
+import type { LockEvent } from '../core/telemetry/events.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { Clock } from '../common/clock.js';

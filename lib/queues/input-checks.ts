@@ -1,5 +1,5 @@
 /** Warns of queue input that is valid, but probably mistyped. */
-import type { InputWarnings } from '../core/input-warnings.js';
+import type { InputWarnings } from '../core/input/input-warnings.js';
 import type { PushOptions } from './push-options.js';
 import type { QueueSettings } from './queue-settings.js';
 

@@ -2,7 +2,7 @@
 import { describeError } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
@@ -10,7 +10,7 @@ import { decodeKey } from './push-options.js';
 import { VISIBILITY } from './queue-settings.js';
 import type { Death, Settlement } from './queue-store.js';
 import { redeliveryDelayMs } from './redelivery-backoff.js';
-import type { InputWarnings } from '../core/input-warnings.js';
+import type { InputWarnings } from '../core/input/input-warnings.js';
 
 const NACK: ReadonlySet<string> = new Set(['delay', 'error']);
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };

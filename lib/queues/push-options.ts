@@ -1,5 +1,5 @@
 /** Options of a push, and their validation. */
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { LockUnavailableError } from '../common/errors.js';
 import { Lazy } from '../common/lazy.js';
 import { RootClock } from '../common/root-clock.js';
-import { CallRunner } from '../core/outcome.js';
+import { CallRunner } from '../core/requests/outcome.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { QueueRuntime } from './queue-runtime.js';

@@ -1,7 +1,7 @@
 /** Receives and settles the messages of one queue. */
 import { nextTick } from '../common/native-scheduling.js';
 import { LinkedList } from '../common/linked-list.js';
-import type { Failure, Outcome } from '../core/outcome.js';
+import type { Failure, Outcome } from '../core/requests/outcome.js';
 import type { Timer } from '../common/clock.js';
 import type { IdlePoller } from './idle-poller.js';
 import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';

@@ -1,4 +1,4 @@
-import type { Failure } from '../core/outcome.js';
+import type { Failure } from '../core/requests/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';

@@ -18,7 +18,7 @@ import type { QueueListener, QueueStore } from './queue-store.js';
 import { RedisQueueStore } from './stores/redis/redis-queue-store.js';
 import type { QueueContext } from './request-sender.js';
 import { SqlQueueStore } from './stores/sql/sql-queue-store.js';
-import { inputWarningsOf, type InputWarnings } from '../core/input-warnings.js';
+import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 
 const OPEN_BACKOFF = { initialMs: 100, maxMs: 100 };
 

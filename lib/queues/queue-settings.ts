@@ -1,4 +1,4 @@
-import { flag, assertKnownKeys } from '../core/options.js';
+import { flag, assertKnownKeys } from '../core/input/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';

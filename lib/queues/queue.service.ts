@@ -7,7 +7,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
-import { assertKnownKeys } from '../core/options.js';
+import { assertKnownKeys } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -46,7 +46,7 @@ import {
 import { unsent } from './request-sender.js';
 import type { QueueRuntime } from './queue-runtime.js';
 import { openFeature } from '../runtime/open-feature.js';
-import { inputWarningsOf, type InputWarnings } from '../core/input-warnings.js';
+import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
 import { checkQueueSettings } from './input-checks.js';
 

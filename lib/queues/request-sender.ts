@@ -1,7 +1,7 @@
 /** Numbers and retries the requests to a queue store. */
 import type { AsyncResource } from 'node:async_hooks';
 import { retryOutcome } from '../common/retry.js';
-import type { CallRunner, Failure, Outcome } from '../core/outcome.js';
+import type { CallRunner, Failure, Outcome } from '../core/requests/outcome.js';
 import type { Clock } from '../common/clock.js';
 import type { RequestId } from './queue-store.js';
 

@@ -1,5 +1,5 @@
 /** Renews the visibility timeouts of received messages. */
-import type { LockEvent } from '../core/events.js';
+import type { LockEvent } from '../core/telemetry/events.js';
 import { deadlineOf, HeldLock } from '../core/lease/held-lock.js';
 import { LeaseRenewer } from '../core/lease/lease-renewer.js';
 import type { RuntimeEvents } from '../runtime/runtime-context.js';

@@ -1,5 +1,5 @@
 import type { HeldLease, Lease } from '../core/lease/lease.js';
-import type { LockOptions } from '../core/options.js';
+import type { LockOptions } from '../core/input/options.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 
 /** The terms of a lease that are not public lock options. */

@@ -1,7 +1,7 @@
 /** The facilities of a lock service that every feature needs. */
 import type { Clock } from '../common/clock.js';
-import type { LockEvent } from '../core/events.js';
-import type { ServerAccess } from '../core/server-access.js';
+import type { LockEvent } from '../core/telemetry/events.js';
+import type { ServerAccess } from '../core/server/server-access.js';
 import type { BackendTraits } from '../spi/lock-backend.js';
 import type { Shutdown } from './shutdown.js';
 import type { Startup } from './startup.js';

@@ -13,7 +13,7 @@ import { membersKey, ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import { maskOf, type Shard } from './shard.js';
 import { shardServiceToken } from './shard.tokens.js';
-import { inputWarningsOf } from '../core/input-warnings.js';
+import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { HangDetector, LONG_WORK_MS } from '../runtime/hang-detector.js';
 
 /** One call of a method that works on shards. */

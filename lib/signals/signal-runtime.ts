@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { Lazy } from '../common/lazy.js';
 import { RootClock } from '../common/root-clock.js';
-import type { ServerAccess } from '../core/server-access.js';
+import type { ServerAccess } from '../core/server/server-access.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { MessageListener } from '../spi/server-link.js';
 import { SubscriptionManager } from './subscription-manager.js';

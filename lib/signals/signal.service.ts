@@ -6,7 +6,7 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { checkSignal, assertKnownKeys } from '../core/options.js';
+import { checkSignal, assertKnownKeys } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -22,7 +22,7 @@ import { checkName, checkPattern } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
 import type { Signal, WaitLimits } from './wait.js';
 import { openFeature } from '../runtime/open-feature.js';
-import { inputWarningsOf, type InputWarnings } from '../core/input-warnings.js';
+import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
 
 /** Options for waiting for a signal. */

@@ -1,6 +1,6 @@
 /** The Nest module that replaces `LockModule` in tests. */
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
-import { resolveSettings } from '../core/settings.js';
+import { resolveSettings } from '../core/input/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { companionProviders, type CompanionSettings } from '../module/companion-providers.js';

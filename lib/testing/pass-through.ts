@@ -1,9 +1,9 @@
 import { memory, MemoryServer } from '../backends/memory/index.js';
-import type { GuardOptions, ResolvedLockOptions } from '../core/options.js';
-import { ServerAccess } from '../core/server-access.js';
+import type { GuardOptions, ResolvedLockOptions } from '../core/input/options.js';
+import { ServerAccess } from '../core/server/server-access.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { DOUBLES } from '../runtime/test-doubles.js';
-import { PASS_THROUGH_FEATURES } from '../doubles/pass-through-features.js';
+import { PASS_THROUGH_FEATURES } from '../module/doubles/pass-through-features.js';
 import { SteppedShutdown } from './stepped-shutdown.js';
 import { LockedCallRunner, type LockSteps } from '../locks/invocation/locked-call-runner.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';

@@ -1,4 +1,4 @@
-import type { ResolvedSettings } from '../core/settings.js';
+import type { ResolvedSettings } from '../core/input/settings.js';
 import { GracefulShutdown } from '../runtime/shutdown.js';
 
 /** Lets a test advance its manual clock during each step, so that the shutdown timeouts expire. */

@@ -11,8 +11,8 @@ export const entries = {
   queues: 'queues/index',
   redis: 'backends/redis/index',
   signals: 'signals/index',
-  terminus: 'terminus/index',
-  opentelemetry: 'opentelemetry/index',
+  terminus: 'integrations/terminus/index',
+  opentelemetry: 'integrations/opentelemetry/index',
   testing: 'testing/index',
   zookeeper: 'backends/zookeeper/index',
 };

@@ -21,7 +21,7 @@ const isQuick = matcher(
   'test/docs/!(snippets|guides|feature-table)',
   'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
   'test/leadership/!(processes)',
-  'test/{once,single-flight}/!(backends|killed-processes|scale)',
+  'test/locks/*/!(backends|killed-processes|scale)',
 );
 
 const isExhaustive = matcher(
@@ -40,7 +40,7 @@ const isExhaustive = matcher(
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
   // scale and duration
-  'test/{console/load,core/soak,once/scale,backends/redis/scale,backends/redis/line-cost,backends/sql/history,backends/sql/many-holders,backends/postgres/open-snapshot}',
+  'test/{console/load,core/soak,locks/once/scale,backends/redis/scale,backends/redis/line-cost,backends/sql/history,backends/sql/many-holders,backends/postgres/open-snapshot}',
   'test/jobs/schedule-stores-scale',
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,jobs/model/mutants,core/sharing-model/mutants,backends/redis/*-world}',
@@ -59,7 +59,7 @@ const dependsOnNestLifecycle = matcher(
 
 const isAboutTheLibrary = matcher(
   'lib/**/*',
-  'test/{core,e2e,leadership,once,single-flight}/*',
+  'test/{core,e2e,leadership,locks/*}/*',
   'test/jobs/!(on-*)',
   'test/jobs/model/model',
   'test/testing/!(mutants)',

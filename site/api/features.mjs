@@ -22,15 +22,25 @@ const ofEntry = (entry, title, manual) => ({ folder: entry, title, manual, entry
 
 /** In reading order. */
 export const FEATURES = [
-  ofRoot('setup', 'Module setup', 'getting-started', /^module\/|^core\/settings|^common\/(clock|duration)/),
+  ofRoot(
+    'setup',
+    'Module setup',
+    'getting-started',
+    /^module\/(?!inventory)|^core\/input\/settings|^common\/(clock|duration)/,
+  ),
   LOCKS,
-  ofRoot('once-per-key', 'Once per key', 'guides/once-per-key', /^locks\/once\/|^core\/once|#ClearOnce/),
+  ofRoot(
+    'once-per-key',
+    'Once per key',
+    'guides/once-per-key',
+    /^locks\/once\/|^core\/server\/once|#ClearOnce/,
+  ),
   ofRoot('single-flight', 'Single flight', 'guides/single-flight', /^locks\/single-flight\//),
   ofRoot(
     'transactions',
     'Transactions and fencing',
     'guides/transactions',
-    /^(core|nest)\/.*(transaction|fence)/,
+    /^(core|integrations)\/.*(transaction|fence)/,
   ),
   ofRoot('jobs', 'Jobs', 'guides/cron-jobs', /^jobs\//),
   ofRoot('leader-election', 'Leader election', 'guides/leader-election', /^leadership\//),
@@ -44,7 +54,7 @@ export const FEATURES = [
     'monitoring',
     'Holders, health and events',
     'guides/monitoring',
-    /^(inventory|nest\/discovery|spi)\/|^(core|common)\/(holder|health|events|census)/,
+    /^(module\/inventory|nest\/discovery|spi)\/|^(core|common)\/(holder|health|telemetry\/(events|census))/,
   ),
   ofEntry('terminus', 'Terminus', 'operations/observability'),
   ofEntry('opentelemetry', 'OpenTelemetry', 'operations/observability'),
@@ -81,7 +91,7 @@ export const FIRST_STEPS = [
 
 /**
  * @param {string} entry the entry point that exports a symbol
- * @param {string} source the file in `lib/` that declares it, and its name: `core/options.ts#LockOptions`
+ * @param {string} source the file in `lib/` that declares it, and its name: `core/input/options.ts#LockOptions`
  * @returns {Feature}
  */
 export function featureOf(entry, source) {

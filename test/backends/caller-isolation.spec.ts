@@ -8,8 +8,8 @@ import { CounterService, LatchModule, LatchService } from 'nestjs-interlock/latc
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { BACKENDS, type BackendName } from '../once/backend-targets.js';
-import { SERVERS, type TestServer } from '../once/servers.js';
+import { BACKENDS, type BackendName } from '../locks/once/backend-targets.js';
+import { SERVERS, type TestServer } from '../locks/once/servers.js';
 import { times } from '../support/backends/batches.js';
 import { variants } from '../support/variants.js';
 

@@ -11,7 +11,7 @@ import knex from 'knex';
 import { MongoClient } from 'mongodb';
 import { createConnection } from 'mongoose';
 import { LockModule, LockService, memory, trackTransactionsOf } from 'nestjs-interlock';
-import type { LibraryHooks } from '../../lib/nest/libraries/library-hooks.js';
+import type { LibraryHooks } from '../../lib/integrations/library-hooks.js';
 import { startObserve } from './observe-collector.js';
 
 /** No client here connects. */

@@ -2,7 +2,7 @@
 import { expect, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import type { Locks } from '../../lib/core/locks.js';
-import type { LockOptions } from '../../lib/core/options.js';
+import type { LockOptions } from '../../lib/core/input/options.js';
 import { until } from '../support/until.js';
 
 const LONG = { ttl: '20s', wait: '30s' } as const;

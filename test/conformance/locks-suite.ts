@@ -11,8 +11,8 @@ import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import type { Keys } from '../../lib/common/key.js';
 import { Locks } from '../../lib/core/locks.js';
-import type { LockOptions } from '../../lib/core/options.js';
-import type { LockSettings } from '../../lib/core/settings.js';
+import type { LockOptions } from '../../lib/core/input/options.js';
+import type { LockSettings } from '../../lib/core/input/settings.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import {
   checkTiming,

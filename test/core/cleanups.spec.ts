@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { CleanupQueue } from '../../lib/core/lease/cleanup-queue.js';
-import { LockEvents, type LockEvent } from '../../lib/core/events.js';
-import { RequestLimiters } from '../../lib/core/request-limiters.js';
+import { LockEvents, type LockEvent } from '../../lib/core/telemetry/events.js';
+import { RequestLimiters } from '../../lib/core/requests/request-limiters.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { CallRunner } from '../../lib/core/outcome.js';
+import { CallRunner } from '../../lib/core/requests/outcome.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { changed, count, setUp } from '../support/apps/rig.js';
 

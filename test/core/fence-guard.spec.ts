@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockError } from '../../lib/common/errors.js';
-import { FenceGuard, StaleFenceError } from '../../lib/core/fence-guard.js';
+import { FenceGuard, StaleFenceError } from '../../lib/core/lease/fence-guard.js';
 import { setUp } from '../support/apps/rig.js';
 
 describe('the fence guard', () => {

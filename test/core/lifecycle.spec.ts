@@ -8,7 +8,7 @@ import type { BackendContext, Claim } from '../../lib/spi/lock-backend.js';
 import { MemoryServer, memory } from '../../lib/backends/memory/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';
 import { LockConfigurationError } from '../../lib/common/errors.js';
-import type { LockMessage } from '../../lib/core/events.js';
+import type { LockMessage } from '../../lib/core/telemetry/events.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, DEADLINE_GRACE_MS, Rig, setUp } from '../support/apps/rig.js';

@@ -8,11 +8,11 @@ import {
   runTransaction,
 } from '../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../lib/core/boundaries/transaction.js';
-import { dispatchDetached } from '../../lib/core/event-dispatch.js';
-import type { EventLog } from '../../lib/core/events.js';
+import { dispatchDetached } from '../../lib/core/context/event-dispatch.js';
+import type { EventLog } from '../../lib/core/telemetry/events.js';
 import { HeldLease } from '../../lib/core/lease/lease.js';
-import type { GuardOptions } from '../../lib/core/options.js';
-import { trackTransaction } from '../../lib/core/transaction.js';
+import type { GuardOptions } from '../../lib/core/input/options.js';
+import { trackTransaction } from '../../lib/core/context/transaction.js';
 import { count, setUp } from '../support/apps/rig.js';
 
 const DATABASE = { connection: {} };

@@ -2,8 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockConfigurationError } from '../../lib/common/errors.js';
 import { Locks } from '../../lib/core/locks.js';
-import type { GuardOptions, LockOptions } from '../../lib/core/options.js';
-import type { LockSettings } from '../../lib/core/settings.js';
+import type { GuardOptions, LockOptions } from '../../lib/core/input/options.js';
+import type { LockSettings } from '../../lib/core/input/settings.js';
 import { faulty } from '../../lib/testing/faulty-backend.js';
 import { changed, setUp } from '../support/apps/rig.js';
 

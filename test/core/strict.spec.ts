@@ -1,10 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError } from '../../lib/common/errors.js';
-import { dispatchDetached } from '../../lib/core/event-dispatch.js';
-import { detached } from '../../lib/core/scope-storage.js';
-import { trackTransaction } from '../../lib/core/transaction.js';
-import type { EventLog } from '../../lib/core/events.js';
-import type { GuardOptions } from '../../lib/core/options.js';
+import { dispatchDetached } from '../../lib/core/context/event-dispatch.js';
+import { detached } from '../../lib/core/context/scope-storage.js';
+import { trackTransaction } from '../../lib/core/context/transaction.js';
+import type { EventLog } from '../../lib/core/telemetry/events.js';
+import type { GuardOptions } from '../../lib/core/input/options.js';
 import { count, setUp } from '../support/apps/rig.js';
 
 const DATABASE = {};

@@ -11,7 +11,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { serverAttributes } from '../../lib/opentelemetry/server-attributes.js';
+import { serverAttributes } from '../../lib/integrations/opentelemetry/server-attributes.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';

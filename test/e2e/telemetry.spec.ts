@@ -18,9 +18,9 @@ import {
   type LockTelemetryOptions,
 } from 'nestjs-interlock/opentelemetry';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
-import type { ResolvedLockOptions } from '../../lib/core/options.js';
+import type { ResolvedLockOptions } from '../../lib/core/input/options.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
-import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';
+import { LockSpans } from '../../lib/integrations/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { Reader } from '../support/apps/telemetry-ledger.js';
 

@@ -7,7 +7,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore } from '../../lib/queues/queue-store.js';
 import type { QueueTransaction } from '../../lib/queues/queue-transaction.js';
-import { DIALECTS } from '../../lib/sql/dialect.js';
+import { DIALECTS } from '../../lib/storage/sql/dialect.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';

@@ -4,7 +4,7 @@ import * as mysqlSchema from '../../lib/backends/mysql/migration.js';
 import { mysqlNames } from '../../lib/backends/mysql/mysql-names.js';
 import * as postgresSchema from '../../lib/backends/postgres/migration.js';
 import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
-import { featureObjects } from '../../lib/sql/schema/registry.js';
+import { featureObjects } from '../../lib/storage/sql/schema/registry.js';
 import { queueDefinitions } from '../support/queue-schema.js';
 
 const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
@@ -29,7 +29,7 @@ describe('the tables and routines of a database', () => {
     ['MySQL and MariaDB', 'mysql', 'a7edda263e211bad'],
   ] as const)('of %s change only with their version for queues too', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
-    // After a change, increment the version in lib/sql/schema/queues/definitions.ts and docs/contributing/stored-formats.md, then update
+    // After a change, increment the version in lib/storage/sql/schema/queues/definitions.ts and docs/contributing/stored-formats.md, then update
     // the fingerprint.
     expect(fingerprintOf(text)).toBe(fingerprint);
   });
@@ -41,7 +41,7 @@ describe('the tables and routines of a database', () => {
     const own = featureObjects({ kind, nameOf: (part) => part }).filter(({ name }) =>
       name.startsWith('schedule_'),
     );
-    // After a change, increment the version in lib/sql/schema/schedules.ts and docs/contributing/stored-formats.md, then update the
+    // After a change, increment the version in lib/storage/sql/schema/schedules.ts and docs/contributing/stored-formats.md, then update the
     // fingerprint.
     expect(own.map(({ name }) => name)).toEqual(['schedule_v1', 'schedule_write_v1', 'schedule_apply_v1']);
     const [table, write, apply = ''] = own.map(({ definition }) => definition);

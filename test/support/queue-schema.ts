@@ -1,5 +1,9 @@
-import { tableText } from '../../lib/sql/schema/feature-table.js';
-import { QUEUE_TABLES, queueRoutines, type SqlNamespace } from '../../lib/sql/schema/queues/definitions.js';
+import { tableText } from '../../lib/storage/sql/schema/feature-table.js';
+import {
+  QUEUE_TABLES,
+  queueRoutines,
+  type SqlNamespace,
+} from '../../lib/storage/sql/schema/queues/definitions.js';
 
 /** Returns idempotent statements that create the whole queue schema. */
 export function queueDefinitions(namespace: SqlNamespace): readonly string[] {

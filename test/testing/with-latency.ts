@@ -1,4 +1,4 @@
-import { openReportStore } from '../../lib/reports/open-report-store.js';
+import { openReportStore } from '../../lib/storage/reports/open-report-store.js';
 import {
   isGrant,
   type BackendContext,

@@ -1,6 +1,6 @@
 /** Acquires and releases many uncontended keys together, for `LockBackend.tryBatch`. */
 import type { Clock } from '../../common/clock.js';
-import { afterPartialWrite } from '../../documents/partial-write.js';
+import { afterPartialWrite } from '../../storage/documents/partial-write.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { BatchEntry, BatchResult, Claim } from '../../spi/lock-backend.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';

@@ -1,7 +1,7 @@
 /** Computes the next text of a counter document on the server, so that concurrent adds need no retries. */
 import { randomUUID } from 'node:crypto';
 import { quote } from '../../common/errors.js';
-import { wrap } from '../../documents/envelope.js';
+import { wrap } from '../../storage/documents/envelope.js';
 import {
   COUNTER_COLLECTION,
   type CounterCollection,

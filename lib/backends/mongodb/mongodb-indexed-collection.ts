@@ -1,5 +1,5 @@
 import { Lazy } from '../../common/lazy.js';
-import { afterPartialWrite } from '../../documents/partial-write.js';
+import { afterPartialWrite } from '../../storage/documents/partial-write.js';
 import type {
   FieldCondition,
   IndexedChange,

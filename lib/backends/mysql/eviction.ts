@@ -1,7 +1,7 @@
 import type { HolderId } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
-import { hasAffectedRows } from '../../sql/dialect.js';
-import { NOW } from '../../sql/mysql/fragments.js';
+import { hasAffectedRows } from '../../storage/sql/dialect.js';
+import { NOW } from '../../storage/sql/mysql/fragments.js';
 import type { MysqlNames } from './mysql-names.js';
 
 const FREE = 'owner = NULL, lease_until = 0, closed_until = 0';

@@ -1,7 +1,7 @@
 /** The single UPDATE statements of the MySQL fast path. */
 import type { FastVerb } from '../shared/sql/fast-path.js';
 import { procedureName, type MysqlNames } from './mysql-names.js';
-import { NOW } from '../../sql/mysql/fragments.js';
+import { NOW } from '../../storage/sql/mysql/fragments.js';
 
 /** The driver would round a larger insert ID. */
 const EXACT = `fence < ${Number.MAX_SAFE_INTEGER}`;

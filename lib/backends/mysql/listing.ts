@@ -1,6 +1,6 @@
 /** Queries that list and inspect locks on MySQL, and the conversion of their rows to the common JSON format. */
 import type { MysqlNames } from './mysql-names.js';
-import { NOW } from '../../sql/mysql/fragments.js';
+import { NOW } from '../../storage/sql/mysql/fragments.js';
 import { WAITER_TTL_US } from './tables.js';
 
 const HEARTBEAT_CUTOFF = `${NOW} - ${WAITER_TTL_US}`;

@@ -1,4 +1,4 @@
-import { featureObjects, type SchemaObject } from '../../sql/schema/registry.js';
+import { featureObjects, type SchemaObject } from '../../storage/sql/schema/registry.js';
 import { namedIn, type MysqlNames } from './mysql-names.js';
 import { procedureDefinitions } from './routines/definitions.js';
 import { tables } from './tables.js';

@@ -5,7 +5,7 @@ import type { DeadConnections } from '../shared/sql/dead-connections.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import { send, type CoreConnection, type MysqlQuery, type MysqlReading } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { COMMIT, ROLLBACK } from '../../sql/mysql/fragments.js';
+import { COMMIT, ROLLBACK } from '../../storage/sql/mysql/fragments.js';
 import { destroyConnection } from './driver-internals.js';
 
 /** After this long without a response, the request fails and its connection is closed. */

@@ -1,7 +1,7 @@
 /** Calls the lock procedures of the version in use. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
-import { migrationCommand } from '../../sql/schema/migration-command.js';
+import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import type { SqlRoutine, SqlValue } from '../shared/sql/sql-request.js';
 import { procedureReply } from './mysql-client.js';

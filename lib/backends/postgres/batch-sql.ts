@@ -2,7 +2,7 @@
  * The PostgreSQL statement that acquires and releases many uncontended locks in one commit. It calls no function, so it
  * serves a database that has only the previous ones. `routines/batch_uncontended.sql` is its current counterpart.
  */
-import { latest } from '../../sql/postgres/latest.js';
+import { latest } from '../../storage/sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 import { FREED, ownerHash } from './tables.js';
 

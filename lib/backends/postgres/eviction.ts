@@ -3,8 +3,8 @@
  * request waits for it, so a single transaction could wait forever behind overlapping guards.
  */
 import type { HolderId } from '../../spi/lock-backend.js';
-import { latest } from '../../sql/postgres/latest.js';
-import { WITH_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
+import { latest } from '../../storage/sql/postgres/latest.js';
+import { WITH_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import type { PostgresNames } from './postgres-names.js';
 import { notification } from './reply-notifications.js';
 import { FREED } from './tables.js';

@@ -1,5 +1,5 @@
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import { isLatest } from '../../sql/postgres/latest.js';
+import { isLatest } from '../../storage/sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 import { isUnguarded } from './guards.js';
 import { FREED, IS_RELEASED, ownerHash } from './tables.js';

@@ -6,7 +6,7 @@
  * trigger covers every other change of owner, including those of older releases. Guards of older releases, and those on
  * a table without the trigger, hold FOR SHARE, which excludes every update.
  */
-import { latest } from '../../sql/postgres/latest.js';
+import { latest } from '../../storage/sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 import { RELEASE_MARK } from './tables.js';
 

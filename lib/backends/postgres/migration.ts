@@ -1,5 +1,5 @@
 /** Assembles the PostgreSQL migration script. */
-import { featureObjects } from '../../sql/schema/registry.js';
+import { featureObjects } from '../../storage/sql/schema/registry.js';
 import { withoutApiGrants } from './api-roles.js';
 import { namedIn, type PostgresNames } from './postgres-names.js';
 import { lockFunctions } from './routines/definitions.js';

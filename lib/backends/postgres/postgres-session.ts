@@ -19,11 +19,11 @@ import { evict } from './eviction.js';
 import { directTarget, pollingError, poolTarget, type ListenTarget } from './listen-connection.js';
 import { locateLocks, pinLocation, type LockLocation } from './lock-location.js';
 import { RESPONSE_TIMEOUT_MS, PostgresConnections, type PoolSource } from './connections.js';
-import { PostgresNotifier } from '../../sql/postgres/notifier.js';
-import { STEADY_PLANS } from '../../sql/postgres/planner-settings.js';
+import { PostgresNotifier } from '../../storage/sql/postgres/notifier.js';
+import { STEADY_PLANS } from '../../storage/sql/postgres/planner-settings.js';
 import type { PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.js';
-import { SET_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
+import { SET_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import {
   type BatchRow,
   describeRequest,

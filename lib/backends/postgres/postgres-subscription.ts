@@ -7,7 +7,7 @@ import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../../common/timeouts.js';
 import type { PostgresClient } from './postgres-client.js';
-import { presence } from '../../sql/postgres/presence.js';
+import { presence } from '../../storage/sql/postgres/presence.js';
 import { destroyClient } from './driver-internals.js';
 import { RESPONSE_TIMEOUT_MS } from './connections.js';
 

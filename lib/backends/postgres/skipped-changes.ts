@@ -2,7 +2,7 @@
 import { Backoff, withJitter } from '../../common/backoff.js';
 import type { Timer } from '../../common/clock.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
-import { migrationCommand } from '../../sql/schema/migration-command.js';
+import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { namedIn, type PostgresNames } from './postgres-names.js';
 import { effectOf, type TableChange } from './table-changes.js';

@@ -1,9 +1,9 @@
 /** The PostgreSQL statement for each lock request. */
 import { createHash } from 'node:crypto';
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import { MICROS } from '../../sql/postgres/timestamps.js';
-import { WITH_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
-import { anchor, latest } from '../../sql/postgres/latest.js';
+import { MICROS } from '../../storage/sql/postgres/timestamps.js';
+import { WITH_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
+import { anchor, latest } from '../../storage/sql/postgres/latest.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
 import { fastPathSql } from './fast-path-sql.js';

@@ -1,5 +1,5 @@
 /** Adds the columns, indexes and triggers that PostgreSQL tables from an older release lack. */
-import { LOCK_TIMEOUT_MS } from '../../sql/postgres/lock-timeout.js';
+import { LOCK_TIMEOUT_MS } from '../../storage/sql/postgres/lock-timeout.js';
 import { guardTrigger, guardTriggerName } from './guards.js';
 import type { PostgresNames } from './postgres-names.js';
 import { tablesOf } from './tables.js';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../../common/clock.js';
 import { settledWithin } from '../../common/timeouts.js';
-import { SET_LOCAL_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
+import { SET_LOCAL_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import type { PostgresConnections } from './connections.js';
 import { NotCommitted } from './postgres-error.js';
 import type { PostgresNames } from './postgres-names.js';

@@ -1,4 +1,4 @@
-import { RedisReportStore } from '../../reports/redis/redis-report-store.js';
+import { RedisReportStore } from '../../storage/reports/redis/redis-report-store.js';
 import type { ReportStore, StoredReport } from '../../spi/report-store.js';
 import { noQuorum } from './no-quorum.js';
 import { QuorumRequest, type QuorumContext } from './quorum-request.js';

@@ -1,4 +1,4 @@
-import type { LockSettings } from '../../core/settings.js';
+import type { LockSettings } from '../../core/input/settings.js';
 import { LockService } from '../../locks/lock.service.js';
 import { QueueService } from '../../queues/queue.service.js';
 import { quote } from '../../common/errors.js';

@@ -1,7 +1,7 @@
 import { BackendError } from '../../spi/backend-error.js';
 import { LockError } from '../../common/errors.js';
 import { Locks } from '../../core/locks.js';
-import type { LockSettings } from '../../core/settings.js';
+import type { LockSettings } from '../../core/input/settings.js';
 import type { JobRecords } from '../../jobs/records/job-records.js';
 import { underPrefix, type CommandCall, type CommandName } from '../command-line.js';
 import type { CommandIo } from '../command-io.js';

@@ -9,7 +9,7 @@ import type {
   StuckLock,
 } from '../../core/holders/lock-info.js';
 import type { Locks } from '../../core/locks.js';
-import { identityOf } from '../../core/owner.js';
+import { identityOf } from '../../core/lease/owner.js';
 import { msText, oneLine, table, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { modeText, waitingText } from '../mode-text.js';

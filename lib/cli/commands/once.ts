@@ -1,6 +1,6 @@
 /** The commands for the markers of once-per-key calls. */
 import { quote } from '../../common/errors.js';
-import type { OnceMarkers, OnceStatus } from '../../core/once-markers.js';
+import type { OnceMarkers, OnceStatus } from '../../core/server/once-markers.js';
 import { msText, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 

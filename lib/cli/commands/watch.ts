@@ -1,7 +1,7 @@
 /** The `watch` command: prints lock changes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockInfo } from '../../core/holders/lock-info.js';
-import { identityOf } from '../../core/owner.js';
+import { identityOf } from '../../core/lease/owner.js';
 import type { Locks } from '../../core/locks.js';
 import type { CommandCall } from '../command-line.js';
 import { oneLine, type CommandIo } from '../command-io.js';

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import type { LockSettings } from '../../core/settings.js';
+import type { LockSettings } from '../../core/input/settings.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { CommandCall } from '../command-line.js';
 import type { CommandIo } from '../command-io.js';

@@ -1,6 +1,6 @@
 /** Reads leaders and shard owners for the console. */
-import { identityOf } from '../../core/owner.js';
-import type { ServerLocks } from '../../core/server-locks.js';
+import { identityOf } from '../../core/lease/owner.js';
+import type { ServerLocks } from '../../core/server/server-locks.js';
 import { membersKey } from '../../sharding/shard-group.js';
 import { indexesOf, SHARD_MAP_PREFIX } from '../../sharding/shard-map.js';
 import { leaderKey, parseLeaderOwner } from '../../leadership/leadership-settings.js';

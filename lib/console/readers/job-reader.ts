@@ -1,7 +1,7 @@
 /** Reads jobs, runs and instances for the console. */
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError } from '../../common/errors.js';
-import type { ServerAccess } from '../../core/server-access.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';
 import { hasJobStore } from '../../jobs/records/job-log-store.js';
 import { jobOfRun, JobRecords } from '../../jobs/records/job-records.js';

@@ -1,5 +1,5 @@
 /** A cached, sorted index of lock keys for paging and search. */
-import type { ServerLocks } from '../../core/server-locks.js';
+import type { ServerLocks } from '../../core/server/server-locks.js';
 import type { Clock } from '../../common/clock.js';
 import { ScanThrottle } from './scan-throttle.js';
 import { lockSearch } from './lock-search.js';

@@ -1,7 +1,7 @@
 /** Serves the console's paginated lock list. */
 import type { HolderQueries } from '../../compat/holder-queries.js';
 import type { Clock } from '../../common/clock.js';
-import type { ServerLocks } from '../../core/server-locks.js';
+import type { ServerLocks } from '../../core/server/server-locks.js';
 import type { LockPage, LockRow } from '../state.js';
 import type { ContentionReader } from './contention-reader.js';
 import type { KeyFilter, KeyIndex } from './key-index.js';

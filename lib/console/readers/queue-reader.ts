@@ -1,5 +1,5 @@
 /** Reads queue statistics for the console. */
-import type { ServerAccess } from '../../core/server-access.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { KINDS } from '../../queues/queue-runtime.js';
 import { chunksOf } from '../../common/chunks.js';

@@ -1,9 +1,9 @@
 /** Describes a failed acquisition and converts it to events and errors. */
 import { HeldLease } from '../lease/lease.js';
-import type { LockEvent } from '../events.js';
-import type { ResolvedLockOptions } from '../options.js';
+import type { LockEvent } from '../telemetry/events.js';
+import type { ResolvedLockOptions } from '../input/options.js';
 import type { HolderDetails } from '../holders/lock-info.js';
-import { identityOf } from '../owner.js';
+import { identityOf } from '../lease/owner.js';
 import type { AcquireResult } from './acquire-result.js';
 import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
 

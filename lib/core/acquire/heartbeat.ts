@@ -1,9 +1,9 @@
 /** Keeps the entries in the server's wait queues alive with batched heartbeats. */
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import { heartbeatOf } from '../../spi/renamed-members.js';
-import { groupByServer } from '../group-by-server.js';
+import { groupByServer } from '../requests/group-by-server.js';
 import type { Clock, Timer } from '../../common/clock.js';
-import type { CallRunner } from '../outcome.js';
+import type { CallRunner } from '../requests/outcome.js';
 
 /** Above this many waiters, the heartbeat interval grows proportionally. */
 const SLOWDOWN_THRESHOLD = 1_000;

@@ -1,7 +1,7 @@
 /** In-process FIFO wait queues, one per key. */
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
-import type { Failure } from '../outcome.js';
+import type { Failure } from '../requests/outcome.js';
 import { WaiterList } from './waiter-list.js';
 
 /**

@@ -9,7 +9,7 @@ import {
 } from '../../spi/lock-backend.js';
 import type { ContendedResult } from '../../spi/contended-batch.js';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { QueuedRequest, RequestLimiter, QueueTicket } from '../request-limiter.js';
+import type { QueuedRequest, RequestLimiter, QueueTicket } from '../requests/request-limiter.js';
 import type { Timer } from '../../common/clock.js';
 import { deadlineOf } from '../lease/held-lock.js';
 import { handoffWindowMs, type HandoffOffer } from '../lease/handoff-window.js';
@@ -22,9 +22,9 @@ import {
   FUTURE_GRANT,
 } from './response-validation.js';
 import type { LocalWaitQueue, LocalWaiter, WaiterRole } from './local-wait-queue.js';
-import type { ResolvedLockOptions } from '../options.js';
-import { failureOf, type Call, type Failure, type Outcome } from '../outcome.js';
-import type { GroupCommit } from '../group-commit.js';
+import type { ResolvedLockOptions } from '../input/options.js';
+import { failureOf, type Call, type Failure, type Outcome } from '../requests/outcome.js';
+import type { GroupCommit } from '../requests/group-commit.js';
 import type { Waiter } from './heartbeat.js';
 import { RetryBackoff } from './retry-backoff.js';
 import type { AcquireResult } from './acquire-result.js';

@@ -1,10 +1,10 @@
 import type { NamedKey } from '../../common/key.js';
 import type { AcquireFailure } from '../acquire/acquire-failure.js';
 import type { Acquirer } from '../acquire/acquirer.js';
-import type { Scope } from '../context.js';
+import type { Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import { remainingWaitMs, type ResolvedLockOptions } from '../options.js';
-import type { ResolvedSettings } from '../settings.js';
+import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
+import type { ResolvedSettings } from '../input/settings.js';
 import type { Caller } from './caller.js';
 import { LockOwners } from './lock-owners.js';
 import type { SharingWarnings } from './sharing-warnings.js';

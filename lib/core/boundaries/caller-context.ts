@@ -1,8 +1,8 @@
 /** The transactions and the event around a caller. */
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import type { Scope } from '../context.js';
+import type { Scope } from '../context/context.js';
 import type { RequestScope } from './request-scope.js';
-import { callerStorage } from '../scope-storage.js';
+import { callerStorage } from '../context/scope-storage.js';
 import type { Transaction } from './transaction.js';
 
 /** The code that dispatched the event whose listener is running. */

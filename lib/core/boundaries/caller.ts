@@ -1,6 +1,6 @@
-import { enclosingScopes, type Scope } from '../context.js';
+import { enclosingScopes, type Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import type { ResolvedLockOptions } from '../options.js';
+import type { ResolvedLockOptions } from '../input/options.js';
 import { callerContext } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { findRequestScope, enclosingRequestScopes, type RequestScope } from './request-scope.js';

@@ -2,7 +2,7 @@
  * Notices the statements of a transaction that retains nothing for their caller: its client has left the callback, as
  * when a helper resolves a Promise with it, or a newer transaction on the same connection has suspended it.
  */
-import { enclosingScopes } from '../context.js';
+import { enclosingScopes } from '../context/context.js';
 import type { HeldLease } from '../lease/lease.js';
 import { callerContext } from './caller-context.js';
 import type { Transaction } from './transaction.js';

@@ -1,8 +1,8 @@
 import type { KeyList } from '../../common/key.js';
 import { setImmediate } from '../../common/native-scheduling.js';
 import type { HeldLease } from '../lease/lease.js';
-import type { ResolvedLockOptions } from '../options.js';
-import type { ResolvedSettings } from '../settings.js';
+import type { ResolvedLockOptions } from '../input/options.js';
+import type { ResolvedSettings } from '../input/settings.js';
 import type { Attempt } from './attempt.js';
 import { Boundary } from './boundary.js';
 import { CallSite } from './call-site.js';

@@ -3,11 +3,11 @@ import { LockConfigurationError, LockError, quote } from '../../common/errors.js
 import type { KeyList } from '../../common/key.js';
 import { replyOf, type AcquireFailure, type AcquireReply } from '../acquire/acquire-failure.js';
 import type { Acquirer } from '../acquire/acquirer.js';
-import { currentScope, holdInScope, type Scope } from '../context.js';
+import { currentScope, holdInScope, type Scope } from '../context/context.js';
 import { HeldLease } from '../lease/lease.js';
-import { remainingWaitMs, type ResolvedLockOptions } from '../options.js';
-import type { ResolvedSettings } from '../settings.js';
-import { withCallSite, type UsageWarnings } from '../usage-warnings.js';
+import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
+import type { ResolvedSettings } from '../input/settings.js';
+import { withCallSite, type UsageWarnings } from '../input/usage-warnings.js';
 import { Attempt, type AttemptContext } from './attempt.js';
 import { explainFailure, limitListenerWait } from './blocked-caller.js';
 import { callerContext } from './caller-context.js';

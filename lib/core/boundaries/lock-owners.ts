@@ -1,4 +1,4 @@
-import type { Scope } from '../context.js';
+import type { Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { HeldLease } from '../lease/lease.js';
 import { WaitList } from './wait-list.js';

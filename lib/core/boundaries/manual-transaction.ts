@@ -3,7 +3,7 @@
  * caller of a helper that awaits, begins a transaction and returns is not inside it. Instead, the transaction is
  * recorded in its request, job or handler, and the lock calls there infer whether they belong to it.
  */
-import { enclosingScopes } from '../context.js';
+import { enclosingScopes } from '../context/context.js';
 import type { HeldLease } from '../lease/lease.js';
 import { CallSite } from './call-site.js';
 import { callerContext } from './caller-context.js';

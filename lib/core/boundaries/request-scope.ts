@@ -1,5 +1,5 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import { confine, requestStorage } from '../scope-storage.js';
+import { confine, requestStorage } from '../context/scope-storage.js';
 import { Boundary } from './boundary.js';
 
 const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;

@@ -1,6 +1,6 @@
 import { quote } from '../../common/errors.js';
-import type { ResolvedLockOptions } from '../options.js';
-import { siteOf, type UsageWarnings } from '../usage-warnings.js';
+import type { ResolvedLockOptions } from '../input/options.js';
+import { siteOf, type UsageWarnings } from '../input/usage-warnings.js';
 import type { CallSite } from './call-site.js';
 
 /** The warnings about nested calls, listeners and transactions. Each is logged once per call site. */

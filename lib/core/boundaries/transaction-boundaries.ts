@@ -1,4 +1,4 @@
-import type { Scope } from '../context.js';
+import type { Scope } from '../context/context.js';
 import { Boundary } from './boundary.js';
 import type { RequestScope } from './request-scope.js';
 import type { Transaction } from './transaction.js';

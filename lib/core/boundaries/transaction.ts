@@ -1,4 +1,4 @@
-import { currentScope, type Scope } from '../context.js';
+import { currentScope, type Scope } from '../context/context.js';
 import { findRequestScope } from './request-scope.js';
 import { Boundary } from './boundary.js';
 

@@ -5,8 +5,8 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { optionNames } from '../../common/option-names.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
-import { assertKnownKeys } from '../options.js';
-import { outcomeOf } from '../outcome.js';
+import { assertKnownKeys } from '../input/options.js';
+import { outcomeOf } from '../requests/outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 
 /** Health check options. */

@@ -1,6 +1,6 @@
 /** The wording for holders and deadlocks that errors, the log and the CLI share. */
 import { printable, quote } from '../../common/errors.js';
-import { identityOf } from '../owner.js';
+import { identityOf } from '../lease/owner.js';
 import type { Deadlock, HolderDetails } from './lock-info.js';
 
 /** As in `450 ms`, `12 s` or `35 min`. */

@@ -1,12 +1,12 @@
 /** Writes this service's reports, and reads those of the others. */
 import { randomBytes } from 'node:crypto';
-import { openReportStore } from '../../reports/open-report-store.js';
+import { openReportStore } from '../../storage/reports/open-report-store.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { ReportStore, StoredReport } from '../../spi/report-store.js';
-import { asciiJson } from '../../sql/statements.js';
+import { asciiJson } from '../../storage/sql/statements.js';
 import type { Clock } from '../../common/clock.js';
-import { outcomeOf, type Failure, type Outcome } from '../outcome.js';
+import { outcomeOf, type Failure, type Outcome } from '../requests/outcome.js';
 
 /** Details are not worth a longer delay of an inspection, an eviction or a log line. */
 const TIMEOUT_MS = 1_000;

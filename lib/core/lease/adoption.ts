@@ -7,9 +7,9 @@ import {
   quote,
 } from '../../common/errors.js';
 import { canonicalKey } from '../../common/key.js';
-import type { BackendLifecycle } from '../backend-lifecycle.js';
-import type { ResolvedLockOptions } from '../options.js';
-import type { ResolvedSettings } from '../settings.js';
+import type { BackendLifecycle } from '../server/backend-lifecycle.js';
+import type { ResolvedLockOptions } from '../input/options.js';
+import type { ResolvedSettings } from '../input/settings.js';
 import type { Acquirer } from '../acquire/acquirer.js';
 import { unpackHandle, type HandlePart } from './handle.js';
 import { renewOutcomesOf } from './lease-renewer.js';

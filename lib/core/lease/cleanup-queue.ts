@@ -1,8 +1,8 @@
 /** Removes, in the background, the server state that failed or cancelled requests may have left. */
 import { Backoff } from '../../common/backoff.js';
 import type { Clock, Timer } from '../../common/clock.js';
-import type { LockEvents } from '../events.js';
-import type { RequestLimiters } from '../request-limiters.js';
+import type { LockEvents } from '../telemetry/events.js';
+import type { RequestLimiters } from '../requests/request-limiters.js';
 
 const MAX_CONCURRENCY = 32;
 /** A retry round starts with this many cleanups, enough to test whether the server has recovered. */

@@ -1,6 +1,6 @@
 /** The time window and reserved fencing tokens of local handoffs (the `localHandoff` option). */
 import type { Grant } from '../../spi/lock-backend.js';
-import type { ResolvedLockOptions } from '../options.js';
+import type { ResolvedLockOptions } from '../input/options.js';
 
 /** An upper bound on the handoff rate. */
 const MAX_FENCES_PER_MS = 200;

@@ -1,14 +1,14 @@
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import type { Duration } from '../../common/duration.js';
 import { asError, LockError, LockUnavailableError, quote } from '../../common/errors.js';
-import type { LockEvents } from '../events.js';
+import type { LockEvents } from '../telemetry/events.js';
 import type { EvictionNotices } from '../holders/eviction-notices.js';
-import type { RequestLimiters } from '../request-limiters.js';
-import { ttlMsOf, type ResolvedLockOptions } from '../options.js';
-import { outcomeOf, type CallRunner } from '../outcome.js';
+import type { RequestLimiters } from '../requests/request-limiters.js';
+import { ttlMsOf, type ResolvedLockOptions } from '../input/options.js';
+import { outcomeOf, type CallRunner } from '../requests/outcome.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
 import { RootClock } from '../../common/root-clock.js';
-import type { ResolvedSettings } from '../settings.js';
+import type { ResolvedSettings } from '../input/settings.js';
 import type { LocalWaitQueue } from '../acquire/local-wait-queue.js';
 import type { Granted } from '../acquire/acquire-result.js';
 import { CleanupQueue } from './cleanup-queue.js';
@@ -19,7 +19,7 @@ import { HeldLease, type LeaseHost } from './lease.js';
 import { Releaser } from './releaser.js';
 import { LocalHandoff } from './local-handoff.js';
 import { HandoffWindow, handoffWindowMs } from './handoff-window.js';
-import { inputWarningsOf } from '../input-warnings.js';
+import { inputWarningsOf } from '../input/input-warnings.js';
 
 /** Owns the locks that one service holds, and coordinates their renewal, reentrant sharing, release and cleanup. */
 export class HeldLockRegistry implements LeaseHost {

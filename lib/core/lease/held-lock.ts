@@ -3,12 +3,12 @@ import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
 import type { Link } from '../../common/linked-list.js';
 import type { Clock } from '../../common/clock.js';
 import { LockLostError, type LossReason, quote } from '../../common/errors.js';
-import type { LockSubject } from '../events.js';
+import type { LockSubject } from '../telemetry/events.js';
 import type { LockSource } from '../holders/lock-source.js';
-import type { Failure } from '../outcome.js';
-import { detached } from '../scope-storage.js';
+import type { Failure } from '../requests/outcome.js';
+import { detached } from '../context/scope-storage.js';
 import type { HandoffOffer, HandoffWindow } from './handoff-window.js';
-import { unitHint } from '../duration-units.js';
+import { unitHint } from '../input/duration-units.js';
 
 /** Safety margin for clock drift and timer resolution: a lease expires this much earlier locally than on the server. */
 const DRIFT_RATE = 0.01;

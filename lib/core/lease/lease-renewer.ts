@@ -6,13 +6,13 @@ import type {
   LockSnapshot,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { groupByServer } from '../group-by-server.js';
+import { groupByServer } from '../requests/group-by-server.js';
 import { LinkedList } from '../../common/linked-list.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { LossReason } from '../../common/errors.js';
-import type { LockEvent } from '../events.js';
+import type { LockEvent } from '../telemetry/events.js';
 import { deadlineOf, subjectOf, type HeldLock } from './held-lock.js';
-import type { CallRunner } from '../outcome.js';
+import type { CallRunner } from '../requests/outcome.js';
 import { RENEWALS, type RequestMonitor } from '../health/request-monitor.js';
 
 /** The minimum delay between renewal attempts, however short the TTL. */

@@ -7,14 +7,14 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
 import { LockUnavailableError, quote } from '../../common/errors.js';
-import type { LockEvents } from '../events.js';
-import type { QueuedRequest, RequestLimiter } from '../request-limiter.js';
-import type { RequestLimiters } from '../request-limiters.js';
+import type { LockEvents } from '../telemetry/events.js';
+import type { QueuedRequest, RequestLimiter } from '../requests/request-limiter.js';
+import type { RequestLimiters } from '../requests/request-limiters.js';
 import { subjectOf, type HeldLock } from './held-lock.js';
 import type { LeaseRenewer } from './lease-renewer.js';
 import type { LocalHandoff } from './local-handoff.js';
-import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../outcome.js';
-import type { GroupCommit } from '../group-commit.js';
+import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../requests/outcome.js';
+import type { GroupCommit } from '../requests/group-commit.js';
 
 const RETRY_BACKOFF = { initialMs: 20, maxMs: Infinity };
 

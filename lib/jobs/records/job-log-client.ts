@@ -1,5 +1,5 @@
 /** Reads and appends to the job logs, and caches their state. */
-import type { ServerAccess } from '../../core/server-access.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { LockError, quote } from '../../common/errors.js';
 import { canonicalKey } from '../../common/key.js';

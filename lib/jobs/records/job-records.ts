@@ -1,6 +1,6 @@
 /** Job history queries and admin actions, and their public result types. */
-import { assertKnownKeys } from '../../core/options.js';
-import type { ServerAccess } from '../../core/server-access.js';
+import { assertKnownKeys } from '../../core/input/options.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js';
 import type { JobPlan } from '../definitions/job-plan.js';

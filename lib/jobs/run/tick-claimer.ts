@@ -2,9 +2,9 @@
 import { backoffMs, withJitter } from '../../common/backoff.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
 import { pause } from '../../common/timeouts.js';
-import { isInScopeOf } from '../../core/context.js';
+import { isInScopeOf } from '../../core/context/context.js';
 import type { HeldLease } from '../../core/lease/lease.js';
-import { identityOf } from '../../core/owner.js';
+import { identityOf } from '../../core/lease/owner.js';
 import { CLOSING, type ClaimedRun } from '../../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';

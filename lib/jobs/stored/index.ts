@@ -1,5 +1,5 @@
 /** The stored jobs, loaded on demand with the job records. */
-import type { ServerAccess } from '../../core/server-access.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 import { JobLogClient } from '../records/job-log-client.js';
 import { JobRecords } from '../records/job-records.js';

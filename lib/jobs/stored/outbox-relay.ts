@@ -9,7 +9,7 @@
 import { Batcher } from '../../common/batcher.js';
 import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
 import { pause } from '../../common/timeouts.js';
-import type { ServerAccess } from '../../core/server-access.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { rowAfter, type JobChange } from './job-change.js';
 import type {

@@ -1,4 +1,4 @@
-import type { Executor } from '../../sql/transactions/user-transaction.js';
+import type { Executor } from '../../storage/sql/transactions/user-transaction.js';
 
 /**
  * Stores one row per stored job, with conditional writes and an index by handler and due time. Clients compute every

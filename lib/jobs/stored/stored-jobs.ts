@@ -9,8 +9,8 @@
  */
 import { Batcher } from '../../common/batcher.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
-import { assertKnownKeys } from '../../core/options.js';
-import type { ServerAccess } from '../../core/server-access.js';
+import { assertKnownKeys } from '../../core/input/options.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';
 import type { JobLogClient } from '../records/job-log-client.js';

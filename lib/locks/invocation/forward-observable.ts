@@ -1,7 +1,7 @@
 /** Forwards a guarded Observable to its subscriber and reports when the lock can be released. */
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
-import { currentScope, runAsSubscriber } from '../../core/context.js';
+import { currentScope, runAsSubscriber } from '../../core/context/context.js';
 
 /** If the last value is a stream, resolves when it has been read. */
 export type AwaitRead = (last: unknown) => Promise<void> | undefined;

@@ -15,7 +15,7 @@ import {
   assertKnownKeys,
   resolveLockOptions,
   type GuardOptions,
-} from '../../core/options.js';
+} from '../../core/input/options.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import type { JobTracker } from '../../nest/invocation/job-tracker.js';
 import type { HandlerResponse } from '../../nest/requests/handler-response.js';

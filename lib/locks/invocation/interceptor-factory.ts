@@ -11,11 +11,11 @@ import {
 } from '@nestjs/common';
 import { defer, finalize, mergeMap, Observable, of } from 'rxjs';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { KeyTemplate, type Placeholder } from '../../core/key-template.js';
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { Keys } from '../../common/key.js';
 import type { CallRunner } from '../../compat/guard-runner.js';
-import type { GuardOptions } from '../../core/options.js';
+import type { GuardOptions } from '../../core/input/options.js';
 import type { GuardedCall } from './guarded-call.js';
 import type { RuntimeOwner } from '../service-runtime.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';

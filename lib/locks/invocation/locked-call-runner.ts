@@ -4,11 +4,11 @@ import { CombinedSignal } from '../../common/abort.js';
 import { errorMessage, LockError, LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
 import type { Keys } from '../../common/key.js';
 import { errorOf, type AcquireFailure, type AcquireReply } from '../../core/acquire/acquire-failure.js';
-import { currentScope } from '../../core/context.js';
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { currentScope } from '../../core/context/context.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
-import type { GuardOptions, ResolvedLockOptions } from '../../core/options.js';
-import { identityOf } from '../../core/owner.js';
+import type { GuardOptions, ResolvedLockOptions } from '../../core/input/options.js';
+import { identityOf } from '../../core/lease/owner.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runAsBoundary } from '../../nest/invocation/boundary.js';
 import {

@@ -9,10 +9,10 @@ import {
 } from '../../common/errors.js';
 import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { HeldLease } from '../../core/lease/lease.js';
-import type { OnceMarkers } from '../../core/once-markers.js';
-import type { ResolvedLockOptions } from '../../core/options.js';
-import { identityOf } from '../../core/owner.js';
-import { detached } from '../../core/scope-storage.js';
+import type { OnceMarkers } from '../../core/server/once-markers.js';
+import type { ResolvedLockOptions } from '../../core/input/options.js';
+import { identityOf } from '../../core/lease/owner.js';
+import { detached } from '../../core/context/scope-storage.js';
 import { markDeclined, type JobTracker } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { GuardedCall, OnceTerms } from '../invocation/guarded-call.js';

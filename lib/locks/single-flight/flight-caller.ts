@@ -2,7 +2,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Clock, Timer } from '../../common/clock.js';
-import type { ResolvedLockOptions } from '../../core/options.js';
+import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { Load, OnFlightUnavailable, SingleFlightOptions } from './flight-options.js';
 
 export interface FlightCall {

@@ -10,10 +10,10 @@ import {
 } from '../../common/errors.js';
 import { pause } from '../../common/timeouts.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
-import { isInScopeOf } from '../../core/context.js';
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { isInScopeOf } from '../../core/context/context.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease } from '../../core/lease/lease.js';
-import { outsideCaller } from '../../core/scope-storage.js';
+import { outsideCaller } from '../../core/context/scope-storage.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { applyFallback, isOutage } from '../invocation/fallback.js';
 import type { LockSteps } from '../invocation/locked-call-runner.js';

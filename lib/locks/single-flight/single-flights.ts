@@ -2,10 +2,10 @@
 import { CombinedSignal, unlessAborted } from '../../common/abort.js';
 import { LockError, quote } from '../../common/errors.js';
 import { checkKey } from '../../common/key.js';
-import { limitedLeases } from '../../core/context.js';
-import { inputWarningsOf } from '../../core/input-warnings.js';
-import { mayBeFlawed } from '../../core/key-flaws.js';
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { limitedLeases } from '../../core/context/context.js';
+import { inputWarningsOf } from '../../core/input/input-warnings.js';
+import { mayBeFlawed } from '../../core/input/key-flaws.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';

@@ -1,5 +1,5 @@
 /** Class metadata with the arguments of a decorator or interceptor as they were written, for the checks at startup. */
-import type { GuardOptions } from '../../core/options.js';
+import type { GuardOptions } from '../../core/input/options.js';
 import { addRecord, recordsOf } from './method-records.js';
 
 const DECLARATIONS = Symbol.for('nestjs-interlock.declared-options');

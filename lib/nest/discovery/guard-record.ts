@@ -1,7 +1,7 @@
 /** Class metadata that records which of this package's decorators guard which methods. */
 import { methodLabel } from './method-label.js';
 import { addRecord, recordsOf } from './method-records.js';
-import type { GuardOptions } from '../../core/options.js';
+import type { GuardOptions } from '../../core/input/options.js';
 import type { BackendTraits } from '../../spi/lock-backend.js';
 
 const RECORDS = Symbol.for('nestjs-interlock.guards');

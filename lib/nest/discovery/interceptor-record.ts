@@ -1,5 +1,5 @@
 /** Records the classes that `LockInterceptor.on` creates, in a form that all loaded copies of this package can read. */
-import type { GuardOptions } from '../../core/options.js';
+import type { GuardOptions } from '../../core/input/options.js';
 
 const OPTIONS = Symbol.for('nestjs-interlock.interceptor-options');
 const IS_USED = Symbol.for('nestjs-interlock.has-interceptors');

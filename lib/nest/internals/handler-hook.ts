@@ -2,7 +2,7 @@
 import { type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
-import { confine } from '../../core/scope-storage.js';
+import { confine } from '../../core/context/scope-storage.js';
 import { hasLockInterceptors } from '../discovery/interceptor-record.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
 import { prototypesReaching } from '../requests/boundary-demand.js';

@@ -1,5 +1,5 @@
 /** Rejects methods and results that a decorator cannot guard. */
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { Method } from './method-wrapper.js';
 

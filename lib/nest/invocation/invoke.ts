@@ -1,7 +1,7 @@
 /** Calls a decorated method and applies the decorator's policy to lazy results. */
 import { finished } from 'node:stream/promises';
 import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';
-import { needsReader, needsSubscriber } from '../../core/lazy-result.js';
+import { needsReader, needsSubscriber } from '../../core/lease/lazy-result.js';
 import { runAsBoundary } from './boundary.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';

@@ -1,5 +1,5 @@
 /** The interface through which decorators reach the jobs feature, which lies above them. */
-import { enclosingScopes, markWorkSkipped } from '../../core/context.js';
+import { enclosingScopes, markWorkSkipped } from '../../core/context/context.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { ScheduledCall } from '../internals/schedule.js';

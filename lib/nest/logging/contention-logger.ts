@@ -1,5 +1,5 @@
 /** Logs local contention for locks and for server requests. */
-import type { LockEvent } from '../../core/events.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import type { LogSink } from './log-sink.js';

@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/clock.js';
-import type { LockEvent } from '../../core/events.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
 import { BurstLogger } from './burst-logger.js';
 import type { LogSink } from './log-sink.js';
 

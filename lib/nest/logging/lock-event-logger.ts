@@ -3,14 +3,14 @@ import { evictOldest } from '../../common/evict-oldest.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/clock.js';
 import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
-import type { EventLog, LockEvent } from '../../core/events.js';
+import type { EventLog, LockEvent } from '../../core/telemetry/events.js';
 import { ContentionLogger } from './contention-logger.js';
 import { JobFailureLogger } from './job-failure-logger.js';
 import { nestLogSink, type LogSink } from './log-sink.js';
 import { LockLossLogger } from './lock-loss-logger.js';
 import { MessageLogger } from './message-logger.js';
 import { OutageLogger } from './outage-logger.js';
-import { unitHint } from '../../core/duration-units.js';
+import { unitHint } from '../../core/input/duration-units.js';
 
 /** An unreachable server may produce the same error every few milliseconds. */
 const REPEAT_INTERVAL_MS = 30_000;

@@ -1,11 +1,11 @@
 /** Logs lost locks in batches. */
-import type { LockEvent } from '../../core/events.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import { describeLoss } from '../../core/lease/loss-text.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';
-import { unitHint } from '../../core/duration-units.js';
+import { unitHint } from '../../core/input/duration-units.js';
 
 type Loss = Extract<LockEvent, { type: 'lost' }>;
 

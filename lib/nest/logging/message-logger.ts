@@ -1,4 +1,4 @@
-import type { LockEvent } from '../../core/events.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import type { LogSink } from './log-sink.js';

@@ -1,6 +1,6 @@
 /** Finds the manual transactions that middleware and guards, which run before the request scope, have begun. */
 import { adoptManualTransactions } from '../../core/boundaries/manual-transaction.js';
-import { fieldOf, fieldsOf } from '../libraries/transactions/transaction-library.js';
+import { fieldOf, fieldsOf } from '../../common/reflection.js';
 
 /**
  * Makes the transactions that are stored on an HTTP request part of its scope. Call inside that scope.

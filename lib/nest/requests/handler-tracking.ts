@@ -1,4 +1,4 @@
-import { enclosingScopes } from '../../core/context.js';
+import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
 
 /**

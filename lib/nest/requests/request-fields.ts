@@ -1,6 +1,6 @@
 /** Resolves the placeholders of a lock interceptor's key on each transport. */
 import type { ExecutionContext } from '@nestjs/common';
-import type { Lookup, Placeholder } from '../../core/key-template.js';
+import type { Lookup, Placeholder } from '../../core/input/key-template.js';
 import { resolverCallOf } from '../internals/graphql.js';
 
 type Fields = Readonly<Record<string, unknown>>;

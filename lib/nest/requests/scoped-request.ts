@@ -2,7 +2,7 @@
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
 import { finalize, isObservable, Observable, Subscription, tap } from 'rxjs';
-import { needsSubscriber } from '../../core/lazy-result.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { respondAfterRelease } from './delayed-response.js';
 

@@ -1,9 +1,9 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { createConnection } from 'mysql2/promise';
 import { SqlJobLogStore } from '../../../lib/jobs/records/stores/sql/sql-job-log-store.js';
-import { JOBS } from '../../../lib/sql/schema/job-table.js';
+import { JOBS } from '../../../lib/storage/sql/schema/job-table.js';
 import type { SqlLink } from '../../../lib/spi/server-link.js';
-import { tableText } from '../../../lib/sql/schema/feature-table.js';
+import { tableText } from '../../../lib/storage/sql/schema/feature-table.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
 
 const CLOCKS_GO_BACK = Date.parse('2026-10-25T01:00:00Z') / 1_000;

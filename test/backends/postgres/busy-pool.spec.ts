@@ -5,7 +5,7 @@ import { PostgresConnections } from '../../../lib/backends/postgres/connections.
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { refusalOf } from '../../../lib/backends/postgres/postgres-error.js';
 import { systemClock } from '../../../lib/common/clock.js';
-import type { LockEvent } from '../../../lib/core/events.js';
+import type { LockEvent } from '../../../lib/core/telemetry/events.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, granted, until } from '../../support/backends/redis-fixture.js';

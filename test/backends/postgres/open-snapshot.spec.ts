@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { isGrant } from 'nestjs-interlock';
 import pg from 'pg';
-import { STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
-import { latest } from '../../../lib/sql/postgres/latest.js';
+import { STEADY_PLANS } from '../../../lib/storage/sql/postgres/planner-settings.js';
+import { latest } from '../../../lib/storage/sql/postgres/latest.js';
 import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
 import { fastPathSql } from '../../../lib/backends/postgres/fast-path-sql.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { BY_INDEX, STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
+import { BY_INDEX, STEADY_PLANS } from '../../../lib/storage/sql/postgres/planner-settings.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 /** Needs a sort, which is disabled, so its estimated cost is huge. */

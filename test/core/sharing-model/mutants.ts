@@ -60,14 +60,14 @@ export const MUTANTS: readonly Mutant[] = [
   mutant(
     "a listener shares the locks of its emitter's transaction",
     BEFORE_COMMIT,
-    'scope-storage',
+    'context/scope-storage',
     'inherited: caller?.transactions',
     'inherited: []',
   ),
   mutant(
     'a manual transaction reaches the next job',
     BEFORE_COMMIT,
-    'scope-storage',
+    'context/scope-storage',
     'callerStorage.enterWith(before);',
     ';',
   ),

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { Socket } from 'node:net';
-import { OwnerIds } from '../../../lib/core/owner.js';
+import { OwnerIds } from '../../../lib/core/lease/owner.js';
 import type {
   BackendContext,
   Claim,

@@ -181,7 +181,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['29R', '29P'],
     patches: [
       {
-        file: 'core/request-limiters.ts',
+        file: 'core/requests/request-limiters.ts',
         find: 'new RequestLimiter(this.clock, capacity,',
         replace: 'new RequestLimiter(this.clock, capacity * Infinity,',
       },
@@ -218,7 +218,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['33R', '33P'],
     patches: [
       {
-        file: 'core/server-locks.ts',
+        file: 'core/server/server-locks.ts',
         find: 'this.backend.inspect(canonical)',
         replace: `(async () => {
           const sentAtMs = performance.now();

@@ -5,7 +5,7 @@ import {
   LockUnavailableError,
 } from '../../../lib/common/errors.js';
 import type { Lease } from '../../../lib/core/lease/lease.js';
-import type { GuardOptions } from '../../../lib/core/options.js';
+import type { GuardOptions } from '../../../lib/core/input/options.js';
 import { EXCLUSIVE, type Share } from '../checkers/share.js';
 import type { Host } from './host.js';
 import type { LeaseRecord } from './lease-record.js';

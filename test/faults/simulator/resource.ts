@@ -1,4 +1,4 @@
-import { FenceGuard } from '../../../lib/core/fence-guard.js';
+import { FenceGuard } from '../../../lib/core/lease/fence-guard.js';
 import type { Host } from './host.js';
 import type { Random } from './random.js';
 import type { VirtualTime } from './virtual-time.js';

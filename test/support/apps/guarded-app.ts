@@ -5,7 +5,7 @@ import { LockModule, LockService, type LockEvent, type LockModuleExtras } from '
 import { faulty, ManualClock, type FaultPlan, type FaultyBackend } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import type { LockSettings } from '../../../lib/core/settings.js';
+import type { LockSettings } from '../../../lib/core/input/settings.js';
 import { listedKeys } from '../backends/listed.js';
 
 /** An application with in-memory locks on a manual clock. */

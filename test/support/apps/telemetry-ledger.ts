@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { MeterProvider, MetricReader, type DataPoint, type Histogram } from '@opentelemetry/sdk-metrics';
 import { BasicTracerProvider, type Span, type SpanProcessor } from '@opentelemetry/sdk-trace-base';
-import type { LockEvent } from '../../../lib/core/events.js';
+import type { LockEvent } from '../../../lib/core/telemetry/events.js';
 import type { LockService } from '../../../lib/locks/lock.service.js';
-import { instrumentLocks } from '../../../lib/opentelemetry/index.js';
+import { instrumentLocks } from '../../../lib/integrations/opentelemetry/index.js';
 import { until } from '../until.js';
 
 /** Collects on demand. */

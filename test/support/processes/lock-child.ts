@@ -17,7 +17,7 @@ import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis, redlock } from '../../../lib/backends/redis/index.js';
 import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import type { LockOptions } from '../../../lib/core/options.js';
+import type { LockOptions } from '../../../lib/core/input/options.js';
 
 /** An interval during which this process believed that it held the key. */
 export interface HoldInterval {

@@ -2,8 +2,8 @@
  * The definitions of the current lock procedures. Each is a file in this folder. The files in `fragments/` are shared
  * SQL text, inlined because a CALL costs as much as a query. tables.ts describes the stored columns.
  */
-import { COMMIT, NOW, ROLLBACK } from '../../../sql/mysql/fragments.js';
-import { expandPlaceholders, type SqlMacros } from '../../../sql/schema/placeholders.js';
+import { COMMIT, NOW, ROLLBACK } from '../../../storage/sql/mysql/fragments.js';
+import { expandPlaceholders, type SqlMacros } from '../../../storage/sql/schema/placeholders.js';
 import { ADMITS_US, RECOUNT_THRESHOLD, REFUSES_US, SUMMARY_PREFIX } from '../../shared/sql/holder-summary.js';
 import { keyRange, releaseClause } from '../fast-path-sql.js';
 import { procedureName, type MysqlNames } from '../mysql-names.js';

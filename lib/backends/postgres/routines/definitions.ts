@@ -1,10 +1,10 @@
 /** Expands the placeholders in the SQL files of this folder, each of which defines one lock function. */
-import { isLatest, latest } from '../../../sql/postgres/latest.js';
-import { LOCK_TIMEOUT, SHORT_LOCK_TIMEOUT } from '../../../sql/postgres/lock-timeout.js';
-import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
-import { presence } from '../../../sql/postgres/presence.js';
-import { aliveUntil, MICROS } from '../../../sql/postgres/timestamps.js';
-import { expandPlaceholders, type SqlMacros } from '../../../sql/schema/placeholders.js';
+import { isLatest, latest } from '../../../storage/sql/postgres/latest.js';
+import { LOCK_TIMEOUT, SHORT_LOCK_TIMEOUT } from '../../../storage/sql/postgres/lock-timeout.js';
+import { BY_INDEX } from '../../../storage/sql/postgres/planner-settings.js';
+import { presence } from '../../../storage/sql/postgres/presence.js';
+import { aliveUntil, MICROS } from '../../../storage/sql/postgres/timestamps.js';
+import { expandPlaceholders, type SqlMacros } from '../../../storage/sql/schema/placeholders.js';
 import { ADMITS_US, RECOUNT_THRESHOLD, REFUSES_US, SUMMARY_PREFIX } from '../../shared/sql/holder-summary.js';
 import { isUnguarded } from '../guards.js';
 import { functionName, type PostgresNames } from '../postgres-names.js';

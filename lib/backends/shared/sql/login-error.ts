@@ -1,4 +1,4 @@
-import type { SqlKind } from '../../../sql/dialect.js';
+import type { SqlKind } from '../../../storage/sql/dialect.js';
 
 import { certificateProblemOf, UNTRUSTED_CERTIFICATE } from '../connection/tls-error.js';
 

@@ -1,5 +1,5 @@
 import type { SqlLink } from '../../../spi/server-link.js';
-import { migrationCommand } from '../../../sql/schema/migration-command.js';
+import { migrationCommand } from '../../../storage/sql/schema/migration-command.js';
 
 /** Explains the fallback to the lock routines of an older release. */
 export function previousRoutinesWarning(server: string, link: Pick<SqlLink, 'kind' | 'nameOf'>): string {

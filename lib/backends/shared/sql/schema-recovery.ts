@@ -2,7 +2,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { Timer } from '../../../common/clock.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import type { RecoveringLink, SchemaCheck } from '../../../sql/schema/feature-table.js';
+import type { RecoveringLink, SchemaCheck } from '../../../storage/sql/schema/feature-table.js';
 import { messageOf } from './sql-error.js';
 import type { SqlSession } from './sql-session.js';
 

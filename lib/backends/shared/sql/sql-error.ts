@@ -2,8 +2,8 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
-import type { SqlKind } from '../../../sql/dialect.js';
-import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
+import type { SqlKind } from '../../../storage/sql/dialect.js';
+import { TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { loginProblemOf } from './login-error.js';
 
 /** The reasons for which a database rejects a statement, with their remedies. */

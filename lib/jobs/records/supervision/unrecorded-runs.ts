@@ -1,5 +1,5 @@
 /** Finds runs that left a tick lock but no record. */
-import { identityOf } from '../../../core/owner.js';
+import { identityOf } from '../../../core/lease/owner.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { replicaName, type StoredRun } from '../state/job-state.js';
 import { LegacyClaims } from '../../../compat/legacy-claims.js';

@@ -1,5 +1,5 @@
 import { Batcher } from '../../../common/batcher.js';
-import { sendConfiningDenial } from '../../../documents/confine-denial.js';
+import { sendConfiningDenial } from '../../../storage/documents/confine-denial.js';
 import type { DocumentCollection, DocumentSnapshot } from '../../../spi/document-link.js';
 
 /** Bounds a response, since a latch can take 64 kB. */

@@ -1,7 +1,7 @@
 /** Updates latch, barrier and counter documents atomically in MongoDB, ZooKeeper or etcd. */
 import type { Clock } from '../../../common/clock.js';
 import { pause, settledWithin } from '../../../common/timeouts.js';
-import { ExpiringCollection } from '../../../documents/expiring-collection.js';
+import { ExpiringCollection } from '../../../storage/documents/expiring-collection.js';
 import { COUNTER_COLLECTION, type CounterCollection } from '../../../spi/counter-collection.js';
 import type { DocumentLink } from '../../../spi/document-link.js';
 import type { ReserveResult } from '../../latch-store.js';

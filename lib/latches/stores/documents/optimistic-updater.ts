@@ -1,7 +1,7 @@
 import { Batcher } from '../../../common/batcher.js';
 import type { Clock } from '../../../common/clock.js';
-import { isDocumentTooLarge } from '../../../documents/expiring-collection.js';
-import { CONFLICT, retryOnConflict } from '../../../documents/retry-on-conflict.js';
+import { isDocumentTooLarge } from '../../../storage/documents/expiring-collection.js';
+import { CONFLICT, retryOnConflict } from '../../../storage/documents/retry-on-conflict.js';
 import type { LatchMembers, NewDocument, Rule } from './atomic-document-store.js';
 
 export interface Update {

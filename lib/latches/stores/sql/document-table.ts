@@ -1,8 +1,8 @@
 /** Reads and conditionally writes the versioned JSON rows of latches, barriers and counters. */
-import { DIALECTS, hasAffectedRows, type ByKind, type SqlDialect } from '../../../sql/dialect.js';
-import { asciiJson, deleteBatch, parameters, preparedName } from '../../../sql/statements.js';
-import { provideTable } from '../../../sql/schema/feature-table.js';
-import { LATCH_TABLE } from '../../../sql/schema/latch-table.js';
+import { DIALECTS, hasAffectedRows, type ByKind, type SqlDialect } from '../../../storage/sql/dialect.js';
+import { asciiJson, deleteBatch, parameters, preparedName } from '../../../storage/sql/statements.js';
+import { provideTable } from '../../../storage/sql/schema/feature-table.js';
+import { LATCH_TABLE } from '../../../storage/sql/schema/latch-table.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { LatchProjection } from './latch-projection.js';
 

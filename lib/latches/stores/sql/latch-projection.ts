@@ -1,5 +1,5 @@
-import type { SqlDialect } from '../../../sql/dialect.js';
-import type { Bind } from '../../../sql/statements.js';
+import type { SqlDialect } from '../../../storage/sql/dialect.js';
+import type { Bind } from '../../../storage/sql/statements.js';
 import type { LatchMembers } from '../documents/atomic-document-store.js';
 
 type MemberSet = keyof LatchMembers;

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
-import { DIALECTS } from '../../../sql/dialect.js';
-import { notificationTo, notifierOf, type Notify } from '../../../sql/notifications.js';
+import { DIALECTS } from '../../../storage/sql/dialect.js';
+import { notificationTo, notifierOf, type Notify } from '../../../storage/sql/notifications.js';
 import type { TopicEmitter } from '../../topic-emitter.js';
 import type { AtomicDocumentStore, LatchMembers, Rule } from '../documents/atomic-document-store.js';
 import { reserve } from '../documents/counter-rules.js';

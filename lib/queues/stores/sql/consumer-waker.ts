@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { evictOldest } from '../../../common/evict-oldest.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
-import { notificationTo, notifierOf, type Notify } from '../../../sql/notifications.js';
+import { notificationTo, notifierOf, type Notify } from '../../../storage/sql/notifications.js';
 import type { QueueListener, ReceiveResponse } from '../../queue-store.js';
 
 /** Bounds of the poll interval when notifications are unavailable. At the upper one, the queue counts as idle. */

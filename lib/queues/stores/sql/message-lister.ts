@@ -1,6 +1,6 @@
-import { DIALECTS, type SqlDialect } from '../../../sql/dialect.js';
-import { queueNames, type QueueNames } from '../../../sql/schema/queues/definitions.js';
-import { FIRST, PRIORITY } from '../../../sql/schema/queues/tables.js';
+import { DIALECTS, type SqlDialect } from '../../../storage/sql/dialect.js';
+import { queueNames, type QueueNames } from '../../../storage/sql/schema/queues/definitions.js';
+import { FIRST, PRIORITY } from '../../../storage/sql/schema/queues/tables.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { ListCursor, ListedMessage, ListedPage, MessageQuery } from '../../queue-store.js';
 import { decodePayload, withinBytes } from '../../stored-format.js';

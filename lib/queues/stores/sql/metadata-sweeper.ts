@@ -1,6 +1,6 @@
 /** Deletes expired rows from the table of queue metadata ("notes"), and unused queues. */
-import { deleteBatch } from '../../../sql/statements.js';
-import { DIALECTS } from '../../../sql/dialect.js';
+import { deleteBatch } from '../../../storage/sql/statements.js';
+import { DIALECTS } from '../../../storage/sql/dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { UnusedQueues } from './unused-queues.js';
 

@@ -1,9 +1,9 @@
 /** Writes transactional pushes to the outbox. It needs no routine, so it also works on the schema of an older release. */
-import type { SqlKind } from '../../../sql/dialect.js';
-import { queueNames, type SqlNamespace } from '../../../sql/schema/queues/definitions.js';
-import { expand } from '../../../sql/schema/queues/template.js';
-import { preparedName } from '../../../sql/statements.js';
-import { executorOf } from '../../../sql/transactions/user-transaction.js';
+import type { SqlKind } from '../../../storage/sql/dialect.js';
+import { queueNames, type SqlNamespace } from '../../../storage/sql/schema/queues/definitions.js';
+import { expand } from '../../../storage/sql/schema/queues/template.js';
+import { preparedName } from '../../../storage/sql/statements.js';
+import { executorOf } from '../../../storage/sql/transactions/user-transaction.js';
 import type { SqlLink, SqlStep } from '../../../spi/server-link.js';
 import type { Batch, QueueRules } from '../../queue-store.js';
 import { withinBytes } from '../../stored-format.js';

@@ -1,4 +1,4 @@
-import { DIALECTS, type SqlDialect } from '../../../sql/dialect.js';
+import { DIALECTS, type SqlDialect } from '../../../storage/sql/dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../../queue-store.js';
 import {
@@ -8,9 +8,9 @@ import {
   decodePayload,
   withinBytes,
 } from '../../stored-format.js';
-import { queueNames, type QueueNames } from '../../../sql/schema/queues/definitions.js';
-import { FIRST, PRIORITY } from '../../../sql/schema/queues/tables.js';
-import { expand } from '../../../sql/schema/queues/template.js';
+import { queueNames, type QueueNames } from '../../../storage/sql/schema/queues/definitions.js';
+import { FIRST, PRIORITY } from '../../../storage/sql/schema/queues/tables.js';
+import { expand } from '../../../storage/sql/schema/queues/template.js';
 import { fromQueueRow, select } from './select.js';
 
 const PAGE = 500;

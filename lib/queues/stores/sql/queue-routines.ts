@@ -1,9 +1,9 @@
 /** Creates and calls the stored routines of queues. */
-import { DIALECTS, type SqlDialect, type SqlKind } from '../../../sql/dialect.js';
-import { placeholders, preparedName } from '../../../sql/statements.js';
-import { provide, provideTable } from '../../../sql/schema/feature-table.js';
-import { migrationCommand } from '../../../sql/schema/migration-command.js';
-import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
+import { DIALECTS, type SqlDialect, type SqlKind } from '../../../storage/sql/dialect.js';
+import { placeholders, preparedName } from '../../../storage/sql/statements.js';
+import { provide, provideTable } from '../../../storage/sql/schema/feature-table.js';
+import { migrationCommand } from '../../../storage/sql/schema/migration-command.js';
+import { TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { SqlLink } from '../../../spi/server-link.js';
@@ -14,8 +14,8 @@ import {
   type EntryKind,
   type EntryRoutine,
   type RoutineVersion,
-} from '../../../sql/schema/queues/definitions.js';
-import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tables.js';
+} from '../../../storage/sql/schema/queues/definitions.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../storage/sql/schema/queues/tables.js';
 import { serverMessageIn } from '../../../spi/renamed-members.js';
 
 export type RoutineValue = string | number;

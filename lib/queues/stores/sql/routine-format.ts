@@ -1,8 +1,8 @@
 /** Encodes the arguments of the queue routines and decodes their results, as `push.sql` and `step.sql` describe them. */
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
-import { NO_LIMIT } from '../../../sql/schema/queues/tables.js';
-import { asciiJson } from '../../../sql/statements.js';
+import { NO_LIMIT } from '../../../storage/sql/schema/queues/tables.js';
+import { asciiJson } from '../../../storage/sql/statements.js';
 import type {
   Batch,
   Delivery,

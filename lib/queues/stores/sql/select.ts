@@ -1,5 +1,5 @@
-import { DIALECTS } from '../../../sql/dialect.js';
-import { queueNames } from '../../../sql/schema/queues/definitions.js';
+import { DIALECTS } from '../../../storage/sql/dialect.js';
+import { queueNames } from '../../../storage/sql/schema/queues/definitions.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 
 /** A statement that returns at most one string column. */

@@ -1,7 +1,7 @@
 /** The `QueueStore` for PostgreSQL and MySQL. */
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { queueNames } from '../../../sql/schema/queues/definitions.js';
+import { queueNames } from '../../../storage/sql/schema/queues/definitions.js';
 import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
 import type {
   Batch,
@@ -50,7 +50,7 @@ const OLDER_RENEWAL_LIMIT = 200;
 /** Other strings cannot be message IDs, and MySQL would reject them as parameters. */
 const MESSAGE_ID = /^[\w-]{1,64}$/;
 
-/** Each routine call is one transaction. `lib/sql/schema/queues/tables.ts` describes the format. */
+/** Each routine call is one transaction. `lib/storage/sql/schema/queues/tables.ts` describes the format. */
 export class SqlQueueStore implements QueueStore {
   private readonly routines: QueueRoutines;
   private readonly reader: QueueReader;

@@ -1,7 +1,7 @@
 /** Deletes the rows of queues that have fallen out of use. */
-import { DIALECTS } from '../../../sql/dialect.js';
-import { queueNames, type QueueNames } from '../../../sql/schema/queues/definitions.js';
-import { expand } from '../../../sql/schema/queues/template.js';
+import { DIALECTS } from '../../../storage/sql/dialect.js';
+import { queueNames, type QueueNames } from '../../../storage/sql/schema/queues/definitions.js';
+import { expand } from '../../../storage/sql/schema/queues/template.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { ABANDONED_MS, UNUSED_MS } from '../../queue-store.js';
 import { select } from './select.js';

@@ -1,9 +1,9 @@
 /** Runs statements on the signal tables and sweeps their expired rows. */
-import { DIALECTS, hasAffectedRows, type ByKind, type SqlDialect } from '../../../sql/dialect.js';
-import { notifierOf, type Notify } from '../../../sql/notifications.js';
-import { parameters, type Bind } from '../../../sql/statements.js';
+import { DIALECTS, hasAffectedRows, type ByKind, type SqlDialect } from '../../../storage/sql/dialect.js';
+import { notifierOf, type Notify } from '../../../storage/sql/notifications.js';
+import { parameters, type Bind } from '../../../storage/sql/statements.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { provideTables, type SignalTables } from '../../../sql/schema/signal-tables.js';
+import { provideTables, type SignalTables } from '../../../storage/sql/schema/signal-tables.js';
 
 type BuildStatement = (bind: Bind) => string;
 

@@ -1,6 +1,6 @@
 /** Writes signals to the subscribers' inboxes and collects their acknowledgements. */
-import { notificationTo } from '../../../sql/notifications.js';
-import type { Bind } from '../../../sql/statements.js';
+import { notificationTo } from '../../../storage/sql/notifications.js';
+import type { Bind } from '../../../storage/sql/statements.js';
 import type { Address } from '../../signal-envelope.js';
 import { MAX_UNACKED_BYTES, CLAIM_TTL_MS, type PublishRequest } from '../../signal-store.js';
 import { retainedBox, waitKey } from './sql-subscriber.js';

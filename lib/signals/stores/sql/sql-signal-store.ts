@@ -1,6 +1,6 @@
 /** The signal store for PostgreSQL and MySQL. */
 import { randomBytes } from 'node:crypto';
-import type { Bind } from '../../../sql/statements.js';
+import type { Bind } from '../../../storage/sql/statements.js';
 import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';

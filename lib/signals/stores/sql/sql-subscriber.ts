@@ -1,4 +1,4 @@
-import type { Bind } from '../../../sql/statements.js';
+import type { Bind } from '../../../storage/sql/statements.js';
 import type { Clock } from '../../../common/clock.js';
 import type { Address } from '../../signal-envelope.js';
 import type { SyncRequest } from '../../signal-store.js';

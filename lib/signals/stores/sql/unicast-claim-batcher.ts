@@ -1,5 +1,5 @@
 import { Batcher } from '../../../common/batcher.js';
-import type { Bind } from '../../../sql/statements.js';
+import type { Bind } from '../../../storage/sql/statements.js';
 import { listOf, type SignalSqlExecutor } from './signal-sql-executor.js';
 
 const MAX_BATCH_SIZE = 100;

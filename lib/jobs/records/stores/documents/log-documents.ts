@@ -1,5 +1,5 @@
-import { ExpiringCollection } from '../../../../documents/expiring-collection.js';
-import { CONFLICT, retryOnConflict } from '../../../../documents/retry-on-conflict.js';
+import { ExpiringCollection } from '../../../../storage/documents/expiring-collection.js';
+import { CONFLICT, retryOnConflict } from '../../../../storage/documents/retry-on-conflict.js';
 import { errorMessage } from '../../../../common/errors.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import {

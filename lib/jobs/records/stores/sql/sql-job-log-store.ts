@@ -1,8 +1,8 @@
 /** Stores job logs in PostgreSQL or MySQL. */
-import { DIALECTS, type SqlDialect } from '../../../../sql/dialect.js';
-import { bindNamed, type NamedValues } from '../../../../sql/statements.js';
-import { tableText } from '../../../../sql/schema/feature-table.js';
-import { JOBS } from '../../../../sql/schema/job-table.js';
+import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
+import { bindNamed, type NamedValues } from '../../../../storage/sql/statements.js';
+import { tableText } from '../../../../storage/sql/schema/feature-table.js';
+import { JOBS } from '../../../../storage/sql/schema/job-table.js';
 import { BackendError } from '../../../../spi/backend-error.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
 import {

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../common/clock.js';
-import { afterPartialWrite } from '../../../../documents/partial-write.js';
+import { afterPartialWrite } from '../../../../storage/documents/partial-write.js';
 import { BackendError } from '../../../../spi/backend-error.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import type {

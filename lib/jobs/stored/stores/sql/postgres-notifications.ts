@@ -1,5 +1,5 @@
 import type { SqlLink } from '../../../../spi/server-link.js';
-import { notificationTo, notifierOf, type Notify } from '../../../../sql/notifications.js';
+import { notificationTo, notifierOf, type Notify } from '../../../../storage/sql/notifications.js';
 import type { ScheduleNotifications } from '../../schedule-store.js';
 
 /** Wakes processes through the channel of their lock backend. An address is `channel|mark`. */

@@ -1,10 +1,10 @@
 /** The SQL that the schedule store and its outbox share. */
 import type { SqlLink } from '../../../../spi/server-link.js';
-import { DIALECTS, type ByKind } from '../../../../sql/dialect.js';
-import { provide, provideTable } from '../../../../sql/schema/feature-table.js';
-import type { QueueRoutine } from '../../../../sql/schema/queues/definitions.js';
-import { SCHEDULE_INDEXES, SCHEDULES } from '../../../../sql/schema/schedules.js';
-import { placeholders, preparedName } from '../../../../sql/statements.js';
+import { DIALECTS, type ByKind } from '../../../../storage/sql/dialect.js';
+import { provide, provideTable } from '../../../../storage/sql/schema/feature-table.js';
+import type { QueueRoutine } from '../../../../storage/sql/schema/queues/definitions.js';
+import { SCHEDULE_INDEXES, SCHEDULES } from '../../../../storage/sql/schema/schedules.js';
+import { placeholders, preparedName } from '../../../../storage/sql/statements.js';
 import type { ScheduleChange } from '../../schedule-store.js';
 import { toKey } from './ascii-key.js';
 

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { Lazy } from '../../../../common/lazy.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
-import { DIALECTS, type SqlDialect } from '../../../../sql/dialect.js';
-import { SCHEDULES, scheduleApplyRoutine } from '../../../../sql/schema/schedules.js';
-import { parameters, type Bind } from '../../../../sql/statements.js';
-import type { Executor } from '../../../../sql/transactions/user-transaction.js';
+import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
+import { SCHEDULES, scheduleApplyRoutine } from '../../../../storage/sql/schema/schedules.js';
+import { parameters, type Bind } from '../../../../storage/sql/statements.js';
+import type { Executor } from '../../../../storage/sql/transactions/user-transaction.js';
 import type { OutboxEntry, OutboxWrite, ScheduleOutbox } from '../../schedule-store.js';
 import { byName } from '../row-order.js';
 import { fromKey, KEY_END, toKey } from './ascii-key.js';

@@ -1,8 +1,8 @@
 import { Lazy } from '../../../../common/lazy.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
-import { DIALECTS, type ByKind, type SqlDialect } from '../../../../sql/dialect.js';
-import { SCHEDULES, scheduleRoutine } from '../../../../sql/schema/schedules.js';
-import { parameters, type Bind } from '../../../../sql/statements.js';
+import { DIALECTS, type ByKind, type SqlDialect } from '../../../../storage/sql/dialect.js';
+import { SCHEDULES, scheduleRoutine } from '../../../../storage/sql/schema/schedules.js';
+import { parameters, type Bind } from '../../../../storage/sql/statements.js';
 import type {
   DueRows,
   ScheduleChange,

@@ -1,0 +1,46 @@
+/** Recognizes durations without a unit that were probably meant in seconds, as most other libraries count them. */
+import { unitlessMs } from '../../common/duration.js';
+
+type Test = (ms: number) => boolean;
+
+/** Any pause of the event loop can outlast a shorter lease. */
+const SHORT_LEASE_MS = 1_000;
+const HOUR_S = 3_600;
+const USUAL_MINUTES_S: ReadonlySet<number> = new Set([120, 180, 300, 600, 900, 1_800]);
+
+/** Waits of a few hundred milliseconds are common. 3,600 or 86,400 of them are not. */
+const isOddWait: Test = (ms) => ms < 100 || (ms % HOUR_S === 0 && ms % 1_000 !== 0);
+const isOddDelay: Test = (ms) => isOddWait(ms) || USUAL_MINUTES_S.has(ms);
+const isOddLifetime: Test = (ms) => isOddDelay(ms) || ms < SHORT_LEASE_MS;
+
+/** By option name, in every feature. Options that are normally milliseconds, such as `localHandoff`, are absent. */
+const TESTS: ReadonlyMap<string, Test> = new Map([
+  ...['wait', 'callTimeout', 'lockDelay'].map((name) => [name, isOddWait] as const),
+  ...['timeout', 'delay', 'backoff', 'minHold', 'retry'].map((name) => [name, isOddDelay] as const),
+  ...[
+    'atMost',
+    'every',
+    'failoverTime',
+    'keep',
+    'keepDead',
+    'remember',
+    'renewDeadline',
+    'shutdownTimeout',
+    'startTimeout',
+    'stepDownTimeout',
+    'ttl',
+    'visibility',
+    'within',
+  ].map((name) => [name, isOddLifetime] as const),
+]);
+
+/** Returns the number if the option is a duration and its value is far more plausible as seconds. */
+export function probableSeconds(option: string, value: unknown): number | undefined {
+  const ms = unitlessMs(value);
+  return ms !== undefined && ms > 0 && TESTS.get(option)?.(ms) ? ms : undefined;
+}
+
+/** A sentence to append to a message that would otherwise blame the event loop for a lease this short. */
+export function unitHint(leaseMs: number): string {
+  return leaseMs < SHORT_LEASE_MS ? " A ttl without a unit is in milliseconds; for seconds write '30s'." : '';
+}

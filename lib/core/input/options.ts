@@ -1,0 +1,313 @@
+/** The options of an acquisition, with their validation and defaults. */
+import type { LockCall } from '../holders/lock-call.js';
+import type { LockMode } from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import { durationMs, type Duration, type DurationLimits } from '../../common/duration.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import type { KeyNamespace } from '../../common/key.js';
+import { optionNames } from '../../common/option-names.js';
+
+const DAY_MS = 86_400_000;
+export const DEFAULT_TTL_MS = 30_000;
+const TTL: DurationLimits = { minMs: 20, maxMs: DAY_MS };
+const WAIT: DurationLimits = { minMs: 0, maxMs: 30 * DAY_MS, endless: true };
+const MIN_HOLD: DurationLimits = { minMs: 0, maxMs: DAY_MS };
+const LOCAL_HANDOFF: DurationLimits = { minMs: 0, maxMs: 100 };
+const MAX_PERMITS = 1_000_000;
+export const MAX_PATTERN_LENGTH = 200;
+
+/** The options of an acquisition. */
+export interface LockOptions {
+  /**
+   * Lease duration: how long the server keeps the lock without a renewal. The holder renews it every third of
+   * the TTL. 20 ms to 24 hours; default: the module's `ttl` ('30s'), or `minHold` if that is longer.
+   */
+  readonly ttl?: Duration;
+  /**
+   * How long to wait for a busy key: 0 makes one attempt, `Infinity` never times out. Default: the module's
+   * `wait` ('5s').
+   */
+  readonly wait?: Duration;
+  /** Cancels the wait. Does not affect a lease that was already granted. */
+  readonly signal?: AbortSignal;
+  /** Read-write lock mode: `exclusive` (default) admits one holder, `shared` any number of shared holders. */
+  readonly mode?: 'exclusive' | 'shared';
+  /** Makes the key a semaphore with this many permits. All callers should pass the same number. */
+  readonly permits?: number;
+  /** How many of the permits to take, all or nothing. Default 1. */
+  readonly take?: number;
+  /** Whether to renew the lease automatically until release. Default true; otherwise it expires after `ttl`. */
+  readonly renew?: boolean;
+  /**
+   * Keeps the key busy for at least this long after acquisition, even if released earlier, to cover instances
+   * with lagging clocks. At most `ttl`, if that is set. On a reentrant call it applies to the whole lock,
+   * and a handle carries the remainder. Default 0.
+   */
+  readonly minHold?: Duration;
+  /**
+   * Whether an acquisition inside the scope (`using`, `@Locked`) of a lock on the same key shares that lock
+   * instead of waiting for itself. `'serial'`: nested calls share it but run one at a time per nesting level.
+   * Default: the module's `reentrant` (true; `'serial'` with `strict`).
+   */
+  readonly reentrant?: boolean | 'serial';
+  /**
+   * How long this process may hand a hot key off among its own callers without contacting the server. Each
+   * gets its own fencing token. Afterwards the key is released on the server for other processes. Exclusive
+   * locks only; at most 100 ms. Default: the module's `localHandoff` (0: every acquisition goes to the server).
+   */
+  readonly localHandoff?: Duration;
+  /** @deprecated Use `localHandoff`. */
+  readonly turns?: Duration;
+  /**
+   * A low-cardinality label for metrics and spans, such as `'seat:<id>'`. Default: the template of `@Locked`
+   * or the interceptor, otherwise none.
+   */
+  readonly pattern?: string;
+  /**
+   * When the lock is released. `return`: when the guarded code has finished. `request`: when the surrounding request,
+   * message handler or `scope()` has finished, interceptors included; without one, the call is rejected. Default:
+   * `return`, but with `strict`, not before the surrounding transaction has ended.
+   */
+  readonly holdUntil?: 'return' | 'request';
+}
+
+/** The options of `using`, `wrap` and `@Locked`. */
+export interface GuardOptions extends LockOptions {
+  /**
+   * The effect of losing the lock during the work. `report` (default) returns the result and reports the loss
+   * in `events$` and `lease.signal`. `throw` rejects with `LockLostError`, even if the loss is discovered
+   * only on release.
+   */
+  readonly onLost?: 'report' | 'throw';
+}
+
+/** The options of `adopt`. */
+export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
+  /**
+   * Lets exactly one of the callers that pass this option adopt the lease; the others get a `LockTimeoutError`.
+   * Default false: every caller with the handle becomes a holder, with the same fencing token.
+   */
+  readonly once?: boolean;
+}
+
+/** Validated options with defaults applied. */
+export interface ResolvedLockOptions {
+  readonly ttlMs: number;
+  readonly waitMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly mode: LockMode;
+  readonly take: number;
+  readonly of: number;
+  readonly renew: boolean;
+  readonly minHoldMs: number;
+  readonly reentrant: boolean | 'serial';
+  /** Undefined if the caller did not choose. */
+  readonly holdUntil?: 'return' | 'request' | undefined;
+  /** The decorated method, for warnings. */
+  readonly site?: string | undefined;
+  /** Stack traces that locate any other caller, for warnings. */
+  readonly traces?: readonly { readonly stack?: string }[];
+  /** The call, for the details of holders. Absent for locks that are not reported, such as leaderships. */
+  readonly call?: LockCall | undefined;
+  /** Whether a busy key is an ordinary result of a single attempt, and no sign of a stuck lock. */
+  readonly expectsBusy?: boolean | undefined;
+  /** Called when the server has queued the request. */
+  readonly onQueued?: (() => void) | undefined;
+  /** The local handoff window; 0 sends every acquisition to the server. */
+  readonly localHandoffMs: number;
+  readonly onLost: 'report' | 'throw';
+  readonly pattern: string | undefined;
+  /** Keeps the key of a feature apart from the locks of the same name. */
+  readonly namespace?: KeyNamespace;
+  /** Whether a failed request or a known outage ends the wait, instead of being retried. */
+  readonly failsFast?: boolean | undefined;
+  /** Whether a long hold is intended, as for leadership. */
+  readonly lasting?: boolean;
+  /** Passed to the backend as `Claim.keyAgeMs`. */
+  readonly keyAgeMs?: number | undefined;
+  /** Passed to the backend as `Claim.standby`. */
+  readonly standby?: boolean | undefined;
+  /** The renewal interval, if shorter than a third of the TTL. */
+  readonly renewEveryMs?: number;
+  /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */
+  readonly identity?: string;
+}
+
+export interface LockDefaults {
+  readonly reentrant?: boolean | 'serial';
+  readonly ttlMs: number;
+  readonly waitMs: number;
+  readonly localHandoffMs: number;
+}
+
+export const LOCK_OPTION_NAMES = optionNames<GuardOptions>({
+  ttl: true,
+  wait: true,
+  signal: true,
+  mode: true,
+  permits: true,
+  take: true,
+  renew: true,
+  minHold: true,
+  reentrant: true,
+  localHandoff: true,
+  pattern: true,
+  onLost: true,
+  holdUntil: true,
+  turns: true,
+});
+
+/** @throws LockConfigurationError if an option is invalid */
+export function resolveLockOptions(
+  options: GuardOptions | undefined,
+  defaults: LockDefaults,
+): ResolvedLockOptions {
+  const given: GuardOptions = options === undefined ? {} : options;
+  assertKnownKeys('option', given, LOCK_OPTION_NAMES);
+  const minHoldMs = given.minHold === undefined ? 0 : durationMs('minHold', given.minHold, MIN_HOLD);
+  const ttlMs = given.ttl === undefined ? Math.max(defaults.ttlMs, minHoldMs) : ttlMsOf(given.ttl);
+  if (minHoldMs > ttlMs) {
+    throw new LockConfigurationError(
+      `minHold (${minHoldMs} ms) is longer than ttl (${ttlMs} ms), so it would not hold if this process died; set ttl to at least minHold.`,
+    );
+  }
+  return {
+    ttlMs,
+    waitMs: given.wait === undefined ? defaults.waitMs : durationMs('wait', given.wait, WAIT),
+    signal: checkSignal(given.signal),
+    ...sharing(given),
+    renew: flag('renew', given.renew, true),
+    minHoldMs,
+    reentrant: checkReentrant(given.reentrant, defaults.reentrant),
+    holdUntil:
+      given.holdUntil === undefined
+        ? undefined
+        : oneOf<'return' | 'request'>('holdUntil', given.holdUntil, ['return', 'request']),
+    // oxlint-disable-next-line typescript/no-deprecated
+    localHandoffMs: handoffMsOf(given.localHandoff, given.turns) ?? defaults.localHandoffMs,
+    pattern: checkPattern(given.pattern),
+    onLost: oneOf('onLost', given.onLost, ['report', 'throw']),
+    // Calls copy this object and set these. V8 is several times slower if the copy gains a property.
+    call: undefined,
+    site: undefined,
+    failsFast: undefined,
+    expectsBusy: undefined,
+  };
+}
+
+/** The module's defaults, under the same limits as the options of a call. */
+export function resolveLockDefaults(
+  given: Pick<LockOptions, 'ttl' | 'wait' | 'localHandoff' | 'turns'>,
+  defaultTtlMs = DEFAULT_TTL_MS,
+): LockDefaults {
+  return {
+    ttlMs: durationMs('ttl', given.ttl ?? defaultTtlMs, TTL),
+    waitMs: durationMs('wait', given.wait ?? 5_000, WAIT),
+    // oxlint-disable-next-line typescript/no-deprecated
+    localHandoffMs: handoffMsOf(given.localHandoff ?? undefined, given.turns ?? undefined) ?? 0,
+  };
+}
+
+/** Resolves `localHandoff` or its deprecated name `turns`; undefined if neither is set. */
+function handoffMsOf(localHandoff: unknown, turns: unknown): number | undefined {
+  if (turns === undefined)
+    return localHandoff === undefined ? undefined : durationMs('localHandoff', localHandoff, LOCAL_HANDOFF);
+  if (localHandoff === undefined) return durationMs('turns', turns, LOCAL_HANDOFF);
+  throw new LockConfigurationError(
+    'turns is the deprecated name of localHandoff, and both are set; remove turns.',
+  );
+}
+
+/** The rest of a wait that began at `startMs`. An exhausted wait must not become 0, which means one attempt. */
+export function remainingWaitMs(clock: Clock, startMs: number, { waitMs }: ResolvedLockOptions): number {
+  return waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - clock.now());
+}
+
+export function ttlMsOf(value: unknown): number {
+  return durationMs('ttl', value, TTL);
+}
+
+/** @param what describes the property in messages, as in `option of health` */
+export function assertKnownKeys(what: string, given: unknown, names: ReadonlySet<string>): void {
+  if (typeof given !== 'object' || given === null || Array.isArray(given)) {
+    const [noun, qualifier] = nounAndQualifierOf(what);
+    const [first = ''] = names;
+    const example = names.has('ttl') ? "{ ttl: '30s' }" : `{ ${first}: … }`;
+    throw new LockConfigurationError(
+      `The ${noun}s${qualifier} are ${show(given)}; expected an object such as ${example}.`,
+    );
+  }
+  for (const name of Object.keys(given)) {
+    if (names.has(name)) continue;
+    const [noun, qualifier] = nounAndQualifierOf(what);
+    throw new LockConfigurationError(
+      `There is no ${noun} ${show(name)}${qualifier}; expected one of: ${[...names].join(', ')}.`,
+    );
+  }
+}
+
+function nounAndQualifierOf(what: string): [string, string] {
+  const [noun = what, qualifier = ''] = what.split(/(?= of )/);
+  return [noun, qualifier];
+}
+
+function sharing(given: LockOptions): Pick<ResolvedLockOptions, 'mode' | 'take' | 'of'> {
+  const mode = oneOf('mode', given.mode, ['exclusive', 'shared']);
+  if (given.permits === undefined) {
+    if (given.take !== undefined) {
+      throw new LockConfigurationError(
+        `take is ${show(given.take)}, but permits is not set; set permits to the size of the semaphore.`,
+      );
+    }
+    return { mode, take: 1, of: mode === 'shared' ? 0 : 1 };
+  }
+  if (given.mode !== undefined) {
+    throw new LockConfigurationError(
+      `mode ('${mode}') and permits (${show(given.permits)}) are mutually exclusive; set only one of them.`,
+    );
+  }
+  const of = count('permits', given.permits, MAX_PERMITS);
+  return { mode: 'permits', take: count('take', given.take ?? 1, of), of };
+}
+
+function count(option: string, value: unknown, max: number): number {
+  if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer from 1 to ${max}.`);
+}
+
+export function checkReentrant(value: unknown, fallback: boolean | 'serial' = true): boolean | 'serial' {
+  if (value === undefined) return fallback;
+  if (typeof value === 'boolean' || value === 'serial') return value;
+  throw new LockConfigurationError(`reentrant is ${show(value)}; expected true, false or 'serial'.`);
+}
+
+export function flag(option: string, value: unknown, fallback: boolean): boolean {
+  if (value === undefined) return fallback;
+  if (typeof value === 'boolean') return value;
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected true or false.`);
+}
+
+function oneOf<T extends string>(option: string, value: unknown, choices: readonly [T, ...T[]]): T {
+  if (value === undefined) return choices[0];
+  const choice = choices.find((candidate) => candidate === value);
+  if (choice !== undefined) return choice;
+  throw new LockConfigurationError(
+    `${option} is ${show(value)}; expected ${choices.map((c) => `'${c}'`).join(' or ')}.`,
+  );
+}
+
+export function checkSignal(signal: unknown): AbortSignal | undefined {
+  if (signal === undefined || signal instanceof AbortSignal) return signal;
+  throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
+}
+
+function checkPattern(pattern: unknown): string | undefined {
+  if (
+    pattern === undefined ||
+    (typeof pattern === 'string' && pattern.length > 0 && pattern.length <= MAX_PATTERN_LENGTH)
+  )
+    return pattern;
+  throw new LockConfigurationError(
+    `pattern is ${show(pattern)}; expected a string of 1 to ${MAX_PATTERN_LENGTH} characters, such as 'seat:<id>'.`,
+  );
+}

@@ -1,0 +1,121 @@
+import { hostname } from 'node:os';
+import { durationMs, type Duration } from '../../common/duration.js';
+import { systemClock, type Clock } from '../../common/clock.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import { optionNames } from '../../common/option-names.js';
+import { checkPrefix } from '../../common/key.js';
+import { outlastingDeadlineMs, outlastingLeaseMs } from '../../spi/failover.js';
+import { checkReentrant, DEFAULT_TTL_MS, flag, resolveLockDefaults, assertKnownKeys } from './options.js';
+
+/** Lock service settings. All have defaults. */
+export interface LockSettings {
+  /**
+   * Enables the safe defaults: a lock acquired in a transaction is held until that ends, nested calls run one at a
+   * time, and event listeners never inherit a lock. Default false: these hazards only log a warning.
+   */
+  readonly strict?: boolean;
+  /**
+   * Separates the locks of applications that share a server. Letters, digits and `_ . / @ -`.
+   * Default 'interlock'.
+   */
+  readonly prefix?: string;
+  /** Identifies this process as a lock holder. Default: host name and process ID. */
+  readonly identity?: string;
+  /** Default of the option of the same name: '30s', or twice `failoverTime` if that is longer. */
+  readonly ttl?: Duration;
+  /** Default of the option of the same name: '5s'. */
+  readonly wait?: Duration;
+  /** Default of the option of the same name: 0. */
+  readonly localHandoff?: Duration;
+  /** @deprecated Use `localHandoff`. */
+  readonly turns?: Duration;
+  /** Default of the option of the same name: true, or 'serial' with `strict`. */
+  readonly reentrant?: boolean | 'serial';
+  /** How long one call to the lock server may take before its outcome counts as unknown. Default '1s'. */
+  readonly callTimeout?: Duration;
+  /**
+   * How long a failover of the lock server takes. Unset TTLs and deadlines of all features outlast it. Default: the
+   * usual time of the backend.
+   */
+  readonly failoverTime?: Duration;
+  /** How long to retry connecting at startup. Default '10s', or `failoverTime` plus 5 s if that is longer. */
+  readonly startTimeout?: Duration;
+  /**
+   * Lets the application start while the lock server is unreachable. Until it arrives, locked calls fail and health is
+   * `down`. Default false: startup fails after `startTimeout`.
+   */
+  readonly startWithoutServer?: boolean;
+  /** How long a shutdown waits for running work, and then for releases and clean-up. Default '5s' each. */
+  readonly shutdownTimeout?: Duration;
+  /** The time source. Default: the system clock. */
+  readonly clock?: Clock;
+}
+
+export interface ResolvedSettings {
+  readonly strict: boolean;
+  readonly prefix: string;
+  readonly identity: string;
+  readonly ttlMs: number;
+  readonly waitMs: number;
+  readonly localHandoffMs: number;
+  readonly reentrant?: boolean | 'serial';
+  readonly callTimeoutMs: number;
+  readonly failoverMs: number;
+  readonly startTimeoutMs: number;
+  readonly startWithoutServer: boolean;
+  readonly shutdownTimeoutMs: number;
+  readonly clock: Clock;
+}
+
+export const SETTING_NAMES = optionNames<LockSettings>({
+  prefix: true,
+  identity: true,
+  ttl: true,
+  wait: true,
+  localHandoff: true,
+  callTimeout: true,
+  startTimeout: true,
+  shutdownTimeout: true,
+  clock: true,
+  reentrant: true,
+  strict: true,
+  turns: true,
+  failoverTime: true,
+  startWithoutServer: true,
+});
+const CALL = { minMs: 10, maxMs: 60_000 };
+const FAILOVER = { minMs: 0, maxMs: 300_000 };
+const LIFECYCLE = { minMs: 0, maxMs: 600_000 };
+
+/**
+ * @param usualFailoverMs the backend's failover time
+ * @throws LockConfigurationError if a setting is invalid
+ */
+export function resolveSettings(given: LockSettings, usualFailoverMs = 0): ResolvedSettings {
+  assertKnownKeys('setting', given, SETTING_NAMES);
+  const strict = flag('strict', given.strict, false);
+  const failoverMs = durationMs('failoverTime', given.failoverTime ?? usualFailoverMs, FAILOVER);
+  const startTimeout = given.startTimeout ?? outlastingDeadlineMs(10_000, { failoverMs });
+  return {
+    strict,
+    prefix: checkPrefix(given.prefix ?? 'interlock'),
+    identity: checkIdentity(
+      given.identity ?? `${hostname()}:${process.pid}`.replace(/[^\w.:@-]/g, '-').slice(-64),
+    ),
+    ...resolveLockDefaults(given, outlastingLeaseMs(DEFAULT_TTL_MS, { failoverMs })),
+    reentrant: checkReentrant(given.reentrant, strict ? 'serial' : true),
+    callTimeoutMs: durationMs('callTimeout', given.callTimeout ?? 1_000, CALL),
+    failoverMs,
+    startTimeoutMs: durationMs('startTimeout', startTimeout, LIFECYCLE),
+    startWithoutServer: flag('startWithoutServer', given.startWithoutServer, false),
+    shutdownTimeoutMs: durationMs('shutdownTimeout', given.shutdownTimeout ?? 5_000, LIFECYCLE),
+    clock: given.clock ?? systemClock,
+  };
+}
+
+function checkIdentity(identity: unknown): string {
+  if (typeof identity === 'string' && /^[A-Za-z0-9_.:@-]{1,64}$/.test(identity)) return identity;
+  throw new LockConfigurationError(
+    `identity is ${show(identity)}; expected 1 to 64 letters, digits or any of _ . : @ - to name this instance.`,
+  );
+}

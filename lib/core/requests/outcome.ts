@@ -1,0 +1,178 @@
+/** Runs backend calls with a timeout and classifies each outcome as success, denial or unknown. */
+import { BackendError, type Certainty } from '../../spi/backend-error.js';
+import { LinkedList, type Link } from '../../common/linked-list.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import { show } from '../../common/errors.js';
+
+/** A failed call. With `unknown` certainty, it may still have been executed. */
+export interface Failure {
+  readonly ok: false;
+  readonly certainty: Certainty;
+  readonly error: Error;
+  /** True if no retry can succeed. */
+  readonly isFinal?: true | undefined;
+}
+
+/** The result of a backend call. */
+export type Outcome<T> = { readonly ok: true; readonly value: T } | Failure;
+
+/**
+ * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that
+ * responses already received are read first.
+ */
+export const TIMEOUT_DEFERRAL_MS = 0;
+
+/** Receives the outcome of a call, once. */
+export interface OutcomeListener<T> {
+  onOutcome(outcome: Outcome<T>): void;
+}
+
+/** A backend call. Its outcome is delivered after `send` has returned. */
+export interface Call<T> extends OutcomeListener<T> {
+  send(): Promise<T>;
+}
+
+/** Delivers the response or the timeout of a call, whichever comes first. */
+class PendingCall<T = unknown> implements OutcomeListener<T>, Link<PendingCall> {
+  before: PendingCall | undefined;
+  after: PendingCall | undefined;
+
+  constructor(
+    private readonly list: LinkedList<PendingCall>,
+    private readonly listener: OutcomeListener<T>,
+    readonly deadlineMs: number,
+  ) {
+    list.add(this);
+  }
+
+  onOutcome(outcome: Outcome<T>): void {
+    if (this.list.delete(this)) this.listener.onOutcome(outcome);
+  }
+}
+
+/**
+ * Runs backend calls and delivers exactly one outcome for each. Nearly all share one timeout, so their deadlines are in
+ * call order and one list with one timer serves them. A timely response touches no timer.
+ */
+export class CallRunner {
+  private readonly pending = new LinkedList<PendingCall>();
+  private timer: Timer | undefined;
+
+  constructor(
+    private readonly clock: Clock,
+    readonly limitMs: number,
+  ) {}
+
+  /**
+   * Sends the call. A timeout, or any rejection other than a BackendError, is an unknown outcome.
+   *
+   * @param nowMs a recent clock reading
+   */
+  run<T>(call: Call<T>, nowMs: number, timeoutMs = this.limitMs): void {
+    if (timeoutMs !== this.limitMs) return runWithOwnTimer(this.clock, call, timeoutMs);
+    // Sends first, so that the bookkeeping overlaps the round trip.
+    this.watch(sendSafely(call), call, nowMs);
+  }
+
+  /** Applies the timeout to a request that was already sent. */
+  watch<T>(response: Promise<T>, listener: OutcomeListener<T>, nowMs: number): void {
+    const pending = new PendingCall(this.pending, listener, nowMs + this.limitMs);
+    this.timer ??= this.clock.setTimer(this.expireDue, this.limitMs, true);
+    settle(response, pending);
+  }
+
+  /** The promise form of {@link run}. Never rejects. */
+  outcome<T>(
+    send: () => Promise<T>,
+    timeoutMs = this.limitMs,
+    nowMs = this.clock.now(),
+  ): Promise<Outcome<T>> {
+    return new Promise((resolve) => {
+      this.run({ send, onOutcome: resolve }, nowMs, timeoutMs);
+    });
+  }
+
+  /** Times out all pending calls, so that no caller waits forever. */
+  stop(): void {
+    this.timer?.clear();
+    this.timer = undefined;
+    for (const call of this.pending.toArray()) call.onOutcome(timeoutFailure(this.limitMs));
+  }
+
+  private readonly expireDue = (): void => {
+    const nowMs = this.clock.now();
+    this.timer = this.clock.setTimer(() => this.expireUnanswered(nowMs), TIMEOUT_DEFERRAL_MS, true);
+  };
+
+  private expireUnanswered(nowMs: number): void {
+    for (let due = this.pending.first; due && due.deadlineMs <= nowMs; due = this.pending.first) {
+      due.onOutcome(timeoutFailure(this.limitMs));
+    }
+    const { first } = this.pending;
+    this.timer = first && this.clock.setTimer(this.expireDue, first.deadlineMs - this.clock.now(), true);
+  }
+}
+
+/** Runs one call with its own timer. Never rejects, like {@link CallRunner.outcome}. */
+export function outcomeOf<T>(clock: Clock, timeoutMs: number, send: () => Promise<T>): Promise<Outcome<T>> {
+  return new Promise((resolve) => {
+    runWithOwnTimer(clock, { send, onOutcome: resolve }, timeoutMs);
+  });
+}
+
+function runWithOwnTimer<T>(clock: Clock, call: Call<T>, timeoutMs: number): void {
+  let isPending = true;
+  const onOutcome = (outcome: Outcome<T>): void => {
+    if (!isPending) return;
+    isPending = false;
+    timer.clear();
+    call.onOutcome(outcome);
+  };
+  let timer = clock.setTimer(() => {
+    timer = clock.setTimer(() => onOutcome(timeoutFailure(timeoutMs)), TIMEOUT_DEFERRAL_MS);
+  }, timeoutMs);
+  settle(sendSafely(call), { onOutcome });
+}
+
+/** Always returns a promise, even if a third-party backend throws or returns synchronously. */
+export function sendSafely<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
+  try {
+    return Promise.resolve(call.send());
+  } catch (thrown) {
+    const cause = thrown as Error;
+    return Promise.reject(cause);
+  }
+}
+
+function settle<T>(response: Promise<T>, listener: OutcomeListener<T>): void {
+  response.then(
+    (value) => listener.onOutcome({ ok: true, value }),
+    (reason: unknown) => listener.onOutcome(failureOf(reason)),
+  );
+}
+
+function timeoutFailure(timeoutMs: number): Failure {
+  const error = new BackendError(
+    `the lock server did not respond within ${Math.round(timeoutMs)} ms`,
+    'unknown',
+  );
+  return { ok: false, certainty: 'unknown', error };
+}
+
+/** Anything other than a BackendError is an unknown outcome. */
+export function failureOf(reason: unknown): Failure {
+  if (reason instanceof BackendError) {
+    return { ok: false, certainty: reason.certainty, error: reason, isFinal: reason.isFinal };
+  }
+  const error = reason instanceof Error ? reason : new Error(`the backend rejected with ${textOf(reason)}`);
+  return { ok: false, certainty: 'unknown', error };
+}
+
+/** `String` throws for an object without a prototype, which would leave the call without an outcome. */
+function textOf(reason: unknown): string {
+  try {
+    return String(reason);
+  } catch {
+    return show(reason);
+  }
+}

@@ -1,0 +1,249 @@
+/** Starts and stops the backend of a lock service. */
+import { backoffMs } from '../../common/backoff.js';
+import { pause, sleep } from '../../common/timeouts.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { BackendContext, LockBackend } from '../../spi/lock-backend.js';
+import { revalidationMethods } from '../../spi/renamed-members.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import { asError, LockError, LockUnavailableError } from '../../common/errors.js';
+import { HealthProblems } from '../health/health-problems.js';
+import { outcomeOf } from '../requests/outcome.js';
+import type { ResolvedSettings } from '../input/settings.js';
+
+const CONNECT_BACKOFF = { initialMs: 100, maxMs: 1_000 };
+/** The interval between background attempts that the server has refused, as with a wrong password. */
+const REFUSED_RETRY_MS = 10_000;
+const MIN_BACKGROUND_ATTEMPT_MS = 30_000;
+/** The last connection attempt starts this long before `startTimeout` expires. */
+const LAST_ATTEMPT_MS = 100;
+
+/** A connection attempt that follows a failed one. */
+interface Retry {
+  readonly error: Error;
+  readonly isLast: boolean;
+}
+
+/** Callbacks for backend startup and shutdown. */
+export interface BackendLifecycleHost extends Pick<BackendContext, 'revalidate' | 'report'> {
+  /** Called when the backend is ready. */
+  opened(): void;
+  /** Stops everything that uses the backend. Bounded; never rejects. */
+  close(): Promise<void>;
+  /** Called after the backend has stopped. */
+  closed(): void;
+}
+
+/** A shared backend may retain its context forever, so the service detaches from it on shutdown. */
+class DetachableContext implements BackendContext {
+  constructor(
+    readonly clock: Clock,
+    readonly identity: string,
+    readonly ttlMs: number,
+    readonly strict: boolean,
+    readonly callTimeoutMs: number,
+    public host: BackendLifecycleHost | undefined,
+  ) {}
+
+  readonly doubt = (owner?: string): void => this.host?.revalidate(owner);
+  readonly revalidate = revalidationMethods(this.doubt).revalidate;
+  readonly report = (error: Error): void => this.host?.report(error);
+  readonly warn = this.report;
+}
+
+/**
+ * Starts a backend on first use and stops it once. Every successful start is matched by a stop, even if it completes
+ * after its timeout.
+ *
+ * States: idle, `starting` (idle again after a failure), `running`, and `stopping`, which is final. With
+ * `startWithoutServer`, a failed start is followed by `absent`, in which attempts continue in the background.
+ */
+export class BackendLifecycle {
+  /** Reported by the features that share this backend. */
+  readonly problems = new HealthProblems();
+  private starting: Promise<void> | undefined;
+  private booting: Promise<void> | undefined;
+  /** Why the last attempt failed, while the server is absent. */
+  private absence: Error | undefined;
+  /** Aborts when the server has arrived, or on stop. */
+  private readonly arrival = new AbortController();
+  private cancelAttempt: (() => void) | undefined;
+  private retryTimer: Timer | undefined;
+  private stopping: Promise<void> | undefined;
+  private running = false;
+  /** Late starts that overlapped another start. Each needs a matching stop. */
+  private extraStarts = 0;
+  private readonly context: DetachableContext;
+
+  constructor(
+    private readonly backend: LockBackend,
+    private readonly settings: ResolvedSettings,
+    private readonly host: BackendLifecycleHost,
+  ) {
+    const { clock, identity, ttlMs, strict, callTimeoutMs } = settings;
+    this.context = new DetachableContext(clock, identity, ttlMs, strict, callTimeoutMs, host);
+  }
+
+  /** The reason the backend cannot serve requests; undefined while it runs. */
+  get obstacle(): string | undefined {
+    if (this.stopping) return 'The lock service is shut down.';
+    return this.running ? undefined : (this.absence?.message ?? 'The lock service has not started.');
+  }
+
+  /** Whether the application has started without its server, which has not arrived yet. */
+  get isAbsent(): boolean {
+    return this.absence !== undefined;
+  }
+
+  /** @param waitMs how long to wait for an absent server */
+  start(waitMs = 0): Promise<void> {
+    if (this.stopping) return Promise.reject(shutdownError());
+    if (this.absence) return this.awaitArrival(waitMs);
+    return (this.starting ??= this.startNow());
+  }
+
+  /** Starts with the application. With `startWithoutServer`, rejects only if the server refuses the first attempt. */
+  boot(): Promise<void> {
+    if (!this.settings.startWithoutServer || this.stopping) return this.start();
+    return (this.booting ??= (this.starting ??= this.startNow(false)).catch((error: unknown) => {
+      if (this.stopping || !isTransient(error)) throw error;
+      this.retryInBackground(asError(error), 0);
+    }));
+  }
+
+  stop(): Promise<void> {
+    return (this.stopping ??= this.stopNow());
+  }
+
+  /**
+   * Makes one backend call that changes no local lease.
+   *
+   * @throws LockUnavailableError naming the failed operation, `what`
+   */
+  async ask<T>(what: string, call: () => Promise<T>): Promise<T> {
+    await this.start();
+    const outcome = await outcomeOf(this.settings.clock, this.settings.callTimeoutMs, call);
+    if (outcome.ok) return outcome.value;
+    throw new LockUnavailableError(`Could not ${what}: ${outcome.error.message}`, { cause: outcome.error });
+  }
+
+  private async awaitArrival(waitMs: number): Promise<void> {
+    if (waitMs > 0) await pause(this.settings.clock, waitMs, this.arrival.signal);
+    if (this.stopping) throw shutdownError();
+    if (!this.absence) return;
+    const { message } = this.absence;
+    // the caller's request was never sent
+    throw new LockUnavailableError(message, {
+      cause: new BackendError(message, 'denied', { code: 'BACKEND_UNREACHABLE' }),
+    });
+  }
+
+  /** Never gives up, because there is no startup left to fail. Its timer keeps the process alive, as a connection would. */
+  private retryInBackground(error: Error, retries: number): void {
+    if (this.stopping) return;
+    const message = `Locks are unavailable until the lock server can be used; retrying. ${error.message}`;
+    if (error.message !== this.absence?.message)
+      this.context.report(new BackendError(message, isTransient(error) ? 'unknown' : 'denied'));
+    this.absence = error;
+    const attempt = (): void => {
+      this.starting = this.startNow(false);
+      this.starting.catch((next: unknown) => this.retryInBackground(asError(next), retries + 1));
+    };
+    const delayMs = isTransient(error) ? backoffMs(CONNECT_BACKOFF, retries) : REFUSED_RETRY_MS;
+    this.retryTimer = this.settings.clock.setTimer(attempt, delayMs);
+  }
+
+  /** @param retries false for a single attempt */
+  private async startNow(retries = true): Promise<void> {
+    const { backend } = this;
+    const { clock, startTimeoutMs } = this.settings;
+    let awaited = true;
+    let previous: Retry | undefined;
+    const start = async (): Promise<void> => {
+      await this.connect(clock.now() + (retries ? startTimeoutMs : 0), (retry) => (previous = retry)).finally(
+        // Only a timeout, which comes before this, lacks a cause of its own.
+        () => (previous = undefined),
+      );
+      if (this.stopping) await backend.stop();
+      else if (awaited) this.running = true;
+      // Stopping now could close what the newer start opened.
+      else if (this.starting) this.extraStarts++;
+      // No caller awaits this start, so it would stay open forever.
+      else await backend.stop();
+    };
+    // a short `startTimeout` must not keep a background attempt from ever completing
+    const limitMs = this.absence ? Math.max(startTimeoutMs, MIN_BACKGROUND_ATTEMPT_MS) : startTimeoutMs;
+    const outcome = await outcomeOf(clock, limitMs, () => this.unlessStopped(start()));
+    if (outcome.ok) return this.onStarted();
+    awaited = false;
+    this.starting = undefined;
+    // The last attempt is too short for its timeout to mean anything.
+    const cause = previous?.isLast && !this.stopping ? previous.error : outcome.error;
+    if (cause instanceof LockError) throw cause;
+    const detail =
+      previous?.isLast === false ? `. The previous attempt failed: ${previous.error.message}` : '';
+    const message = `The lock backend "${backend.traits.name}" did not start: ${cause.message}${detail}`;
+    throw new LockUnavailableError(message, { cause });
+  }
+
+  private onStarted(): void {
+    this.host.opened();
+    this.absence = undefined;
+    this.arrival.abort();
+  }
+
+  private unlessStopped(attempt: Promise<void>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.cancelAttempt = () => reject(shutdownError());
+      attempt.then(resolve, reject);
+    });
+  }
+
+  /** Retries the connection, because the server may be starting as part of the same deployment. */
+  private async connect(untilMs: number, onRetry: (retry: Retry) => void): Promise<void> {
+    const { backend, context } = this;
+    const { clock } = this.settings;
+    let isLast = false;
+    for (let retries = 0; ; retries++) {
+      try {
+        return await backend.start(context);
+      } catch (error) {
+        const leftMs = untilMs - LAST_ATTEMPT_MS - clock.now();
+        const delayMs = Math.min(backoffMs(CONNECT_BACKOFF, retries), leftMs);
+        const isRetryable = error instanceof BackendError && error.certainty === 'unknown';
+        if (!isRetryable || this.stopping || isLast || leftMs <= 0) throw error;
+        isLast = delayMs === leftMs;
+        onRetry({ error, isLast });
+        if (retries === 0) context.report(error);
+        await sleep(clock, delayMs);
+      }
+    }
+  }
+
+  private async stopNow(): Promise<void> {
+    this.cancelAttempt?.();
+    this.retryTimer?.clear();
+    this.arrival.abort();
+    await this.host.close();
+    const { clock, callTimeoutMs } = this.settings;
+    // Only services that started a shared backend may stop it.
+    if (this.running || this.extraStarts > 0) await outcomeOf(clock, callTimeoutMs, () => this.stopBackend());
+    this.context.host = undefined;
+    this.host.closed();
+  }
+
+  private async stopBackend(): Promise<void> {
+    const stops = this.extraStarts + (this.running ? 1 : 0);
+    for (let n = 0; n < stops; n++) await this.backend.stop();
+  }
+}
+
+function isTransient(error: unknown): boolean {
+  const { cause } = asError(error);
+  return cause instanceof BackendError && cause.certainty === 'unknown';
+}
+
+function shutdownError(): LockUnavailableError {
+  return new LockUnavailableError(
+    'The lock service is shut down; finish the work before the application closes.',
+  );
+}

@@ -1,0 +1,227 @@
+import type { HolderSnapshot, KeySummary, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
+import { quote } from '../../common/errors.js';
+import { candidateKeys } from '../../common/key.js';
+import type { BackendLifecycle } from './backend-lifecycle.js';
+import { deadlockOf, type ClusterView, type Snapshots } from '../holders/cluster-view.js';
+import { evictHolder, resolveForceReleaseOptions } from '../holders/force-release.js';
+import { VIEW_MAX_AGE_MS, type HolderMonitor } from '../holders/holder-monitor.js';
+import { inspectKeys } from '../holders/inspect-keys.js';
+import type { ForceReleaseOptions, LockContention, LockInfo, StuckLock } from '../holders/lock-info.js';
+import type { ResolvedSettings } from '../input/settings.js';
+
+/** The console pauses after each page, so a page must hold more than one key. */
+const STEPS_PER_PAGE = 100;
+const MAX_STUCK = 100;
+
+/** Adds the published details to a snapshot whose key is as `list` returns it. */
+type Describe = (snapshot: LockSnapshot) => LockInfo;
+
+/** Inspects, lists and force-releases the locks on the server, regardless of their holder. */
+export class ServerLocks {
+  private readonly prefix: string;
+
+  /** @param evicted called for each key that was, or may have been, evicted */
+  constructor(
+    private readonly backend: LockBackend,
+    private readonly lifecycle: BackendLifecycle,
+    private readonly settings: ResolvedSettings,
+    private readonly monitor: HolderMonitor,
+    private readonly evicted: (key: string) => void,
+  ) {
+    this.prefix = settings.prefix;
+  }
+
+  async inspect(key: string): Promise<LockInfo | null> {
+    const [info] = await this.describe([await this.find(key)]);
+    return info ? { ...info, key } : null;
+  }
+
+  /** Like `inspect`, but with one request and without details. */
+  async snapshot(key: string): Promise<LockSnapshot | null> {
+    const found = await this.find(key);
+    return found && { ...found, key };
+  }
+
+  async *list(prefix: string): AsyncGenerator<LockInfo, void, undefined> {
+    const { clock } = this.settings;
+    let describe: Describe | undefined;
+    let describedAtMs = 0;
+    for await (const snapshot of this.scan(() => this.backend.list(`${this.prefix}:${prefix}`))) {
+      if (!snapshot) continue;
+      if (!describe || clock.now() - describedAtMs > VIEW_MAX_AGE_MS) {
+        describe = await this.describer();
+        describedAtMs = clock.now();
+      }
+      yield describe({ ...snapshot, key: snapshot.key.slice(this.prefix.length + 1) });
+    }
+  }
+
+  /** Adds the published details to the results of `inspectAll`. Never rejects. */
+  async describe(snapshots: readonly (LockSnapshot | null)[]): Promise<(LockInfo | null)[]> {
+    if (snapshots.every((snapshot) => !snapshot)) return snapshots.map(() => null);
+    const describe = await this.describer();
+    return snapshots.map((snapshot) => snapshot && describe(snapshot));
+  }
+
+  /** The keys as callers write them, by the shortened keys that instances have reported. Never rejects. */
+  async readableNames(): Promise<ReadonlyMap<string, string>> {
+    return (await this.monitor.view()).names;
+  }
+
+  async contention(): Promise<LockContention> {
+    await this.lifecycle.start();
+    const [view, keys] = await Promise.all([this.monitor.view(), this.monitor.contendedKeys()]);
+    const reported = [...view.stuck.values()].sort((a, b) => b.heldMs - a.heldMs).slice(0, MAX_STUCK);
+    const snapshots = await this.snapshotsOf([...reported, ...view.graph.blocked]);
+    const describe = describerOf(view, snapshots);
+    const stuck = reported.flatMap(({ key, owner, heldMs, timeouts }): StuckLock[] => {
+      const snapshot = snapshots.get(key);
+      const lock = snapshot && describe(snapshot);
+      const holder = lock?.holders.find((one) => one.owner === owner && !one.state);
+      return lock && holder ? [{ lock, holder, heldMs: holder.details?.heldMs ?? heldMs, timeouts }] : [];
+    });
+    const cycles = view.confirmedGraph(snapshots).cycles();
+    return { stuck, deadlocks: cycles.map((cycle) => deadlockOf(cycle, snapshots)), keys };
+  }
+
+  /** Yields the keys that start with `prefix` in pages, with about one request per page. */
+  async *keys(prefix: string): AsyncGenerator<readonly KeySummary[], void, undefined> {
+    const { backend } = this;
+    const namespace = `${this.prefix}:`;
+    const start = namespace + prefix;
+    const keys = backend.keys?.bind(backend, start);
+    for await (const page of keys ? this.scan(keys) : keyPagesOf(this.scan(() => backend.list(start))))
+      yield page.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
+  }
+
+  /** Whether `inspectAll` is one command, once the locks have started. */
+  get looksAtOnce(): boolean {
+    const { backend } = this;
+    const link = backend.link?.();
+    return backend.inspectAll !== undefined && !(link?.kind === 'redis' && link.isDivided);
+  }
+
+  /** Returns the states of keys yielded by `keys`, in order. */
+  async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
+    const { backend } = this;
+    const names = keys.map((key) => `${this.prefix}:${key}`);
+    const read = (): Promise<readonly (LockSnapshot | null)[]> =>
+      backend.inspectAll?.(names) ?? Promise.all(names.map((name) => backend.inspect(name)));
+    const snapshots = await this.lifecycle.ask('sample the locks', read);
+    return keys.map((key, nth) => {
+      const snapshot = snapshots[nth] ?? null;
+      return snapshot && { ...snapshot, key };
+    });
+  }
+
+  async forceRelease(key: string, options: ForceReleaseOptions): Promise<boolean> {
+    const { fence, by } = resolveForceReleaseOptions(options);
+    if (fence !== undefined) return this.evictFences(key, [fence], by);
+    for (const canonical of candidateKeys(this.prefix, key)) {
+      await this.announce(canonical, undefined, by);
+      if (await this.evict(key, canonical, () => this.backend.evict(canonical))) return true;
+    }
+    return false;
+  }
+
+  /**
+   * Evicts the holders with these fencing tokens. The inspection only finds their owners: each eviction checks again,
+   * atomically, that its holder still has the key.
+   */
+  async evictFences(key: string, fences: readonly bigint[], by: string | undefined): Promise<boolean> {
+    const found = await this.find(key);
+    const chosen = new Set(fences);
+    const holders = found?.holders.filter(({ fence }) => chosen.has(fence)) ?? [];
+    const [first, second] = holders;
+    if (!found || !first) return false;
+    const lock = { ...found, key: `${this.prefix}:${found.key}` };
+    await this.announce(lock.key, second ? undefined : first.owner, by);
+    const evict = (holder: HolderSnapshot): Promise<boolean> =>
+      this.evict(key, lock.key, () => evictHolder(this.backend, lock, holder));
+    let isReleased = false;
+    for (const holder of holders) if (await evict(holder)) isReleased = true;
+    return isReleased;
+  }
+
+  private async announce(
+    canonical: string,
+    owner: string | undefined,
+    by = this.settings.identity,
+  ): Promise<void> {
+    await this.lifecycle.start();
+    await this.monitor.evictions.announce(canonical, owner, by);
+  }
+
+  private async evict(name: string, canonical: string, send: () => Promise<boolean>): Promise<boolean> {
+    try {
+      return await this.lifecycle.ask(`release ${quote(name)}`, send);
+    } finally {
+      // Also on failure, because the outcome may be unknown.
+      this.evicted(canonical);
+    }
+  }
+
+  /** Returns the snapshot with its key as `list` returns it. */
+  private async find(key: string): Promise<LockSnapshot | null> {
+    for (const canonical of candidateKeys(this.prefix, key)) {
+      const snapshot = await this.lifecycle.ask(`inspect ${quote(key)}`, () =>
+        this.backend.inspect(canonical),
+      );
+      if (snapshot) return { ...snapshot, key: canonical.slice(this.prefix.length + 1) };
+    }
+    return null;
+  }
+
+  /** A deadlock that the server cannot confirm is left out. */
+  private async describer(): Promise<Describe> {
+    const view = await this.monitor.view();
+    return describerOf(view, await this.snapshotsOf(view.graph.blocked).catch((): Snapshots => new Map()));
+  }
+
+  private async snapshotsOf(locks: readonly { readonly key: string }[]): Promise<Snapshots> {
+    if (locks.length === 0) return new Map();
+    const keys = locks.map(({ key }) => key);
+    return this.lifecycle.ask('inspect the blocked locks', () =>
+      inspectKeys(this.backend, this.prefix, keys),
+    );
+  }
+
+  /** Iterates a backend scan with the call timeout on each step. */
+  private async *scan<T>(open: () => AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+    const items = relay(open);
+    try {
+      for (;;) {
+        const step = await this.lifecycle.ask('list the locks', () => items.next());
+        if (step.done) return;
+        yield step.value;
+      }
+    } finally {
+      void items.return().catch(() => undefined);
+    }
+  }
+}
+
+async function* keyPagesOf(
+  list: AsyncIterable<LockSnapshot | undefined>,
+): AsyncGenerator<readonly KeySummary[], void, undefined> {
+  const page: KeySummary[] = [];
+  let steps = 0;
+  for await (const snapshot of list) {
+    if (snapshot) page.push({ key: snapshot.key, isWaitedFor: snapshot.waiting > 0 });
+    if (++steps % STEPS_PER_PAGE === 0) yield page.splice(0);
+  }
+  if (page.length > 0) yield page;
+}
+
+/** Turns a third-party backend's synchronous throw or invalid iterable into a rejection of `next()`. */
+async function* relay<T>(list: () => AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+  yield* list();
+}
+
+function describerOf(view: ClusterView, snapshots: Snapshots): Describe {
+  const graph = view.confirmedGraph(snapshots);
+  return (snapshot) => {
+    const cycle = graph.cycleThrough(snapshot.key);
+    return view.describe(snapshot, cycle && deadlockOf(cycle, snapshots));
+  };
+}

@@ -1,0 +1,109 @@
+/** Attaches OpenTelemetry metrics and spans to a lock service. */
+import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import { VERSION } from '../../common/version.js';
+import { assertKnownKeys } from '../../core/input/options.js';
+import type { LockService } from '../../locks/lock.service.js';
+import { runtimeOf } from '../../locks/runtime-of.js';
+import { labelsOf } from './lock-metrics.js';
+import { LockSpans } from './lock-spans.js';
+import { createServiceMetrics } from './service-metrics.js';
+import { QueueSpans } from './queue-spans.js';
+import { JobSpans } from './job-spans.js';
+import { describeError } from '../../common/describe-error.js';
+import { safeTracer } from './safe-tracer.js';
+
+/** Options for lock metrics and traces. */
+export interface LockTelemetryOptions {
+  /** Default: the global provider at application startup. */
+  readonly meterProvider?: MeterProvider;
+  /** Default: the global provider. */
+  readonly tracerProvider?: TracerProvider;
+  /** Enables metrics. Default true. */
+  readonly metrics?: boolean;
+  /** Enables spans. Default true. */
+  readonly spans?: boolean;
+  /** Records keys on spans as well as their pattern. Default false, because keys may contain personal data. */
+  readonly keys?: boolean;
+  /** Reports server availability at each metrics collection, using `LockService.health()`. Default true. */
+  readonly nodes?: boolean;
+  /** Reads the depth and oldest age of the queues that this process uses at each metrics collection. Default true. */
+  readonly queues?: boolean;
+}
+
+const SCOPE = 'nestjs-interlock';
+const REPEAT_INTERVAL_MS = 30_000;
+const FLAGS = ['metrics', 'spans', 'keys', 'nodes', 'queues'] as const;
+const NAMES: ReadonlySet<string> = new Set(['meterProvider', 'tracerProvider', ...FLAGS]);
+
+/** @throws LockConfigurationError if an option is invalid */
+export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
+  assertKnownKeys('option of telemetry', options, NAMES);
+  for (const name of FLAGS) {
+    const value: unknown = options[name];
+    if (value === undefined || typeof value === 'boolean') continue;
+    throw new LockConfigurationError(`${name} is ${show(value)}; use true or false.`);
+  }
+  return options;
+}
+
+/**
+ * Records metrics and spans for one lock service until it shuts down.
+ *
+ * @returns a function that stops recording earlier
+ * @throws LockConfigurationError if an option is invalid
+ */
+export function instrumentLocks(locks: LockService, options: LockTelemetryOptions = {}): () => void {
+  const {
+    meterProvider = metrics.getMeterProvider(),
+    tracerProvider = trace.getTracerProvider(),
+    metrics: wantsMetrics = true,
+    spans: wantsSpans = true,
+    keys = false,
+    nodes = true,
+    queues = true,
+  } = checkTelemetryOptions(options);
+  const about = locks.about;
+  const meter = wantsMetrics ? meterProvider.getMeter(SCOPE, VERSION) : undefined;
+  const tracer = wantsSpans
+    ? safeTracer(tracerProvider.getTracer(SCOPE, VERSION), tracingFailureLogger(locks))
+    : undefined;
+  const measured = meter && createServiceMetrics(locks, meter, { nodes, queues });
+  const spans = tracer && new LockSpans(tracer, labelsOf(about), keys);
+  const stopTracing = spans && locks.trace(spans);
+  const { queueTelemetry, jobTelemetry } = runtimeOf(locks);
+  const queueSpans = tracer && new QueueSpans(tracer, labelsOf(about));
+  if (queueSpans) queueTelemetry.tracer = queueSpans;
+  const jobSpans = tracer && new JobSpans(tracer, labelsOf(about));
+  if (jobSpans) jobTelemetry.tracer = jobSpans;
+  let isStopped = false;
+  const stop = (): void => {
+    if (isStopped) return;
+    isStopped = true;
+    subscription.unsubscribe();
+    stopTracing?.();
+    measured?.stop();
+    spans?.stop();
+    if (queueTelemetry.tracer === queueSpans) queueTelemetry.tracer = undefined;
+    if (jobTelemetry.tracer === jobSpans) jobTelemetry.tracer = undefined;
+  };
+  const subscription = locks.events$.subscribe({
+    next: (event) => {
+      measured?.count(event);
+      spans?.onEvent(event);
+    },
+  });
+  subscription.add(stop);
+  return stop;
+}
+
+/** A broken span processor fails for every span, so repeats are dropped. */
+function tracingFailureLogger(locks: LockService): (error: unknown) => void {
+  const { clock, log } = runtimeOf(locks).context;
+  let loggedAtMs = -Infinity;
+  return (error) => {
+    if (clock.now() - loggedAtMs < REPEAT_INTERVAL_MS) return;
+    loggedAtMs = clock.now();
+    log.warn(`The application's tracer threw, so spans are missing: ${describeError(error).error}`);
+  };
+}

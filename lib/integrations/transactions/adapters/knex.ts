@@ -1,0 +1,121 @@
+/**
+ * Tracks Knex, and the libraries on it. Both forms reach `client.transaction()` with a callback, and end when the
+ * application or Knex calls `commit` or `rollback`, which may be long after that callback has returned.
+ */
+import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import type { Transaction } from '../../../core/boundaries/transaction.js';
+import { patchMethod } from '../../patch-method.js';
+import { onSettled } from '../on-settled.js';
+import { dialectOf } from '../sql/dialects.js';
+import { SqlTransaction } from '../sql/sql-transaction.js';
+import { classOf, fieldOf } from '../../../common/reflection.js';
+import { hasRealMethods, trackingOf, type TransactionLibrary, type Work } from '../transaction-library.js';
+
+interface Client {
+  readonly dialect: string;
+  /** The same for the clients that `withUserParams` derives. */
+  readonly pool?: object;
+  /** Set inside a transaction, where a further one is a savepoint. */
+  readonly transacting?: boolean;
+}
+
+/** The thenable that `transaction()` returns. It starts in a later microtask. */
+interface KnexTransaction {
+  _promise: Promise<unknown>;
+  begin: (connection: object) => unknown;
+  commit: (...args: unknown[]) => unknown;
+  rollback: (...args: unknown[]) => unknown;
+}
+
+type Transact = (this: Client, work: Work, ...rest: unknown[]) => KnexTransaction;
+type Query = (this: Client, connection: object, query: unknown, ...rest: unknown[]) => unknown;
+
+/** By the driver's connection. */
+const transactions = new WeakMap<object, SqlTransaction>();
+
+export const knex: TransactionLibrary = {
+  name: 'Knex',
+  hasManualForm: true,
+  track({ instance }) {
+    const prototype = classOf(fieldOf(fieldOf(instance, 'context'), 'client'));
+    if (!hasRealMethods(prototype, 'transaction', 'acquireConnection', 'queryCompiler')) return undefined;
+    return trackingOf(
+      patchMethod(prototype, 'query', trackStatement),
+      patchMethod(prototype, 'stream', trackStatement),
+      patchMethod(prototype, 'transaction', trackBegin),
+    );
+  },
+};
+
+function trackBegin(original: Transact): Transact {
+  return function (work, ...rest) {
+    if (this.transacting) return original.call(this, work, ...rest);
+    const source = { connection: this.pool ?? this };
+    const open = (tracked: Transaction, callback: Work): KnexTransaction => {
+      const transaction = new SqlTransaction(tracked, { ...source, dialect: dialectOf(this.dialect) });
+      try {
+        return follow(original.call(this, callback, ...rest), transaction);
+      } catch (error) {
+        void transaction.end({ error });
+        throw error;
+      }
+    };
+    if (isPromiseResolver(work)) {
+      const tracked = beginTransaction(source);
+      return open(tracked, (trx) => {
+        if (tracked.isOpen) tracked.client = trx;
+        return work(trx);
+      });
+    }
+    return runTransaction(source, (call) =>
+      open(call.transaction, (trx) => {
+        // Knex calls the callback even if BEGIN has failed.
+        if (!call.transaction.isOpen) return work(trx);
+        const result = call.run(trx, () => work(trx));
+        // A callback that returns no promise goes on in the background, and commits by itself.
+        if (call.transaction.isOpen) call.transaction.client = trx;
+        return result;
+      }),
+    );
+  };
+}
+
+/** Without a callback, Knex passes the `resolve` function of the Promise that it returns. */
+function isPromiseResolver(work: Work): boolean {
+  return work.name === '' && Function.prototype.toString.call(work).endsWith('{ [native code] }');
+}
+
+function follow(trx: KnexTransaction, transaction: SqlTransaction): KnexTransaction {
+  const { _promise: promise, begin, commit, rollback } = trx;
+  // Knex returns the connection to the pool without waiting for these two.
+  const awaitRelease = (end: () => unknown): unknown =>
+    onSettled(end, () => (transaction.tracked.isOpen ? undefined : transaction.end()));
+  trx.begin = (connection) => {
+    transactions.set(connection, transaction);
+    transaction.endWith(connection);
+    return begin.call(trx, connection);
+  };
+  trx.commit = (...args) => {
+    transaction.noteCommit();
+    return awaitRelease(() => commit.apply(trx, args));
+  };
+  trx.rollback = (...args) => awaitRelease(() => rollback.apply(trx, args));
+  // Replaced instead of observed, so that an unhandled rejection is still reported.
+  Reflect.set(
+    trx,
+    '_promise',
+    onSettled(
+      () => promise,
+      (failure) => transaction.end(failure),
+    ),
+  );
+  return trx;
+}
+
+function trackStatement(original: Query): Query {
+  return function (connection, query, ...rest) {
+    const send = (): unknown => original.call(this, connection, query, ...rest);
+    const transaction = transactions.get(connection);
+    return transaction ? transaction.observe(fieldOf(query, 'sql') ?? query, send) : send();
+  };
+}

@@ -1,0 +1,63 @@
+/** Follows the object of Kysely's `startTransaction()`, and those derived from it, to the commit or rollback. */
+import { patchMethod } from '../../patch-method.js';
+import { onSettled } from '../on-settled.js';
+import type { SqlTransaction } from '../sql/sql-transaction.js';
+import { classOf } from '../../../common/reflection.js';
+import type { Method } from '../transaction-library.js';
+
+/** Does nothing until it is executed. */
+interface Command {
+  execute: () => Promise<object>;
+}
+
+type Around = (execute: () => Promise<object>, transaction: SqlTransaction) => Promise<object>;
+
+const DERIVING_METHODS = ['withPlugin', 'withoutPlugins', 'withSchema', 'withTables'];
+const DERIVING_COMMANDS = ['savepoint', 'rollbackToSavepoint', 'releaseSavepoint'];
+
+const transactions = new WeakMap<object, SqlTransaction>();
+const classes = new WeakSet<object>();
+
+export function trackControlledTransaction(trx: object, transaction: SqlTransaction): void {
+  transactions.set(trx, transaction);
+  const prototype = classOf(trx);
+  if (!prototype || classes.has(prototype)) return;
+  classes.add(prototype);
+  for (const name of DERIVING_METHODS) patchMethod(prototype, name, trackDerived);
+  for (const name of DERIVING_COMMANDS) patchMethod(prototype, name, trackCommand(derive));
+  patchMethod(prototype, 'commit', trackCommand(commit));
+  patchMethod(prototype, 'rollback', trackCommand(end));
+}
+
+function trackDerived(original: Method<object, object>): Method<object, object> {
+  return function (...args) {
+    const derived = original.apply(this, args);
+    const transaction = transactions.get(this);
+    if (transaction) transactions.set(derived, transaction);
+    return derived;
+  };
+}
+
+function trackCommand(around: Around): (original: Method<object, Command>) => Method<object, Command> {
+  return (original) =>
+    function (...args) {
+      const command = original.apply(this, args);
+      const transaction = transactions.get(this);
+      const execute = command.execute.bind(command);
+      if (transaction) command.execute = () => around(execute, transaction);
+      return command;
+    };
+}
+
+const derive: Around = async (execute, transaction) => {
+  const derived = await execute();
+  transactions.set(derived, transaction);
+  return derived;
+};
+
+const commit: Around = (execute, transaction) => {
+  transaction.noteCommit();
+  return end(execute, transaction);
+};
+
+const end: Around = (execute, transaction) => onSettled(execute, (failure) => transaction.end(failure));

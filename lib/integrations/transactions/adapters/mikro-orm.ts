@@ -1,0 +1,105 @@
+/**
+ * Tracks MikroORM. It runs on Knex, Kysely or the MongoDB driver, whose adapter shares the transaction and reports the
+ * details. This one makes the transaction known to the caller, because MikroORM reaches that library only later.
+ */
+import {
+  beginThrough,
+  beginTransaction,
+  runTransaction,
+} from '../../../core/boundaries/transaction-tracking.js';
+import type { Transaction } from '../../../core/boundaries/transaction.js';
+import { patchMethod } from '../../patch-method.js';
+import { onSettled } from '../on-settled.js';
+import { classOf, fieldOf } from '../../../common/reflection.js';
+import { hasRealMethods, trackingOf, type TransactionLibrary, type Work } from '../transaction-library.js';
+import { knex } from './knex.js';
+import { kysely } from './kysely.js';
+import { mongodb } from './mongodb.js';
+
+interface Connection {
+  getKnex?(): unknown;
+  getClient?(): unknown;
+}
+
+/** `ctx` is the enclosing transaction of a savepoint. */
+type Options = { readonly ctx?: unknown } | undefined;
+type Transactional = (this: Connection, work: Work, options: Options) => unknown;
+type Begin = (this: Connection, options: Options) => Promise<object>;
+type End = (this: Connection, context: object, ...rest: unknown[]) => unknown;
+
+/** By the transaction object of the library beneath. */
+const transactions = new WeakMap<object, Transaction>();
+
+export const mikroOrm: TransactionLibrary = {
+  name: 'MikroORM',
+  hasManualForm: true,
+  track({ prototype, instance }) {
+    if (!hasRealMethods(prototype, 'discoverEntity', 'isConnected', 'getMetadata')) return undefined;
+    const manager = fieldOf(instance, 'em');
+    if (!hasRealMethods(classOf(manager), 'getConnection', 'getUnitOfWork')) return undefined;
+    const connection = classOf((manager as { getConnection(): unknown }).getConnection());
+    return trackingOf(
+      patchMethod(connection, 'transactional', trackCallback),
+      patchMethod(connection, 'begin', trackBegin),
+      patchMethod(connection, 'commit', trackCommit),
+      patchMethod(connection, 'rollback', trackRollback),
+    );
+  },
+};
+
+function trackCallback(original: Transactional): Transactional {
+  return function (work, options) {
+    if (options?.ctx) return original.call(this, work, options);
+    return runTransaction({ connection: this }, (call) =>
+      original.call(this, (context) => call.run(context, () => work(context)), options),
+    );
+  };
+}
+
+function trackBegin(original: Begin): Begin {
+  return async function (options) {
+    if (options?.ctx) return original.call(this, options);
+    trackLibraryBeneath(this);
+    const transaction = beginTransaction({ connection: this });
+    try {
+      const context = await beginThrough(transaction, () => original.call(this, options));
+      transactions.set(context, transaction);
+      return context;
+    } catch (error) {
+      await transaction.end('rolled-back');
+      throw error;
+    }
+  };
+}
+
+function trackLibraryBeneath(connection: Connection): void {
+  let instance: unknown;
+  try {
+    instance = connection.getKnex?.() ?? connection.getClient?.();
+  } catch {
+    // It has not connected yet. This transaction is tracked without the details, and the next one with them.
+    return;
+  }
+  for (const library of [knex, kysely, mongodb]) library.track({ instance, prototype: classOf(instance) });
+}
+
+/** After a failure, such as that of a `beforeTransactionCommit` hook, the transaction may still be open. */
+function trackCommit(original: End): End {
+  return function (context, ...rest) {
+    const transaction = transactions.get(context);
+    return onSettled(
+      () => original.call(this, context, ...rest),
+      (failure) => (failure && transaction?.isOpen ? undefined : transaction?.end('committed')),
+    );
+  };
+}
+
+function trackRollback(original: End): End {
+  return function (context, ...rest) {
+    const transaction = transactions.get(context);
+    return onSettled(
+      () => original.call(this, context, ...rest),
+      () => transaction?.end('rolled-back'),
+    );
+  };
+}

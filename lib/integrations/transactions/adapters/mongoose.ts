@@ -1,0 +1,19 @@
+/** Tracks Mongoose, whose transactions are those of its own copy of the MongoDB driver. */
+import { fieldOf } from '../../../common/reflection.js';
+import { hasRealMethods, type TransactionLibrary } from '../transaction-library.js';
+import { mongodb } from './mongodb.js';
+
+interface Mongoose {
+  readonly mongo?: { readonly MongoClient?: { readonly prototype: object } };
+}
+
+export const mongoose: TransactionLibrary = {
+  name: 'Mongoose',
+  hasManualForm: true,
+  track({ prototype, instance }) {
+    // a connection, or Mongoose itself
+    if (!hasRealMethods(prototype, 'startSession', 'model', 'deleteModel', 'plugin')) return undefined;
+    const { mongo } = (fieldOf(instance, 'base') ?? instance ?? {}) as Mongoose;
+    return mongodb.track({ prototype: mongo?.MongoClient?.prototype, instance: undefined });
+  },
+};

@@ -1,0 +1,51 @@
+/**
+ * Tracks the `TransactionHost` of @nestjs-cls/transactional, with any adapter. A tracked library beneath it shares the
+ * transaction, and reports the details.
+ */
+import { activeTransactions, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import { targetOf } from '../../../nest/internals/instrumented-providers.js';
+import { patchMethod } from '../../patch-method.js';
+import { onSettled } from '../on-settled.js';
+import { hasRealMethods, trackingOf, type Method, type TransactionLibrary } from '../transaction-library.js';
+
+/** There is one per named connection. */
+interface Host {
+  readonly tx: unknown;
+  isTransactionActive(): boolean;
+}
+
+type Run = (this: Host, options: unknown, work: () => unknown) => unknown;
+
+export const nestjsCls: TransactionLibrary = {
+  name: '@nestjs-cls/transactional',
+  track({ prototype }) {
+    const methods = ['withTransaction', 'withoutTransaction', 'isTransactionActive', 'setTxInstance'];
+    if (!hasRealMethods(prototype, ...methods)) return undefined;
+    // Older versions have no savepoints.
+    patchMethod(prototype, 'runInNestedTransaction', trackSavepoint);
+    // Only a new transaction passes this method, so the propagation modes need no handling.
+    return trackingOf(patchMethod(prototype, 'runWithTransaction', trackCallback));
+  },
+};
+
+function trackCallback(original: Run): Run {
+  return function (options, work) {
+    return runTransaction(
+      { connection: targetOf(this), isActive: () => this.isTransactionActive() },
+      (call) => original.call(this, options, () => call.run(this.tx, work)),
+    );
+  };
+}
+
+function trackSavepoint(original: Method<Host>): Method<Host> {
+  return function (...args) {
+    const savepoint = activeTransactions()
+      .find(({ adapter }) => adapter.connection === targetOf(this))
+      // An older copy of this package may be the one that tracks it.
+      ?.savepoint?.();
+    return onSettled(
+      () => original.apply(this, args),
+      (failure) => savepoint?.end(failure ? 'rolled-back' : 'released'),
+    );
+  };
+}

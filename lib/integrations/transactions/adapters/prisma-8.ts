@@ -1,0 +1,79 @@
+/** Tracks Prisma 8, whose clients are plain objects. */
+import { patchMethod } from '../../patch-method.js';
+import { dialectOf } from '../sql/dialects.js';
+import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
+import { fieldOf, isObject } from '../../../common/reflection.js';
+import {
+  hasRealMethods,
+  trackingOf,
+  type Method,
+  type TransactionLibrary,
+  type Work,
+} from '../transaction-library.js';
+
+type Transact = (this: unknown, work: Work, options?: { readonly isolationLevel?: unknown }) => unknown;
+
+/** The result of a query, which runs when it is iterated or awaited. */
+interface Rows extends AsyncIterable<unknown> {
+  readonly constructor: new (rows: AsyncGenerator) => Rows;
+}
+
+export const prisma8: TransactionLibrary = {
+  name: 'Prisma',
+  track({ instance: client }) {
+    const contract = fieldOf(client, 'contract');
+    if (!isObject(client) || !contract || !fieldOf(client, 'orm')) return undefined;
+    if (!hasRealMethods(client, 'transaction', 'runtime')) return undefined;
+    const dialect = dialectOf(fieldOf(contract, 'target'));
+    const trackCallback = (original: Transact): Transact =>
+      function (work, options) {
+        const database = { connection: client, dialect, isolation: options?.isolationLevel };
+        return runSqlTransaction(database, (transaction, run) => {
+          const callback: Work = (tx) => run(trackContext(tx, transaction), () => work(tx));
+          return original.call(this, callback, options);
+        });
+      };
+    return trackingOf(patchMethod(client, 'transaction', trackCallback));
+  },
+};
+
+function trackContext(tx: object, transaction: SqlTransaction): object {
+  // The ORM and the SQL builder run their statements through these.
+  patchMethod<Method>(
+    tx,
+    'execute',
+    (original) =>
+      function (...args) {
+        return transaction.observe(undefined, () => original.apply(this, args));
+      },
+  );
+  patchMethod<Method<object, Rows>>(
+    tx,
+    'query',
+    (original) =>
+      function (...args) {
+        const rows = original.apply(this, args);
+        return new rows.constructor(observeRows(rows, transaction));
+      },
+  );
+  patchMethod<Transact>(
+    tx,
+    'transaction',
+    (original) =>
+      function (work, options) {
+        const callback: Work = (nested) => work(trackContext(nested, transaction));
+        return transaction.runSavepoint(() => original.call(this, callback, options));
+      },
+  );
+  return tx;
+}
+
+async function* observeRows(rows: Rows, transaction: SqlTransaction): AsyncGenerator {
+  transaction.noteRead();
+  try {
+    yield* rows;
+  } catch (error) {
+    transaction.noteFailure({ error });
+    throw error;
+  }
+}

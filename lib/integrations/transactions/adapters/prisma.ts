@@ -1,0 +1,120 @@
+/**
+ * Tracks the interactive transactions of Prisma 7 and older. Extended clients and the clients of transactions are
+ * proxies that inherit from the generated class. A batch runs no application code, so it needs no tracking.
+ */
+import { isProxy } from 'node:util/types';
+import { patchMethod } from '../../patch-method.js';
+import { dialectOf } from '../sql/dialects.js';
+import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
+import { classOf, isObject } from '../../../common/reflection.js';
+import {
+  hasRealMethods,
+  trackingOf,
+  type Candidate,
+  type TransactionLibrary,
+  type Work,
+} from '../transaction-library.js';
+
+interface Options {
+  readonly isolationLevel?: string;
+}
+
+interface Client {
+  readonly _engine: object;
+  readonly _activeProvider: string;
+  readonly _engineConfig: { readonly transactionOptions?: Options };
+}
+
+interface Request {
+  readonly transaction?: { readonly id: unknown };
+  /** For `$executeRawUnsafe`, the statement and its values. */
+  readonly args: unknown;
+}
+
+type Transact = (
+  this: Client,
+  call: { readonly callback: Work; readonly options?: Options },
+) => Promise<unknown>;
+type CreateClient = (this: Client, transaction: { readonly id: unknown }, ...rest: unknown[]) => object;
+type Execute = (this: Client, request: Request) => unknown;
+
+/** Prisma's id of the transaction to which a client is bound. */
+const ids = new WeakMap<object, unknown>();
+const transactions = new Map<unknown, SqlTransaction>();
+
+export const prisma: TransactionLibrary = {
+  name: 'Prisma',
+  track(candidate) {
+    const prototype = clientClassOf(candidate);
+    if (!hasRealMethods(prototype, '$transaction', '$executeRawUnsafe', '_request')) return undefined;
+    // Applications and extensions often override or bind `$transaction`, but never these.
+    return trackingOf(
+      patchMethod(prototype, '_createItxClient', recordId),
+      patchMethod(prototype, '_executeRequest', trackStatement),
+      patchMethod(prototype, '_transactionWithCallback', trackCallback),
+    );
+  },
+};
+
+/** A client is a proxy that hides its class. */
+function clientClassOf({ prototype, instance }: Candidate): object | undefined {
+  if (!isObject(instance) || !isProxy(instance)) return prototype;
+  try {
+    const original: unknown = '_originalClient' in instance ? instance._originalClient : undefined;
+    return isProxy(original) ? undefined : classOf(original);
+  } catch {
+    // the proxy of another library, which is unusable outside a request
+    return undefined;
+  }
+}
+
+function trackCallback(original: Transact): Transact {
+  return function (call) {
+    if (ids.has(this)) {
+      const nest = (): Promise<unknown> => original.call(this, call);
+      return transactions.get(ids.get(this))?.runSavepoint(nest) ?? nest();
+    }
+    const { _engine: connection, _activeProvider: provider, _engineConfig: config } = this;
+    const isolation = call.options?.isolationLevel ?? config.transactionOptions?.isolationLevel;
+    return runSqlTransaction({ connection, dialect: dialectOf(provider), isolation }, (transaction, run) => {
+      const callback: Work = (client) => {
+        const id = ids.get(client);
+        transactions.set(id, transaction);
+        transaction.tracked.onEnd(() => void transactions.delete(id));
+        return run(client, () => call.callback(client));
+      };
+      return original.call(this, { ...call, callback }).catch((error: unknown) => {
+        if (hasExpired(error)) void transaction.tracked.end('rolled-back');
+        throw error;
+      });
+    });
+  };
+}
+
+/** Prisma rolls a transaction back at its `timeout`, and then refuses the commit. */
+function hasExpired(error: unknown): boolean {
+  const { code, message } = Object(error) as { code?: unknown; message?: unknown };
+  return code === 'P2028' && String(message).includes('expired transaction');
+}
+
+function recordId(original: CreateClient): CreateClient {
+  return function (transaction, ...rest) {
+    const client = original.call(this, transaction, ...rest);
+    ids.set(client, transaction.id);
+    return client;
+  };
+}
+
+function trackStatement(original: Execute): Execute {
+  return function (request) {
+    const send = (): unknown => original.call(this, request);
+    const transaction = request.transaction && transactions.get(request.transaction.id);
+    return transaction ? transaction.observe(sqlOf(request), send) : send();
+  };
+}
+
+function sqlOf({ args }: Request): unknown {
+  return Array.isArray(args)
+    ? args[0]
+    : (args as { readonly strings?: string[] } | undefined)?.strings?.join('?');
+}

@@ -1,0 +1,87 @@
+/**
+ * Runs the jobs and listeners that other libraries call as handlers. Their loops start one after another from the same
+ * async context, into which a manual transaction would otherwise leak.
+ */
+import { isMap, isProxy, isSet } from 'node:util/types';
+import { runAsHandler } from '../core/boundaries/handler-scope.js';
+import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
+import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
+import { patchMethod } from './patch-method.js';
+
+/** The metadata that marks a handler in @nestjs/bull, @ssut/nestjs-sqs, the pg-boss modules and nestjs-graphile-worker. */
+const METHOD_MARKS: ReadonlySet<unknown> = new Set([
+  'bull:module_queue_process',
+  Symbol.for('SQS_CONSUMER_METHOD'),
+  'PG_BOSS_JOB_METADATA',
+  Symbol.for('TASK_HANDLER_METADATA'),
+]);
+
+/** The metadata of the handler classes of @nestjs/cqrs, and their method. Sagas run commands. */
+const CLASS_MARKS = [
+  ['__eventsHandler__', 'handle'],
+  ['__commandHandler__', 'execute'],
+] as const;
+
+const inspected = new WeakSet<object>();
+
+/** Call before `onModuleInit`, in which the libraries bind their handlers. */
+export function trackHandlersOf(prototype: object | undefined): void {
+  if (!prototype || inspected.has(prototype) || isProxy(prototype)) return;
+  inspected.add(prototype);
+  const type: unknown = Reflect.getOwnPropertyDescriptor(prototype, 'constructor')?.value;
+  if (typeof type !== 'function' || type === Object) return;
+
+  for (const [mark, name] of CLASS_MARKS)
+    if (Reflect.hasMetadata(mark, type)) patchMethod(prototype, name, asHandler);
+  for (const name of markedMethodsOf(prototype)) patchMethod(prototype, name, asHandler);
+
+  if (hasMethods(prototype, 'loadEventListeners', 'subscribeToEventIfListener'))
+    // @nestjs/event-emitter calls this for each event and listener
+    patchMethod(prototype, 'wrapFunctionInTryCatchBlocks', asHandler);
+  else if (hasMethods(prototype, 'explore', 'lookupSchedulers'))
+    // @nestjs/schedule calls this once for each job, and gives the result to a timer
+    patchMethod<(this: object, ...args: unknown[]) => Method>(
+      prototype,
+      'wrapFunctionInTryCatchBlocks',
+      (original) =>
+        function (...args) {
+          return asHandler(original.apply(this, args));
+        },
+    );
+  else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor'))
+    // the explorer of @nestjs/bullmq
+    trackBullMqWorker((type as { _workerClass?: { prototype?: object } })._workerClass?.prototype);
+}
+
+/** Finds the BullMQ workers that a provider has created itself. Call after `onModuleInit`. */
+export function trackWorkersIn(instance: unknown): void {
+  const fields = fieldsOf(instance);
+  const collections = fields.filter(
+    (one) => !isProxy(one) && (Array.isArray(one) || isMap(one) || isSet(one)),
+  );
+  for (const value of [instance, ...fields, ...collections.flatMap(fieldsOf)])
+    if (!isProxy(value)) trackBullMqWorker(classOf(value));
+}
+
+function trackBullMqWorker(prototype: object | undefined): void {
+  if (hasMethods(prototype, 'callProcessJob', 'processJob'))
+    patchMethod(prototype, 'callProcessJob', asHandler);
+}
+
+function markedMethodsOf(prototype: object): string[] {
+  const names: string[] = [];
+  for (
+    let level: object | null = prototype;
+    level && level !== Object.prototype;
+    level = Reflect.getPrototypeOf(level)
+  )
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(level))) {
+      const marks: unknown[] = typeof value === 'function' ? Reflect.getOwnMetadataKeys(value as Method) : [];
+      if (name !== 'constructor' && marks.some((mark) => METHOD_MARKS.has(mark))) names.push(name);
+    }
+  return names;
+}
+
+function asHandler(method: Method): Method {
+  return wrapTransparently(method, (self, args) => runAsHandler(() => Reflect.apply(method, self, args)));
+}

@@ -1,0 +1,118 @@
+/** The names, versions and definitions of all queue tables and routines. Each routine is a file in `postgres/` or `mysql/`. */
+import type { SqlKind } from '../../dialect.js';
+import type { SqlLink } from '../../../../spi/server-link.js';
+import { scripts as mysql } from './mysql/scripts.generated.js';
+import { scripts as postgres } from './postgres/scripts.generated.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
+import { expand } from './template.js';
+
+export type SqlNamespace = Pick<SqlLink, 'kind' | 'nameOf'>;
+
+/** Qualified and quoted. */
+export type QueueNames = Readonly<Record<'queues' | 'messages' | 'notes' | 'outbox', string>>;
+
+export interface QueueRoutine {
+  /** Qualified and quoted. */
+  readonly name: string;
+  readonly definition: string;
+  /** A statement without effect that succeeds if the routine exists. */
+  readonly probeSql: string;
+}
+
+/** A routine that processes call. The others are called by these. */
+export interface EntryRoutine extends Omit<QueueRoutine, 'definition'> {
+  /** The number of parameters before the JSON document. */
+  readonly arity: number;
+}
+
+export type EntryKind = 'push' | 'step';
+
+/** A change to any routine increments it for all, and the old ones stay for older releases. */
+export const VERSION = 4;
+export type RoutineVersion = 1 | 2 | 3 | typeof VERSION;
+
+export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
+
+/** Each version takes the leading parameters of the next. */
+const ARITIES: Readonly<Record<RoutineVersion, Readonly<Record<EntryKind, number>>>> = {
+  1: { push: 7, step: 15 },
+  2: { push: 7, step: 17 },
+  3: { push: 7, step: 18 },
+  4: { push: 7, step: 18 },
+};
+
+interface Language {
+  /** By routine name. */
+  readonly sources: Readonly<Record<string, string>>;
+  readonly call: string;
+  /** Checks a routine without running it. */
+  probe(name: string, source: string): string;
+  /** Combines routines that can be created, and checked, by one statement. */
+  group(routines: readonly QueueRoutine[]): readonly QueueRoutine[];
+}
+
+const LANGUAGES: Readonly<Record<SqlKind, Language>> = {
+  postgres: {
+    sources: postgres,
+    call: 'SELECT',
+    probe: (name, source) => {
+      const parameters = source.slice(source.indexOf('('), source.indexOf(')')).split(',');
+      return `SELECT ${name}(${parameters.map(() => 'NULL').join(', ')})::text WHERE FALSE`;
+    },
+    group: (routines) => [
+      {
+        name: routines.find(({ name }) => name.includes('queue_step'))?.name ?? '',
+        definition: routines.map(({ definition }) => definition).join(';\n'),
+        probeSql: routines.map(({ probeSql }) => probeSql).join(' UNION ALL '),
+      },
+    ],
+  },
+  mysql: {
+    sources: mysql,
+    call: 'CALL',
+    probe: (name) => `SHOW CREATE PROCEDURE ${name}`,
+    group: (routines) => routines,
+  },
+};
+
+export function queueNames({ nameOf }: SqlNamespace): QueueNames {
+  return {
+    queues: nameOf(QUEUES.part),
+    messages: nameOf(MESSAGES.part),
+    notes: nameOf(NOTES.part),
+    outbox: nameOf(OUTBOX.part),
+  };
+}
+
+export function entryRoutines(
+  { kind, nameOf }: SqlNamespace,
+  version: RoutineVersion,
+): Readonly<Record<EntryKind, EntryRoutine>> {
+  const entry = (routine: EntryKind): EntryRoutine => {
+    const name = nameOf(`queue_${routine}_v${version}`);
+    const arity = ARITIES[version][routine];
+    // With an empty queue name, a routine does nothing. '0' suits parameters of every type.
+    return { name, arity, probeSql: `${LANGUAGES[kind].call} ${name}('', ${"'0', ".repeat(arity - 1)}'[]')` };
+  };
+  return { push: entry('push'), step: entry('step') };
+}
+
+/** Returns the current routines. Their order is free, because they are bound when they run. */
+export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] {
+  const { kind, nameOf } = namespace;
+  const language = LANGUAGES[kind];
+  const routineName = (routine: string): string => nameOf(`queue_${routine}_v${VERSION}`);
+  const routines = Object.keys(language.sources).map((routine) => [routine, routineName(routine)] as const);
+  const names = { ...queueNames(namespace), ...Object.fromEntries(routines) };
+  const entries = Object.values(entryRoutines(namespace, VERSION));
+  return Object.entries(language.sources).map(([routine, source]) => {
+    const name = routineName(routine);
+    const probeSql = entries.find((entry) => entry.name === name)?.probeSql ?? language.probe(name, source);
+    return { name, definition: expand(source, kind, names), probeSql };
+  });
+}
+
+/** Returns the routines in as few statements as the database allows, which shortens startup. */
+export function queueRoutineGroups(namespace: SqlNamespace): readonly QueueRoutine[] {
+  return LANGUAGES[namespace.kind].group(queueRoutines(namespace));
+}

@@ -1,0 +1,451 @@
+import { describe, expect, jest, test } from '@jest/globals';
+import {
+  detached,
+  LockConfigurationError,
+  LockDuplicateError,
+  LockKeyError,
+  LockService,
+  LockTimeoutError,
+  LockUnavailableError,
+  memory,
+  trackTransaction,
+  type LockEvent,
+} from 'nestjs-interlock';
+import { FAULTS } from 'nestjs-interlock/testing';
+import { beginTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
+import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
+import { Instances, inTransaction, requestsOf } from '../../support/apps/instances.js';
+import { Gate } from '../../support/gate.js';
+
+const world = new Instances();
+const HOUR_MS = 3_600_000;
+const hour = { within: '1h' } as const;
+const ran = (): string => 'ran';
+const failure = new Error('the work failed');
+const fail = (): Promise<never> => Promise.reject(failure);
+
+describe('after a call', () => {
+  test('a success keeps calls on every instance from running for `within`, counted from its end', async () => {
+    const [a, b] = [await world.start(), await world.start()];
+    const gate = new Gate<string>();
+    const first = await world.watch(a.locks.once('k', hour, () => gate.opened));
+    await world.clock.advance(100_000);
+    gate.open('first');
+    await world.clock.advance(0);
+    expect(first.state).toBe('first');
+    await a.locks.stop();
+
+    await world.clock.advance(HOUR_MS - 1);
+    expect(await b.locks.once('k', hour, ran)).toBeUndefined();
+    expect(await b.locks.once('other', hour, ran)).toBe('ran');
+    await world.clock.advance(1);
+    expect(await b.locks.once('k', hour, ran)).toBe('ran');
+  });
+
+  test('an error frees the key at once, and reaches the caller unchanged', async () => {
+    const { locks } = await world.start();
+    await expect(locks.once('k', hour, fail)).rejects.toBe(failure);
+    expect(await locks.once('k', { ...hour, wait: 0 }, ran)).toBe('ran');
+  });
+
+  test('a first call costs three requests, a duplicate one read, and a marker nothing', async () => {
+    const instance = await world.start();
+    await instance.locks.once('k', { within: '7d' }, ran);
+    await instance.locks.once('k', { within: '7d' }, ran);
+    await world.clock.advance(24 * HOUR_MS);
+    expect(requestsOf(instance)).toEqual(['inspect', 'claim', 'release', 'inspect']);
+    expect(world.clock.pendingTimers).toBe(0);
+  });
+
+  test('onDuplicate throws or computes the result, but does not handle a duplicate inside the work', async () => {
+    const { locks } = await world.start();
+    await locks.once('k', hour, ran);
+    const throwing = (): Promise<string> => locks.once('k', { ...hour, onDuplicate: 'throw' }, ran);
+
+    await expect(throwing()).rejects.toMatchObject({ code: 'LOCK_DUPLICATE', key: 'k' });
+    expect(await locks.once('k', { ...hour, onDuplicate: ({ error }) => error.key }, ran)).toBe('k');
+    await expect(locks.once('outer', hour, throwing)).rejects.toThrow(LockDuplicateError);
+  });
+
+  test('a marker is no lock, for callers or for operators', async () => {
+    const { locks } = await world.start();
+    await locks.using('k', () => locks.once('k', hour, ran));
+    const events: LockEvent[] = [];
+    locks.events$.subscribe((event) => void events.push(event));
+    await locks.once('k', hour, ran);
+
+    expect(events).toEqual([{ type: 'skipped', key: 'k', site: 'once()', why: 'it is a duplicate' }]);
+    expect(await locks.list().next()).toEqual({ done: true, value: undefined });
+    expect(await locks.onServer.keys('').next()).toEqual({ done: true, value: undefined });
+    expect([await locks.inspect('k'), await locks.forceRelease('k'), locks.census]).toEqual([
+      null,
+      false,
+      [],
+    ]);
+    expect(await locks.using('k', { wait: 0 }, ran)).toBe('ran');
+  });
+
+  test('clearOnce clears a marker, and a running call only with force', async () => {
+    const { locks } = await world.start();
+    const gate = new Gate();
+    const running = locks.once('k', hour, () => gate.opened);
+    await world.clock.settle();
+    expect(await locks.inspectOnce('k')).toEqual({
+      state: 'running',
+      identity: 'instance-1',
+      expiresInMs: 30_000,
+    });
+    expect(await locks.clearOnce('k')).toBe(false);
+    gate.open();
+    await running;
+    expect(await locks.inspectOnce('k')).toEqual({
+      state: 'done',
+      identity: 'instance-1',
+      expiresInMs: HOUR_MS,
+    });
+
+    expect([await locks.clearOnce('k'), await locks.clearOnce('k')]).toEqual([true, false]);
+    expect(await locks.once('k', hour, () => locks.clearOnce('k', { force: true }))).toBe(true);
+  });
+
+  test('clearOnce spares a call that starts between its read and its eviction', async () => {
+    const [{ locks }, operator] = [await world.start(), await world.start()];
+    await locks.once('k', { within: '1s' }, ran);
+    const [resumed, finished] = [new Gate(), new Gate()];
+    const inspect = operator.backend.inspect.bind(operator.backend);
+    jest.spyOn(operator.backend, 'inspect').mockImplementationOnce(async (key) => {
+      const snapshot = await inspect(key);
+      await resumed.opened;
+      return snapshot;
+    });
+    const clearing = await world.watch(operator.locks.clearOnce('k'));
+    await locks.clearOnce('k');
+    await world.watch(locks.once('k', hour, () => finished.opened));
+    resumed.open();
+    await world.clock.settle();
+    expect([clearing.state, (await locks.inspectOnce('k'))?.state]).toEqual([false, 'running']);
+    finished.open();
+  });
+
+  test('the marker of a call that succeeds while an operator confirms its eviction stays', async () => {
+    const { locks } = await world.start();
+    const gate = new Gate();
+    const running = locks.once('k', hour, () => gate.opened);
+    await world.clock.settle();
+    const confirm = (): Promise<boolean> => (gate.open(), running.then(() => true));
+    expect(await locks.markers.clear('k', true, confirm)).toBe(false);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+});
+
+describe.each(['the same', 'another'])('a duplicate on %s instance during the first call', (where) => {
+  async function begin(): Promise<{ locks: LockService; gate: Gate<Promise<never> | undefined> }> {
+    const first = await world.start();
+    const gate = new Gate<Promise<never> | undefined>();
+    await world.watch(first.locks.once('k', hour, () => gate.opened));
+    return { locks: where === 'another' ? (await world.start()).locks : first.locks, gate };
+  }
+
+  test('waits for its success', async () => {
+    const { locks, gate } = await begin();
+    const calls = await world.watch(Promise.all([1, 2, 3].map(() => locks.once('k', hour, ran))));
+    await world.clock.advance(2_000);
+    expect(calls.state).toBe('pending');
+    gate.open(undefined);
+    await world.clock.advance(where === 'another' ? 250 : 0);
+    expect(calls.state).toEqual([undefined, undefined, undefined]);
+  });
+
+  test('runs at once if it fails, and answers the others', async () => {
+    const { locks, gate } = await begin();
+    const calls = await world.watch(Promise.all([1, 2, 3].map(() => locks.once('k', hour, ran))));
+    await world.clock.advance(1);
+    gate.open(fail());
+    await world.clock.advance(0);
+    expect(calls.state).toEqual(['ran', undefined, undefined]);
+  });
+
+  test.each([0, 1_000])('times out after a wait of %d ms, and is not reported as done', async (wait) => {
+    const { locks, gate } = await begin();
+    const onDuplicate = jest.fn();
+    const call = await world.watch(locks.once('k', { ...hour, wait, onDuplicate }, ran));
+    await world.clock.advance(wait);
+    expect(call.state).toBeInstanceOf(LockTimeoutError);
+    expect(onDuplicate).not.toHaveBeenCalled();
+    gate.open(undefined);
+  });
+
+  test('leaves alone when its signal aborts', async () => {
+    const { locks, gate } = await begin();
+    const controller = new AbortController();
+    const aborted = await world.watch(locks.once('k', { ...hour, signal: controller.signal }, ran));
+    const other = await world.watch(locks.once('k', hour, ran));
+    controller.abort(failure);
+    gate.open(fail());
+    await world.clock.advance(1);
+    expect([aborted.state, other.state]).toEqual([failure, 'ran']);
+  });
+});
+
+test('1,000 simultaneous calls run once, for a handful of requests', async () => {
+  const instance = await world.start();
+  const results = await Promise.all(Array.from({ length: 1_000 }, () => instance.locks.once('k', hour, ran)));
+  expect(results.filter(Boolean)).toEqual(['ran']);
+  expect(requestsOf(instance).length).toBeLessThan(10);
+});
+
+test('a call inside its own work fails at once instead of waiting for itself, unless it is detached', async () => {
+  const { locks } = await world.start();
+  let later: Promise<unknown> | undefined;
+  await locks.once('k', hour, async () => {
+    await expect(locks.once('k', hour, ran)).rejects.toThrow(/cannot end before this one/);
+    later = detached(() => locks.once('k', hour, ran));
+  });
+  expect(await later).toBeUndefined();
+});
+
+describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
+  test('the commit is the success, and others wait for it', async () => {
+    const [{ locks }, other] = [await world.start({ strict }), await world.start()];
+    const commit = new Gate();
+    const transaction = inTransaction(async () => {
+      await locks.once('k', hour, ran);
+      await commit.opened;
+    });
+    await world.clock.settle();
+    const calls = [locks.once('k', hour, ran), inTransaction(() => other.locks.once('k', hour, ran))];
+    const duplicates = await world.watch(Promise.all(calls));
+    await world.clock.advance(2_000);
+    expect(duplicates.state).toBe('pending');
+
+    commit.open();
+    await transaction;
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done', expiresInMs: HOUR_MS });
+    await world.clock.advance(250);
+    expect([duplicates.state, world.warnings]).toEqual([[undefined, undefined], []]);
+  });
+
+  test('a second call is a duplicate, after the first or beside it, and a rollback frees the key', async () => {
+    const { locks } = await world.start({ strict });
+    const call = (): Promise<unknown> => locks.once('k', hour, ran);
+    const results: unknown[] = [];
+    const work = async (): Promise<never> => {
+      results.push(...(await Promise.all([call(), call()])), await call());
+      return fail();
+    };
+    await expect(inTransaction(work)).rejects.toBe(failure);
+    expect(results).toEqual(['ran', undefined, undefined]);
+    expect(await locks.once('k', { ...hour, wait: 0 }, ran)).toBe('ran');
+  });
+
+  test('a call that throws frees the key before the transaction ends', async () => {
+    const { locks } = await world.start({ strict });
+    await inTransaction(async () => {
+      await expect(locks.once('k', hour, fail)).rejects.toBe(failure);
+      expect(await locks.inspectOnce('k')).toBeNull();
+      expect(await locks.once('k', hour, ran)).toBe('ran');
+    });
+  });
+
+  test('the rollback of a savepoint frees the key', async () => {
+    const { locks } = await world.start({ strict });
+    await inTransaction(async (transaction) => {
+      const savepoint = transaction.savepoint();
+      await locks.once('k', hour, ran);
+      await savepoint.end('rolled-back');
+    });
+    expect(await locks.inspectOnce('k')).toBeNull();
+  });
+
+  test('all databases around the call must commit', async () => {
+    const { locks } = await world.start({ strict });
+    const work = async (): Promise<never> => {
+      await inTransaction(() => locks.once('k', hour, ran), {});
+      expect(await locks.once('k', hour, ran)).toBeUndefined();
+      return fail();
+    };
+    await expect(inTransaction(work)).rejects.toBe(failure);
+    expect(await locks.inspectOnce('k')).toBeNull();
+  });
+
+  test('a new transaction inside it is not told that uncommitted work is done', async () => {
+    const { locks } = await world.start({ strict });
+    await inTransaction(async () => {
+      await locks.once('k', hour, ran);
+      await expect(inTransaction(() => locks.once('k', hour, ran))).rejects.toThrow(LockTimeoutError);
+    });
+  });
+
+  test('detached work waits for the outcome', async () => {
+    const { locks } = await world.start({ strict });
+    let later: Promise<unknown> | undefined;
+    const work = async (): Promise<never> => {
+      await locks.once('k', hour, ran);
+      later = detached(() => locks.once('k', hour, ran));
+      await world.clock.settle();
+      return fail();
+    };
+    await expect(inTransaction(work)).rejects.toBe(failure);
+    expect(await later).toBe('ran');
+  });
+
+  test('a rollback does not free the key while the work still runs', async () => {
+    const { locks } = await world.start({ strict });
+    const gate = new Gate();
+    const work = async (): Promise<never> => {
+      await world.watch(locks.once('k', hour, () => gate.opened));
+      return fail();
+    };
+    await expect(inTransaction(work)).rejects.toBe(failure);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'running' });
+    gate.open();
+    await world.clock.settle();
+    expect(await locks.inspectOnce('k')).toBeNull();
+  });
+
+  test("a helper's transaction outside a request is awaited if the work uses it, and reported otherwise", async () => {
+    const { locks } = await world.start({ strict });
+    const begin = async (): Promise<Transaction> => {
+      await world.clock.settle();
+      return beginTransaction({ connection: {} });
+    };
+    const used = await begin();
+    await locks.once('used', hour, () => used.noteStatement());
+    expect(await locks.inspectOnce('used')).toMatchObject({ state: 'running' });
+    await used.end('committed');
+    expect(world.warnings).toEqual([]);
+
+    const unused = await begin();
+    await locks.once('unused', hour, ran);
+    await unused.end('committed');
+    expect(world.warnings).toEqual([expect.stringMatching(/recorded as done before.*locks\.scope/)]);
+  });
+
+  test('an unconfirmed commit frees the key, with a warning', async () => {
+    const { locks } = await world.start({ strict });
+    const adapter = {
+      connection: {},
+      transaction: <T>(work: (client: unknown) => Promise<T>) => work(undefined).then(fail),
+    };
+    await expect(trackTransaction(adapter, () => locks.once('k', hour, ran))).rejects.toBe(failure);
+    expect(await locks.inspectOnce('k')).toBeNull();
+    expect(world.warnings).toEqual([expect.stringMatching(/"k" is not recorded as done.*not confirmed/)]);
+  });
+});
+
+describe('with faults', () => {
+  test('a crash frees the key after the TTL, not after `within`', async () => {
+    const [crashed, { locks }] = [await world.start(), await world.start()];
+    const gate = new Gate<Promise<never>>();
+    await world.watch(crashed.locks.once('k', hour, () => gate.opened));
+    crashed.backend.plan = () => 'hang';
+    const retry = await world.watch(locks.once('k', { ...hour, wait: '1m' }, ran));
+    await world.clock.advance(29_000);
+    expect(retry.state).toBe('pending');
+    await world.clock.advance(1_100);
+    expect(retry.state).toBe('ran');
+    gate.open(fail());
+  });
+
+  test('work that finishes without noticing the loss of its lock is still recorded', async () => {
+    const { locks } = await world.start();
+    await locks.once('k', hour, () => locks.clearOnce('k', { force: true }));
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+
+  test('work that returns after its signal has aborted is not recorded, with a warning', async () => {
+    const { locks } = await world.start();
+    const wasAborted = await locks.once('k', hour, async ({ signal }) => {
+      await locks.clearOnce('k', { force: true });
+      await world.clock.settle();
+      return signal.aborted;
+    });
+    expect([wasAborted, await locks.inspectOnce('k')]).toEqual([true, null]);
+    expect(world.warnings).toContainEqual(expect.stringMatching(/not recorded as done.*signal had aborted/));
+  });
+
+  test('the marker of work that finishes during a long outage is written afterwards', async () => {
+    const { locks, backend } = await world.start();
+    const call = await world.watch(locks.once('k', hour, () => void (backend.plan = () => 'before')));
+    await world.clock.advance(60_000);
+    expect(call.state).toBeUndefined();
+    backend.plan = [];
+    await world.clock.advance(2_000);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+
+  test('a marker that cannot be written is logged', async () => {
+    const { locks, backend } = await world.start();
+    await world.watch(locks.once('k', { within: '40s' }, () => void (backend.plan = () => 'before')));
+    await world.clock.advance(45_000);
+    expect(world.warnings).toContainEqual(expect.stringMatching(/not recorded as done.*did not confirm/));
+  });
+
+  test.each(FAULTS.flatMap((fault) => [1, 2, 3].map((nth) => [fault, nth] as const)))(
+    'the fault %s in request %d neither repeats nor drops the work',
+    async (fault, nth) => {
+      const [{ locks, backend }, other] = [await world.start(), await world.start()];
+      backend.plan = { call: backend.calls.length + nth, fault };
+      const work = jest.fn(ran);
+      const first = await world.watch(locks.once('k', hour, work));
+      await world.clock.advance(4_000);
+      await world.clock.advance(40_000);
+      expect([first.state, await other.locks.once('k', hour, work)]).toEqual(['ran', undefined]);
+    },
+  );
+
+  test('an outage fails closed after `wait`', async () => {
+    const { locks, backend } = await world.start();
+    backend.plan = () => 'hang';
+    const call = await world.watch(locks.once('k', { ...hour, wait: 300 }, ran));
+    await world.clock.advance(550);
+    expect(call.state).toBeInstanceOf(LockUnavailableError);
+  });
+
+  test('shutdown waits for the commit, and records it', async () => {
+    const [{ locks }, other] = [await world.start(), await world.start()];
+    const commit = new Gate();
+    await world.watch(inTransaction(() => locks.once('k', hour, ran).then(() => commit.opened)));
+    const closing = await world.watch(locks.onApplicationShutdown());
+    expect(closing.state).toBe('pending');
+    commit.open();
+    await world.clock.advance(0);
+    expect(await other.locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+});
+
+describe('bad input', () => {
+  test.each([
+    [{}, /has no option within/],
+    [undefined, /has no option within/],
+    [{ within: 0 }, /within of once\(\) is 0/],
+    [{ within: '2 years' }, /within of once\(\)/],
+    [{ ...hour, onBusy: 'skip' }, /no option "onBusy"/],
+    [{ ...hour, onDuplicate: 'ignore' }, /onDuplicate .* expected 'throw', 'skip' or a function/],
+    [{ ...hour, onUnavailable: 'run' }, /onUnavailable .* expected 'throw', 'skip' or a function/],
+    [{ ...hour, wait: -1 }, /wait is -1/],
+  ])('the options %j are refused', async (options, message) => {
+    const { locks } = await world.start();
+    await expect(locks.once('k', options as never, ran)).rejects.toThrow(message);
+  });
+
+  test.each(['', undefined, ['a', 'b']])('the key %j is refused', async (key) => {
+    const { locks } = await world.start();
+    await expect(locks.once(key as never, hour, ran)).rejects.toThrow(LockKeyError);
+  });
+
+  test('a key with a missing part is reported', async () => {
+    const { locks } = await world.start();
+    await locks.once('webhook:undefined', hour, ran);
+    expect(world.warnings).toEqual([expect.stringContaining('webhook:undefined')]);
+  });
+
+  test('a backend that declares no limit is trusted with one day', async () => {
+    const backend = memory();
+    const { maxLingerMs: _limit, ...traits } = backend.traits;
+    const locks = new LockService(Object.assign(backend, { traits }));
+    await expect(locks.once('k', { within: '25h' }, ran)).rejects.toThrow(LockConfigurationError);
+    expect(await locks.once('k', { within: '24h' }, ran)).toBe('ran');
+    await locks.stop();
+  });
+});
