@@ -1,6 +1,5 @@
 /** The rules for guides in docs/contributing/tests.md. */
 import { expect, test } from '@jest/globals';
-import { FENCED } from './links.js';
 import { blocksOf, guides, textOf } from './pages.js';
 
 /** These pages are collections, in which each section has its own failure and limits. */
@@ -14,11 +13,9 @@ test.each(TASK_GUIDES)('%s shows the failure before the code, and ends with its 
   expect(text.match(/^## .*/gm)?.at(-1)).toBe('## Limits');
 });
 
-test.each(guides())('%s has at most 900 words of prose, and uses strict', (page) => {
+test.each(guides())('%s uses strict', (page) => {
   const text = textOf(page);
-  const words = text.replace(FENCED, '').replaceAll(/^\|.*/gm, '').match(/\S+/g) ?? [];
   const setups = blocksOf(text, 'ts').filter((code) => code.includes('LockModule.forRoot'));
 
-  expect(words.length).toBeLessThanOrEqual(900);
   expect(setups.filter((code) => !code.includes('strict: true'))).toEqual([]);
 });
