@@ -1,6 +1,6 @@
 import { LockConfigurationError } from '../common/errors.js';
 import { isNamed } from '../nest/discovery/class-name.js';
-import { guardsOf, recordGuard, type GuardRecord } from '../nest/discovery/guard-record.js';
+import { guardsOf, hasTimeLimit, recordGuard, type GuardRecord } from '../nest/discovery/guard-record.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { injectedLocks } from '../locks/runtime-of.js';
 import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
@@ -60,6 +60,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       subjectOf: (prototype) => namesIn(prototype).job,
       locks,
       claimsRuns: true,
+      atMostMs: settings.atMostMs,
       policy: { ...settings.policy, overlap: settings.overlap },
     };
     recordGuard(target, guard);
@@ -86,6 +87,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
         schedule,
         settings: ofInstance,
         body,
+        hasTimeLimit: hasTimeLimit(self, property),
         waitsByDefault: guardsOf(self).some(
           (guard) => guard.kind === 'locked' && guard.property === property && guard.lock?.wait === undefined,
         ),

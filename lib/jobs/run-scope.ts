@@ -42,6 +42,7 @@ export class RunScope {
   lines: readonly LogLine[] = [];
   readonly onGuardedCall: Required<CallListener>['onGuardedCall'];
   readonly onTimeLimit: Required<CallListener>['onTimeLimit'];
+  readonly hasTimeLimit: boolean;
   private lineCount = 0;
 
   constructor(
@@ -54,6 +55,7 @@ export class RunScope {
   ) {
     this.onGuardedCall = listener.onGuardedCall;
     this.onTimeLimit = listener.onTimeLimit;
+    this.hasTimeLimit = listener.hasTimeLimit;
   }
 
   /** Cancels the run for a user, which also prevents its retry. */

@@ -15,6 +15,7 @@ import { injectService, missingServiceError, serviceOf } from '../nest/tokens/se
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { observeAsBoundary } from '../nest/invocation/boundary.js';
 import { invoke } from '../nest/invocation/invoke.js';
+import { timeLimitTest } from '../nest/invocation/time-limit.js';
 
 const DECORATOR = '@LeaderOnly()';
 
@@ -80,6 +81,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
         site,
         group,
         onFollower: onFollower ?? (isHandler ? 'throw' : 'skip'),
+        hasTimeLimit: timeLimitTest(self, property),
         body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
       if (observable) return observe(self, locks, call);

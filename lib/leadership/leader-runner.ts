@@ -19,6 +19,8 @@ export interface LeaderCall {
   readonly group: string;
   readonly onFollower: OnFollower;
   readonly body: () => unknown;
+  /** Whether the call has an `atMost`. */
+  readonly hasTimeLimit?: () => boolean;
   /** Set for scheduled methods. */
   readonly scheduled?: ScheduledCall;
 }
@@ -43,7 +45,9 @@ export class LeaderRunner {
 
   async run(call: LeaderCall): Promise<unknown> {
     const term = this.elections.term(call.group) ?? (await this.grantedTerm(call.group));
-    return term ? term.run(() => this.hangs.watch(call.site, call.body)) : this.handleOnFollower(call);
+    return term
+      ? term.run(() => this.hangs.watch(call.site, call.body, call.hasTimeLimit))
+      : this.handleOnFollower(call);
   }
 
   /** Like {@link run}, for a job: none starts during shutdown, and shutdown waits for running ones. */
@@ -102,7 +106,7 @@ export class LeaderRunner {
     if (!term) return this.handleOnFollower(call);
     return term.run(() =>
       steps.enter({
-        body: () => this.hangs.watch(site, body),
+        body: () => this.hangs.watch(site, body, call.hasTimeLimit),
         signals: [term.signal],
         exclusiveKey: leaderKey(group),
       }),

@@ -91,7 +91,15 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     injectLockService(target, locks);
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
-    recordGuard(target, { kind: 'locked', property, subject, ...(subjectOf && { subjectOf }), locks, lock });
+    recordGuard(target, {
+      kind: 'locked',
+      property,
+      subject,
+      ...(subjectOf && { subjectOf }),
+      locks,
+      lock,
+      atMostMs,
+    });
     recordDeclaration(target, { property, options, key, lock });
 
     const wrapper = wrapMethod(method, (self, args) => {

@@ -23,6 +23,8 @@ export interface ShardedCall {
   /** The guarded method: two runs of it never work on one shard. */
   readonly guard: object;
   readonly body: (shards: readonly Shard[]) => unknown;
+  /** Whether the call has an `atMost`. */
+  readonly hasTimeLimit?: () => boolean;
   /** Set if the method is scheduled. */
   readonly scheduled: ScheduledCall | undefined;
 }
@@ -126,7 +128,8 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   /** The admission policy of a sharded method. */
   private async admit(call: ShardedCall, steps: AdmissionSteps): Promise<unknown> {
     const { site, sharding, guard } = call;
-    const body = (shards: readonly Shard[]): unknown => this.hangs.watch(site, () => call.body(shards));
+    const body = (shards: readonly Shard[]): unknown =>
+      this.hangs.watch(site, () => call.body(shards), call.hasTimeLimit);
     const decline = (why: string): undefined => {
       steps.decline(membersKey(sharding.group), why);
       return this.skip(call, why);

@@ -9,6 +9,7 @@ import { wrapMethod } from '../nest/invocation/method-wrapper.js';
 import { missingServiceError, injectService, serviceOf } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
+import { timeLimitTest } from '../nest/invocation/time-limit.js';
 import { shardServiceToken } from './shard.tokens.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
@@ -64,7 +65,8 @@ export function Sharded(
       const scheduled = schedule && { site, self, guard: wrapper, schedule };
       const body = async (shards: readonly Shard[]): Promise<unknown> =>
         invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, [shards]);
-      return service.run({ site, sharding, guard: wrapper, body, scheduled });
+      const hasTimeLimit = timeLimitTest(self, property);
+      return service.run({ site, sharding, guard: wrapper, body, scheduled, hasTimeLimit });
     });
     Object.assign(descriptor, { value: wrapper });
   };

@@ -198,6 +198,43 @@ describe('a run past its atMost', () => {
   });
 });
 
+describe('a run that outlasts its period but not its atMost', () => {
+  const atMost = '20m';
+  const under =
+    (...guards: (() => MethodDecorator)[]): Starter =>
+    (work, _options, cron = EVERY_10_S) =>
+      startWith([Cron(cron), ...guards.map((guard) => guard())], work);
+  const locked = (): MethodDecorator => Locked('key', { atMost, ttl: '5m' });
+
+  it.each<[string, Starter, Options]>([
+    ...SOME_WITH_OPTIONS.flatMap((kind) =>
+      (['skip', 'queue'] as const).map((overlap): [string, Starter, Options] => [
+        `${kind} with overlap: '${overlap}'`,
+        KINDS[kind],
+        { atMost, overlap },
+      ]),
+    ),
+    ['@Locked', KINDS['@Locked'], { atMost }],
+    ['@JobHandler and @Locked', stored(Locked('key', { atMost, wait: 0, onBusy: 'skip' })), {}],
+  ])('raises no alert and no warning under %s', async (_kind, start, options) => {
+    const work = atFirstTick((_run, instance) => sleep(instance, 51_000));
+    await start(work, options, '*/2 * * * * *');
+    await start(work, options, '*/2 * * * * *');
+    await fixture.until('03:01:31');
+    expect([fixture.reported, fixture.logged, fixture.runsOf(JOB).at(-1)]).toEqual([[], [], '03:01:30']);
+  });
+
+  it.each<[string, Starter]>([
+    ['@LeaderOnly and @OncePerTick', under(LeaderOnly, () => OncePerTick({ atMost, overlap: 'skip' }))],
+    ['@Sharded and @Locked', under(() => Sharded({ group: 'g', shards: 1 }) as MethodDecorator, locked)],
+    ['@JobHandler and @LeaderOnly', stored(LeaderOnly())],
+  ])('is not said to hang after ten minutes under %s', async (_kind, start) => {
+    await start((_run, instance) => sleep(instance, 610_000), { atMost }, '0 3 * * *');
+    await fixture.until('03:10:11');
+    expect([fixture.reported, fixture.logged, fixture.runsOf(JOB)]).toEqual([[], [], ['03:00:00']]);
+  });
+});
+
 describe('ticks that are held up by one run', () => {
   const withOverlap = SOME_WITH_OPTIONS.flatMap((kind) =>
     (['skip', 'queue'] as const).map((overlap): [string, (work: Work) => Promise<Instance>] => [

@@ -8,4 +8,6 @@ export interface TickCall extends ScheduledCall {
   readonly body: (lease: Lease) => unknown;
   /** Whether the method also has `@Locked` without an explicit `wait`, so that its runs queue up. */
   readonly waitsByDefault: boolean;
+  /** Whether any guard of the method has an `atMost`. Default: whether `settings` has one. */
+  readonly hasTimeLimit?: boolean;
 }

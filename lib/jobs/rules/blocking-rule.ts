@@ -2,8 +2,8 @@
  * Decides when ticks that do not start are worth an alert. Leaving out a tick or two is what `overlap` and a busy lock
  * are for; a job that keeps doing so has stopped working.
  *
- * The instance with the blocking run raises the alert, once per run. If the job has no such run, because other code holds
- * its lock, the instance that records a certain skipped tick does.
+ * The instance with the blocking run raises the alert, once per run, unless the run has an `atMost`. If the job has no
+ * such run, because other code holds its lock, the instance that records a certain skipped tick does.
  */
 import { intervalOf, type JobPlan } from '../definitions/job-plan.js';
 import type { StoredRun } from '../records/state/job-state.js';

@@ -50,6 +50,7 @@ class Execution {
     this.blocksTicks = job.skipsWhileBusy;
     this.delegation = new Delegation(clock, job.sites);
     this.scope = new RunScope(job.name, started.order, journal.isRecorded, started.dueShards, {
+      hasTimeLimit: job.policy.atMostMs !== undefined,
       onGuardedCall: (self, wrapper) => this.delegation.noteCall(self, wrapper),
       onTimeLimit: (site, signal) => {
         if (job.sites.has(site)) this.watchdog.followLimit(signal);

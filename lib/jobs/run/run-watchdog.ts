@@ -29,6 +29,8 @@ export interface WatchedRun {
 /**
  * Signals a run at its `atMost`, and reports it while it is still going, because it may never return. The run keeps its
  * locks, its slot and its open record, so `overlap` goes on excluding it.
+ *
+ * A run within its `atMost` is healthy, however many ticks it holds up. Only a run without one is checked for that.
  */
 export class RunWatchdog {
   /** Whether it has been reported as timed out, so that its end needs no report. */
@@ -39,7 +41,7 @@ export class RunWatchdog {
   private isExpired = false;
   private isStopped = false;
   private limitTimer: Timer | undefined;
-  private checkTimer: Timer;
+  private checkTimer: Timer | undefined;
   private readonly listeners = new Map<() => void, AbortSignal>();
 
   constructor(
@@ -48,9 +50,9 @@ export class RunWatchdog {
   ) {
     const { atMostMs } = run;
     this.beganMs = clock.now();
-    this.needsWarning = atMostMs === undefined && !run.isWatchedByGuard;
+    this.needsWarning = !run.isWatchedByGuard;
     if (atMostMs !== undefined) this.limitTimer = clock.setTimer(() => this.onAtMost(), atMostMs, true);
-    this.checkTimer = clock.setTimer(() => this.check(), MIN_BLOCKED_MS, true);
+    else this.checkTimer = clock.setTimer(() => this.check(), MIN_BLOCKED_MS, true);
   }
 
   /** Also true before the timer has fired, as after a blocked event loop. */
@@ -64,7 +66,7 @@ export class RunWatchdog {
     const listener = (): void => {
       if (isTimeLimit(signal.reason)) this.expire(signal.reason);
     };
-    this.needsWarning = false;
+    this.checkTimer?.clear();
     this.listeners.set(listener, signal);
     if (signal.aborted) listener();
     else onceAborted(signal, listener);
@@ -73,7 +75,7 @@ export class RunWatchdog {
   stop(): void {
     this.isStopped = true;
     this.limitTimer?.clear();
-    this.checkTimer.clear();
+    this.checkTimer?.clear();
     this.listeners.forEach(forgetAbort);
   }
 
@@ -93,7 +95,6 @@ export class RunWatchdog {
     if (this.isExpired) return;
     this.isExpired = true;
     this.limitTimer?.clear();
-    this.checkTimer.clear();
     const graceMs = this.run.hasRetry() ? STOP_GRACE_MS : 0;
     this.limitTimer = this.clock.setTimer(() => this.reportOverrun(), graceMs, true);
     this.run.abort(reason);
@@ -115,7 +116,7 @@ export class RunWatchdog {
       return this.run.alert({
         outcome: 'skipped',
         reason: 'blocked',
-        error: `Later ticks keep being skipped or delayed, because the run ${this.run.id} has been in progress for ${seconds} s. If it hangs, cancel it or restart its instance.`,
+        error: `Later ticks keep being skipped or delayed, because the run ${this.run.id} has been in progress for ${seconds} s. If it hangs, cancel it or restart its instance; set atMost to state how long it may take.`,
       });
     if (this.needsWarning && this.elapsedMs >= LONG_WORK_MS) {
       this.needsWarning = false;

@@ -12,8 +12,9 @@ import type { TickClaimer } from './tick-claimer.js';
 const PLACEMENT_DELAY_MS = 50;
 const MAX_PLACEMENT_RANK = 10;
 /** The warning threshold and the limit for one job's waiting runs in this process. */
-const WARN_WAITING = 3;
-const MAX_WAITING = 10;
+const BACKLOG = { warnAt: 3, limit: 10 };
+/** An `atMost` states that runs may take that long, so their backlog is no problem until ticks are skipped. */
+const TIME_LIMITED_BACKLOG = { warnAt: 100, limit: 100 };
 
 /** The admission policy of `@OncePerTick` and `register`: any instance may claim a tick of the schedule in force. */
 export class TickAdmission {
@@ -35,7 +36,8 @@ export class TickAdmission {
     source: FiredTick['source'] | undefined,
   ): Promise<string | undefined> {
     const { clock, shutdown } = this.context;
-    if (this.isBacklogFull(call)) return `${MAX_WAITING} of its runs are already waiting in this process`;
+    if (this.isBacklogFull(call))
+      return `${backlogOf(call).limit} of its runs are already waiting in this process`;
     const job = this.registry.get(call.settings.job);
     if (!job) return undefined;
     await this.recording.opening;
@@ -46,21 +48,24 @@ export class TickAdmission {
   }
 
   /** Bounds the backlog, which never clears if runs always take longer than the interval. */
-  private isBacklogFull({ settings: { job, overlap }, site, waitsByDefault }: TickCall): boolean {
+  private isBacklogFull(call: TickCall): boolean {
+    const { site, waitsByDefault } = call;
+    const { job, overlap } = call.settings;
     if (!waitsByDefault && overlap !== 'queue') return false;
+    const { warnAt, limit } = backlogOf(call);
     const waiting = this.claimer.waitingRuns(job);
     if (waiting === 0) this.backlogged.delete(job);
-    if (waiting >= WARN_WAITING && !this.backlogged.has(job)) {
+    if (waiting >= warnAt && !this.backlogged.has(job)) {
       this.backlogged.add(job);
       const remedy =
         overlap === 'queue'
           ? "Set overlap: 'skip' to skip every tick during a run."
           : "Set { wait: 0, onBusy: 'skip' } on @Locked to skip every tick during a run, or wait: Infinity to skip none.";
       this.context.log.warn(
-        `${waiting} runs of ${site} are waiting for their lock, because a run takes longer than the interval between ticks. While ${MAX_WAITING} are waiting, this process skips further ticks. ${remedy}`,
+        `${waiting} runs of ${site} are waiting for their lock, because a run takes longer than the interval between ticks. While ${limit} are waiting, this process skips further ticks. ${remedy}`,
       );
     }
-    return waiting >= MAX_WAITING;
+    return waiting >= limit;
   }
 
   /** Instances with a lower rank claim earlier. */
@@ -74,4 +79,8 @@ export class TickAdmission {
     const at = latestFirst.indexOf(recorder.replica);
     return at < 0 ? 0 : latestFirst.length - at;
   }
+}
+
+function backlogOf({ settings, hasTimeLimit = settings.atMostMs !== undefined }: TickCall): typeof BACKLOG {
+  return hasTimeLimit ? TIME_LIMITED_BACKLOG : BACKLOG;
 }

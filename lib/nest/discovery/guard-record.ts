@@ -40,6 +40,8 @@ export interface GuardRecord {
    * True if no other instance executes a run that passes this guard, so an inner lock must wait instead of skipping.
    */
   readonly claimsRuns?: true;
+  /** The time limit of a call, if the decorator has an `atMost`. */
+  readonly atMostMs?: number | undefined;
   /** @throws LockConfigurationError if the backend cannot serve this guard */
   readonly assertSupported?: (traits: BackendTraits) => void;
   /**
@@ -70,4 +72,9 @@ export function guardedSitesOf(prototype: object, locks: string | undefined): st
 /** Whether the method has a guard with `claimsRuns` in the instance's class. */
 export function hasClaimedRuns(instance: object, method: string | symbol): boolean {
   return guardsOf(instance).some(({ claimsRuns, property }) => claimsRuns && property === method);
+}
+
+/** Whether one of the method's guards has an `atMost`. */
+export function hasTimeLimit(instance: object, method: string | symbol): boolean {
+  return guardsOf(instance).some(({ atMostMs, property }) => atMostMs !== undefined && property === method);
 }

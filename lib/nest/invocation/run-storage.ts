@@ -6,6 +6,8 @@ export interface CallListener {
   readonly onGuardedCall?: (self: object, wrapper: { readonly name: string }) => void;
   /** @param signal of a lock that the method at `site` holds with an `atMost` */
   readonly onTimeLimit?: (site: string, signal: AbortSignal) => void;
+  /** Whether the run's job has an `atMost`. */
+  readonly hasTimeLimit?: boolean;
 }
 
 const SHARED = Symbol.for('nestjs-interlock.runs');

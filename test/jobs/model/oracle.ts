@@ -164,6 +164,7 @@ class Oracle {
       [...this.duties].filter(isDue).length > 3;
     if (isOwed && count === 0 && spec.options.atMost === undefined && !this.seen.wasCutOff(run))
       yield 'blocked its ticks without an alert';
+    if (count > 0 && spec.options.atMost !== undefined) yield 'was reported as blocking despite its atMost';
     if (count > 1) yield 'was reported as blocking twice';
   }
 
