@@ -7,7 +7,8 @@ import { Memo } from './memo.js';
 const PLAIN = /^[A-Za-z0-9_.:/@-]{1,200}$/;
 /** The hashed form of a long or unusual key. */
 const SHORTENED = /^[A-Za-z0-9_.:/@-]{1,40}~[0-9a-f]{64}$/;
-const FLIGHT = /^~flight:[A-Za-z0-9_.:/@~-]{1,200}$/;
+const NAMESPACED = /^~(once|flight):(.+)$/s;
+const ONCE = '~once:';
 const PREFIX = /^[A-Za-z0-9_./@-]{1,64}$/;
 const READABLE_LENGTH = 40;
 
@@ -54,15 +55,39 @@ export function namespacedKey(prefix: string, namespace: KeyNamespace, key: unkn
   return canonicalKey(namespace === 'once' ? `${prefix}~once` : `${prefix}:~flight`, key);
 }
 
+/** Returns a canonical key as `list` shows it: without the prefix, and with `~once:` or `~flight:` for those features. */
+export function listedKey(prefix: string, canonical: string): string {
+  return canonical.slice(canonical[prefix.length] === ':' ? prefix.length + 1 : prefix.length);
+}
+
+/** The inverse of {@link listedKey}. */
+export function serverKey(prefix: string, listed: string): string {
+  return isOnceKey(listed) ? prefix + listed : `${prefix}:${listed}`;
+}
+
+export function isOnceKey(listed: string): boolean {
+  return listed.startsWith(ONCE);
+}
+
+/** Returns the caller's key with the namespace of its listed key, which is a name that admin operations accept. */
+export function listedName(listed: string, name: string): string {
+  return listed.startsWith('~') ? listed.slice(0, listed.indexOf(':') + 1) + name : name;
+}
+
 /**
- * Returns the canonical keys that an admin operation may refer to, likeliest first: a shortened key or that of a
- * single flight, as `list` returns them, also stands for itself. Acquisition must not use this, or a crafted key could collide with another.
+ * Returns the canonical keys that an admin operation may refer to, likeliest first: the results of {@link listedKey} and
+ * {@link listedName} also stand for their locks. Acquisition must not use this, or a crafted key could collide with another.
  *
  * @throws LockKeyError if the key is not a non-empty string
  */
 export function candidateKeys(prefix: string, key: string): readonly string[] {
   const canonical = canonicalKey(prefix, key);
-  return SHORTENED.test(key) || FLIGHT.test(key) ? [`${prefix}:${key}`, canonical] : [canonical];
+  const [, namespace, name = key] = NAMESPACED.exec(key) ?? [];
+  return [
+    ...(SHORTENED.test(name) ? [serverKey(prefix, key)] : []),
+    ...(namespace ? [namespacedKey(prefix, namespace as KeyNamespace, name)] : []),
+    canonical,
+  ];
 }
 
 /** One or more keys. Multiple keys are acquired all or nothing. */

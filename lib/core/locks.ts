@@ -11,6 +11,7 @@ import { asError, LockConfigurationError, quote } from '../common/errors.js';
 import { LockEvents, type EventLog, type LockEvent, type LockMessage } from './telemetry/events.js';
 import { HealthChecker, type HealthOptions, type LockHealth } from './health/health-checker.js';
 import { CallSiteSampler } from './holders/call-site-sampler.js';
+import type { HolderMonitor } from './holders/holder-monitor.js';
 import { acquireChain, LockCall } from './holders/lock-call.js';
 import type { ForceReleaseOptions, LockContention, LockInfo } from './holders/lock-info.js';
 import type { EntryPoint } from './holders/lock-source.js';
@@ -145,10 +146,15 @@ export class Locks {
 
   /**
    * The age of the oldest hold, in any process, that callers in this one wait for or have timed out on within the last
-   * minute; 0 if there is none. Sends no request.
+   * minute; 0 if there is none. A hold within its `atMost` does not count. Sends no request.
    */
   get oldestContendedHoldMs(): number {
-    return this.acquirer.monitor.oldestContendedHoldMs;
+    return Math.max(0, ...this.monitor.oldestContendedHoldsMs.values());
+  }
+
+  /** @internal */
+  get monitor(): HolderMonitor {
+    return this.acquirer.monitor;
   }
 
   /** Held locks and waiters by mode and pattern. Omits entries with neither. */
@@ -461,9 +467,16 @@ export class Locks {
     if (typeof keys !== 'string' || mayBeFlawed(keys))
       this.input.checkLockKeys(keys, terms.pattern, () => siteOf(withCallSite(terms, this)));
     if (!this.acquirer.isIdle) acquireChain.noteOverlap();
-    const site = terms.site ?? (terms.namespace === 'flight' ? 'singleFlight()' : undefined);
+    const { site } = terms;
     const needsCall = site !== undefined && !terms.call && !terms.lasting;
     return this.pipeline.obtain(keys, needsCall ? { ...terms, call: new LockCall(site) } : terms);
+  }
+
+  /** @internal Records the caller of a running entry point whose acquisition starts later. */
+  protected recordCall(keys: unknown, entryPoint: EntryPoint): LockCall {
+    const call = new LockCall();
+    this.callSites.record(call.source, keys, entryPoint);
+    return call;
   }
 
   /** The terms of a call of the public API. Decorators have their options checked at startup instead. */

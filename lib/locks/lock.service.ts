@@ -13,6 +13,7 @@ import type { Lease } from '../core/lease/lease.js';
 import type { OnceStatus } from '../core/server/once-markers.js';
 import { refuseGenerator } from '../nest/invocation/guarded-method.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
+import type { EntryPoint } from '../core/holders/lock-source.js';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/input/settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';
@@ -84,7 +85,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       guard: (lease, terms, body) => this.guard(lease, terms, body),
     };
     this[RUNTIME] = this.createRuntime(steps);
-    this.flights = new SingleFlights(this[RUNTIME].context, steps);
+    this.flights = new SingleFlights(this[RUNTIME].context, steps, this.monitor);
     this[RUNNER] = runnerForOldReleases(this, this[RUNTIME]);
   }
 
@@ -123,7 +124,8 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     inputWarningsOf(runtime.context).checkDurations(site, options);
     const body = async (lease: Lease): Promise<unknown> =>
       refuseGenerator(site, await work(lease), 'a callback');
-    const call = { ...policy.describe([], []), site, keys: () => key, body };
+    const origin = this.recordCall(key, ENTRY_POINTS.once);
+    const call = { ...policy.describe([], []), site, origin, keys: () => key, body };
     return (await runWithDeferredRelease(runtime, call, undefined)) as T;
   }
 
@@ -168,7 +170,12 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     },
     load: Load<T>,
   ): Promise<T | FallbackResult<Unavailable, UnavailableResult>> {
-    return this.flights.run(key, options, load) as Promise<T>;
+    return this.flights.run(
+      key,
+      options,
+      load,
+      this.recordCall(key, ENTRY_POINTS.singleFlight),
+    ) as Promise<T>;
   }
 
   /** @throws LockUnavailableError if the lock server is not usable, which fails application startup */
@@ -276,6 +283,9 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     };
   }
 }
+
+/** The methods whose callers are recorded as holders, besides those of `Locks`. */
+const ENTRY_POINTS: Readonly<Record<'once' | 'singleFlight', EntryPoint>> = LockService.prototype;
 
 /** Describes evidence that other processes use the same locks, if there is any. */
 function multiProcessEvidence(): string | undefined {

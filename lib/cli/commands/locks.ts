@@ -1,6 +1,12 @@
 /** The commands that show and release locks. */
 import { quote } from '../../common/errors.js';
-import { countText, describeDeadlock, describeHolder, durationText } from '../../core/holders/holder-text.js';
+import {
+  countText,
+  describeDeadlock,
+  describeHolder,
+  durationText,
+  printedKey,
+} from '../../core/holders/holder-text.js';
 import type {
   Deadlock,
   HolderInfo,
@@ -80,7 +86,8 @@ function listText(locks: readonly LockInfo[]): string {
 
 /** Shows the longest holder. */
 function rowOf(lock: LockInfo): string[] {
-  const { key, name = key, waiting, waitingCallers } = lock;
+  const { waiting, waitingCallers } = lock;
+  const name = printedKey(lock);
   const [first, ...more] = lock.holders.toSorted(
     (a, b) => (b.details?.heldMs ?? 0) - (a.details?.heldMs ?? 0),
   );
@@ -121,7 +128,7 @@ function expiryText({ expiresInMs, details }: HolderInfo): string {
 
 function stuckText({ lock, holder, heldMs, timeouts }: StuckLock): string {
   const duration = holder.details ? '' : ` for at least ${durationText(heldMs)}`;
-  return `Stuck: ${quote(lock.name ?? lock.key)} (fence ${holder.fence}) is held by ${describeHolder(holder.owner, holder.details)}${duration}; ${countText(timeouts, 'timeout')}, ${waitingText(lock)}.`;
+  return `Stuck: "${printedKey(lock)}" (fence ${holder.fence}) is held by ${describeHolder(holder.owner, holder.details)}${duration}; ${countText(timeouts, 'timeout')}, ${waitingText(lock)}.`;
 }
 
 function contendedText({ keys }: LockContention): string {

@@ -1,5 +1,5 @@
 /** Searches locks by the keys that callers write, although a long or unusual key is stored as a hash. */
-import { canonicalKey } from '../../common/key.js';
+import { candidateKeys, canonicalKey, listedKey } from '../../common/key.js';
 import { keyPattern, type KeyPattern } from './key-pattern.js';
 
 /** As in `canonicalKey`: a hashed key starts with this many characters, with `_` for each unusual one. */
@@ -10,7 +10,9 @@ const PLAIN_START = /^[\w.:/@-]{0,40}/;
 /** The stored keys that a search names exactly. A pasted key often comes with a space. */
 export function exactKeysOf(search: string): readonly string[] {
   const names = new Set([search, search.trim()].filter((name) => name !== ''));
-  return [...names].map((name) => canonicalKey('', name).slice(1));
+  return [...names]
+    .flatMap((name) => (name.startsWith('~') ? candidateKeys('', name) : canonicalKey('', name)))
+    .map((key) => listedKey('', key));
 }
 
 /**
@@ -28,7 +30,8 @@ export function lockSearch(search: string, names: ReadonlyMap<string, string> = 
     prefix: text === search && text.includes('*') ? (PLAIN_START.exec(text)?.[0] ?? '') : '',
     matches: (key) => {
       if (exact.has(key)) return true;
-      const hashAt = key.indexOf('~');
+      // a leading `~` marks a single flight or a once-per-key call
+      const hashAt = key.indexOf('~', 1);
       if (hashAt < 0) return written.matches(key);
       // a search for "42" must not match the digits of a hash
       if (text.includes('~') && written.matches(key)) return true;

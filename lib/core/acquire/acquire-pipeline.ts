@@ -4,6 +4,7 @@ import { LockConfigurationError, LockError } from '../../common/errors.js';
 import { KeyResolver, type Keys, type KeyList } from '../../common/key.js';
 import { CombinedSignal, unlessAborted } from '../../common/abort.js';
 import { limitedLeases } from '../context/context.js';
+import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease } from '../lease/lease.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
@@ -39,6 +40,7 @@ export class AcquirePipeline {
     assertModeSupported(this.backend, options);
     assertHandoffSupported(this.backend, options.localHandoffMs);
     const enclosing = limitedLeases();
+    if (options.call) options.call.source.timeLimit ??= enclosingTimeLimit(enclosing);
     const abandoned = options.lasting ? undefined : findRequestScope()?.signal;
     if (enclosing.length === 0 && !abandoned) return this.obtainTraced(wanted, options);
     return this.obtainWithin(enclosing, abandoned, wanted, options);

@@ -1,6 +1,6 @@
 /** Acquires one or more keys, all or nothing. */
 import type { LockBackend } from '../../spi/lock-backend.js';
-import type { KeyList, NamedKey } from '../../common/key.js';
+import { listedKey, type KeyList, type NamedKey } from '../../common/key.js';
 import { censusOf, type Census } from '../telemetry/census.js';
 import type { LockEvents } from '../telemetry/events.js';
 import { FenceMonitor } from '../health/fence-monitor.js';
@@ -54,7 +54,7 @@ export class Acquirer {
   ) {
     const { clock, callTimeoutMs, identity, prefix } = settings;
     this.waitQueues = new LocalWaitQueues((key, waiting) =>
-      events.alert({ type: 'crowded', key: key.slice(prefix.length + 1), waiting }),
+      events.alert({ type: 'crowded', key: listedKey(prefix, key), waiting }),
     );
     this.owners = new OwnerIds(identity);
     this.calls = new CallRunner(clock, callTimeoutMs);
@@ -99,8 +99,9 @@ export class Acquirer {
         return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
       },
       abandon: (name, claim) => cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
-      onWaiting: ({ name: key, mode, pattern, options }) => {
-        this.monitor.onWaiting(options);
+      onWaiting: (request) => {
+        const { name: key, mode, pattern, options } = request;
+        this.monitor.onWaiting(request);
         options.onQueued?.();
         if (events.observed) events.emit({ type: 'waiting', key, mode, pattern });
       },

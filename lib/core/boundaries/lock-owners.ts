@@ -20,6 +20,13 @@ export class LockOwners {
     return owners;
   }
 
+  /** The kind of boundary that keeps a lock whose calls have all returned. */
+  static retainerOf(hold: HeldLock): 'transaction' | 'request' | undefined {
+    const owners = [...(all.get(hold)?.owners.keys() ?? [])];
+    if (owners.length === 0 || !owners.every((owner) => 'retain' in owner)) return undefined;
+    return owners.every((owner) => 'encloses' in owner) ? 'request' : 'transaction';
+  }
+
   /**
    * Whether an owner keeps a call out. Owners outside the call around it were checked when that call entered.
    *

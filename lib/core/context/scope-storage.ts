@@ -1,9 +1,10 @@
-/** The process-wide AsyncLocalStorage instances of lock scopes, request scopes and transactions. */
+/** The process-wide AsyncLocalStorage instances of lock scopes, request scopes, transactions and job runs. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 const SHARED = Symbol.for('nestjs-interlock.context');
 const REQUESTS = Symbol.for('nestjs-interlock.request-scope');
 const CALLERS = Symbol.for('nestjs-interlock.caller-context');
+const RUNS = Symbol.for('nestjs-interlock.runs');
 
 /** The members of a `CallerContext` and a `RequestScope` that `detached` reads. */
 interface Caller {
@@ -21,6 +22,7 @@ const shared = globalThis as {
   [SHARED]?: AsyncLocalStorage<unknown>;
   [REQUESTS]?: AsyncLocalStorage<unknown>;
   [CALLERS]?: AsyncLocalStorage<Caller | undefined>;
+  [RUNS]?: AsyncLocalStorage<object | undefined>;
 };
 /** The request scope around a caller, shared by all loaded copies of this package. */
 export const requestStorage = (shared[REQUESTS] ??= new AsyncLocalStorage<unknown>());
@@ -28,6 +30,8 @@ export const requestStorage = (shared[REQUESTS] ??= new AsyncLocalStorage<unknow
 export const scopeStorage = (shared[SHARED] ??= new AsyncLocalStorage<unknown>());
 /** The transactions and the event around a caller, shared in the same way. */
 export const callerStorage = (shared[CALLERS] ??= new AsyncLocalStorage());
+/** The job run around a caller, shared in the same way. */
+export const jobRunStorage = (shared[RUNS] ??= new AsyncLocalStorage());
 
 /**
  * Runs `fn` outside the caller's locks and request scope, so that it waits for a key like any other caller. Use it for

@@ -12,12 +12,17 @@ export const WAITS_VALID_MS = 10_000;
 /** The server's state of some keys. */
 export type Snapshots = ReadonlyMap<string, LockSnapshot>;
 
-export function detailsOf({ site, heldMs, traceId, renews, waitsFor }: ReportedHold): HolderDetails {
+/** A lease is renewed with two thirds of its TTL left, so the holder of one below this share has stopped renewing. */
+const MIN_RENEWED_SHARE = 0.5;
+
+/** @param expiresInMs the rest of the lease on the server, if it is known */
+export function detailsOf(hold: ReportedHold, expiresInMs = Infinity): HolderDetails {
+  const { site, heldMs, traceId, renews, ttlMs = 0, waitsFor } = hold;
   return {
     ...(site !== undefined && { site }),
     heldMs,
     ...(traceId !== undefined && { traceId }),
-    renews,
+    renews: renews && expiresInMs >= ttlMs * MIN_RENEWED_SHARE,
     waitsFor: waitsFor.map(({ key, name = key }) => name),
   };
 }
@@ -31,20 +36,30 @@ export class ClusterView {
   readonly names = new Map<string, string>();
   /** By key and owner, with the timeouts of all instances. */
   readonly stuck = new Map<string, ReportedBlocker>();
+  /** False if a long hold may be missing, although its instance writes reports. */
+  readonly isComplete: boolean;
   private readonly holds = new Map<string, ReportedHold>();
   private readonly callers = new Map<string, number>();
   private reportedGraph: WaitForGraph | undefined;
 
+  /** @param isStale whether the last read of the reports has failed */
   constructor(
     reports: readonly Received<ActivityReport>[],
     readonly atMs: number,
+    isStale: boolean,
   ) {
+    this.isComplete = !isStale && !reports.some(({ body }) => body.isTruncated);
     for (const { body, atMs: writtenAtMs } of reports) this.add(body, Math.round(atMs - writtenAtMs));
   }
 
   /** The keys that callers wait for or are stuck behind. */
   get contendedKeys(): Set<string> {
     return new Set([...this.callers.keys(), ...[...this.stuck.values()].map(({ key }) => key)]);
+  }
+
+  /** The keys of the reported holds, some of which may have ended. */
+  get heldKeys(): string[] {
+    return [...this.holds.values()].map(({ key }) => key);
   }
 
   holdOf(owner: string): ReportedHold | undefined {
@@ -73,7 +88,7 @@ export class ClusterView {
       ...snapshot,
       holders: snapshot.holders.map((holder) => {
         const hold = holder.state ? undefined : this.holds.get(holder.owner);
-        return serializable({ ...holder, ...(hold && { details: detailsOf(hold) }) });
+        return serializable({ ...holder, ...(hold && { details: detailsOf(hold, holder.expiresInMs) }) });
       }),
       ...(name !== undefined && { name }),
       // The server also counts instances that have not reported.
@@ -91,6 +106,7 @@ export class ClusterView {
       this.holds.set(hold.owner, {
         ...hold,
         heldMs: hold.heldMs + ageMs,
+        ...(hold.limitInMs !== undefined && { limitInMs: hold.limitInMs - ageMs }),
         waitsFor: isLive ? hold.waitsFor : [],
       });
     }

@@ -1,32 +1,34 @@
 /** Watches this process's holders and waiters in the background. See docs/contributing/architecture.md. */
 import type { Clock } from '../../common/clock.js';
+import { listedKey, namespacedKey } from '../../common/key.js';
 import { PollLoop } from '../../common/poll-loop.js';
 import { RootClock } from '../../common/root-clock.js';
 import { settledWithin } from '../../common/timeouts.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
+import type { Busy, LockBackend } from '../../spi/lock-backend.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
-import type { AcquireFailure } from '../acquire/acquire-failure.js';
+import { eventOf, type AcquireFailure } from '../acquire/acquire-failure.js';
 import type { AcquireResult } from '../acquire/acquire-result.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { ResolvedSettings } from '../input/settings.js';
-import { Blockers, type Blocker } from './blockers.js';
+import type { Blocker } from './blocker.js';
+import { Blockers } from './blockers.js';
 import { ClusterView, deadlockOf, detailsOf, type Snapshots } from './cluster-view.js';
 import { contendedKeysOf, ContentionHistory } from './contention-history.js';
 import { EvictionNotices } from './eviction-notices.js';
 import { inspectKeys } from './inspect-keys.js';
-import { listedKey, LocalActivity, LONG_HOLD_MS, LONG_WAIT_MS } from './local-activity.js';
+import { awaitedKey, LocalActivity, LONG_HOLD_MS, LONG_WAIT_MS, type AwaitedKey } from './local-activity.js';
 import type { ContendedKey } from './lock-info.js';
 import { ReportCache, ReportExchange } from './report-exchange.js';
-import { parseActivity, parseContention, type ActivityReport } from './report-formats.js';
+import { parseActivity, parseContention, parseWanted, type ActivityReport } from './report-formats.js';
 import { ReportPublisher } from './report-publisher.js';
 import { StuckLockLog } from './stuck-lock-log.js';
 
 const MIN_POLL_MS = 100;
 const POLL_MS = 1_000;
-/** The interval between reads once no blocker is new. */
+/** The interval between reads once no blocker is new, and between looks at long holds, whose details may change. */
 const SLOW_READ_MS = 5_000;
 /** How long a read serves inspections. */
 export const VIEW_MAX_AGE_MS = 500;
@@ -50,13 +52,18 @@ export class HolderMonitor {
   private readonly clock: Clock;
   private readonly others: ReportCache<ActivityReport>;
   private readonly otherHistories: ReportCache<ReturnType<typeof parseContention>>;
+  private readonly wanted: ReportCache<ReturnType<typeof parseWanted>>;
   private readonly publisher: ReportPublisher;
   private readonly history = new ContentionHistory();
   private readonly blockers = new Blockers();
+  /** The queued acquisitions of single flights, by canonical key. */
+  private readonly flights = new Map<string, AcquireRequest>();
   private readonly log: StuckLockLog;
   private readonly loop: PollLoop;
   /** Whether the next poll is early enough for any new hold. */
   private expectsHolds = false;
+  /** Whether the last poll found more long holds than fit into a report. */
+  private wasTruncated = false;
   private lastActivity: LocalActivity | undefined;
   /** That of the last poll, which still has the waiters that have timed out since. */
   private lastView: ClusterView | undefined;
@@ -64,7 +71,7 @@ export class HolderMonitor {
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
-    events: LockEvents,
+    private readonly events: LockEvents,
     private readonly locks: MonitoredLocks,
   ) {
     const warn = (message: string): void => events.log?.warn?.(message);
@@ -72,44 +79,71 @@ export class HolderMonitor {
     const exchange = new ReportExchange(backend, this.clock, settings.prefix, () => locks.isRunning(), warn);
     this.others = new ReportCache(exchange, 'holders', parseActivity);
     this.otherHistories = new ReportCache(exchange, 'contention', parseContention);
+    this.wanted = new ReportCache(exchange, 'wanted', parseWanted);
     this.publisher = new ReportPublisher(exchange);
     this.evictions = new EvictionNotices(exchange, warn);
     this.log = new StuckLockLog(warn);
     this.loop = new PollLoop({ clock: this.clock, poll: () => this.poll() });
   }
 
-  get oldestContendedHoldMs(): number {
-    return this.blockers.oldestHoldMs(this.clock.now());
+  /** By the pattern of the blocked callers. */
+  get oldestContendedHoldsMs(): ReadonlyMap<string | undefined, number> {
+    return this.blockers.oldestHoldsMs(this.clock.now());
   }
 
   /** On the path of every acquisition. */
   onHold(hold: HeldLock, { call }: ResolvedLockOptions): void {
     if (!call) return;
     call.add(hold);
-    if (this.blockers.size > 0)
-      this.blockers.onGrant(listedKey(this.settings.prefix, hold.grant.claim.key) ?? '');
+    // A reader also enters beside one that hangs.
+    if (this.blockers.size > 0 && hold.mode !== 'shared')
+      this.blockers.onGrant(listedKey(this.settings.prefix, hold.grant.claim.key));
     if (this.expectsHolds) return;
     this.expectsHolds = true;
     this.loop.wakeWithin(LONG_HOLD_MS);
   }
 
-  onWaiting(options: ResolvedLockOptions): void {
+  onWaiting(request: AcquireRequest): void {
+    const { options, waitQueue } = request;
+    if (options.namespace === 'flight') this.flights.set(waitQueue.key, request);
     if (options.call) this.loop.wakeWithin(lookupDelayMs(options.waitMs));
   }
 
   /** Counts a wait that has ended. */
-  onSettled({ hadToWait, options, waitQueue, name, startMs }: AcquireRequest, verdict: AcquireResult): void {
+  onSettled(request: AcquireRequest, verdict: AcquireResult): void {
+    const { hadToWait, options, waitQueue, startMs } = request;
     const isTimeout =
       verdict.kind === 'busy' && !verdict.unsent && !(options.expectsBusy && options.waitMs === 0);
     if (!(hadToWait || isTimeout) || !options.call) return;
-    const key = listedKey(this.settings.prefix, waitQueue.key);
-    const nowMs = this.clock.now();
-    if (key === undefined || (nowMs === startMs && !isTimeout)) return;
-    this.history.record(key, name, nowMs - startMs, isTimeout, nowMs);
-    this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs));
-    if (!isTimeout) return;
-    const blocker = this.blockers.onTimeout(key, name, verdict.busy.holder, nowMs);
-    this.loop.wakeWithin(blocker?.timeouts === 2 ? MIN_POLL_MS : POLL_MS);
+    if (options.namespace === 'flight') {
+      this.flights.delete(waitQueue.key);
+      // Its callers have left, and those that timed out have been counted.
+      if (verdict.kind === 'aborted') return;
+    }
+    const waitedMs = this.clock.now() - startMs;
+    if (waitedMs === 0 && !isTimeout) return;
+    const lock = awaitedKey(this.settings.prefix, waitQueue.key, request);
+    this.countWait(lock, waitedMs, isTimeout ? verdict.busy : undefined);
+  }
+
+  /**
+   * Counts the timeout of a single flight's caller, which has no acquisition of its own.
+   *
+   * @param loader the owner of the lock, if the flight has it
+   */
+  onFlightTimeout(
+    name: string,
+    options: ResolvedLockOptions,
+    waitedMs: number,
+    loader: string | undefined,
+  ): void {
+    const { prefix } = this.settings;
+    const key = namespacedKey(prefix, 'flight', name);
+    const busy =
+      loader === undefined ? (this.flights.get(key)?.waitQueue.status.busy ?? {}) : { holder: loader };
+    this.countWait(awaitedKey(prefix, key, { name, pattern: options.pattern }), waitedMs, busy);
+    if (this.events.observed)
+      this.events.emit(eventOf({ name, waitedMs, verdict: { kind: 'busy', busy } }, options));
   }
 
   /** Returns what is already known of the holder that made a caller time out. Sends nothing. */
@@ -117,7 +151,7 @@ export class HolderMonitor {
     if (verdict.kind !== 'busy' || !options.call) return {};
     const { lastView } = this;
     const nowMs = this.clock.now();
-    const key = listedKey(this.settings.prefix, waitQueue.key) ?? '';
+    const key = listedKey(this.settings.prefix, waitQueue.key);
     const owner = verdict.busy.holder ?? this.blockers.ownerOf(key) ?? '';
     const source = this.locks.isOwn(owner) ? this.activity() : lastView;
     const hold = source?.holdOf(owner);
@@ -151,46 +185,60 @@ export class HolderMonitor {
     return withdrawal && settledWithin(this.clock, this.settings.callTimeoutMs, withdrawal);
   }
 
+  /** @param refusal set if the wait has timed out */
+  private countWait(lock: AwaitedKey, waitedMs: number, refusal: Busy | undefined): void {
+    const nowMs = this.clock.now();
+    this.history.record(lock.key, lock.name, waitedMs, refusal !== undefined, nowMs);
+    this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs));
+    if (!refusal) return;
+    const blocker = this.blockers.onTimeout(lock, refusal.holder, nowMs);
+    this.loop.wakeWithin(blocker?.timeouts === 2 ? MIN_POLL_MS : POLL_MS);
+  }
+
   private async poll(): Promise<number> {
+    // Without contention this topic is empty, however many instances there are.
+    if (this.wasTruncated) await this.wanted.refresh(SLOW_READ_MS - POLL_MS);
     this.expectsHolds = false;
     this.lastActivity = undefined;
     const activity = this.activity();
     const { atMs } = activity;
-    const blocked = activity.waiters.filter(
-      ({ first }) => atMs - first.startMs >= lookupDelayMs(first.options.waitMs),
-    );
+    const blocked = activity.waiters.filter(({ sinceMs, waitMs }) => atMs - sinceMs >= lookupDelayMs(waitMs));
     this.blockers.observe(blocked, atMs);
     const report = this.reportOf(activity);
+    this.wasTruncated = report.isTruncated === true;
     const delaysMs = await Promise.all([
       this.publisher.publishActivity(report, atMs),
       this.publisher.publishHistory(this.history, atMs),
-      this.watchBlockers(activity, report),
+      this.watchBlockers(report, atMs),
     ]);
-    const nextWaiterMs = activity.waiters.reduce((least, { first }) => {
-      const leftMs = first.startMs + lookupDelayMs(first.options.waitMs) - atMs;
+    const nextWaiterMs = activity.waiters.reduce((least, { sinceMs, waitMs }) => {
+      const leftMs = sinceMs + lookupDelayMs(waitMs) - atMs;
       return Math.min(least, leftMs > 0 ? leftMs : POLL_MS);
     }, Infinity);
     const nextHoldMs = Math.max(activity.nextHoldInMs, LONG_WAIT_MS);
+    const nextLookMs = report.holds.length > 0 ? SLOW_READ_MS : Infinity;
     this.lastActivity = undefined;
-    return Math.max(MIN_POLL_MS, Math.min(...delaysMs, nextWaiterMs, nextHoldMs));
+    return Math.max(MIN_POLL_MS, Math.min(...delaysMs, nextWaiterMs, nextHoldMs, nextLookMs));
   }
 
   /** Resolves with the time until the next call. */
-  private async watchBlockers(activity: LocalActivity, report: ActivityReport): Promise<number> {
+  private async watchBlockers(report: ActivityReport, atMs: number): Promise<number> {
     const { blockers, log } = this;
-    await this.others.refresh(this.readIntervalMs(activity));
+    await this.lookUpHolders(atMs);
     if (blockers.size === 0) {
       this.lastView = undefined;
-      return activity.isTruncated ? SLOW_READ_MS : Infinity;
+      return Infinity;
     }
-    const view = (this.lastView = this.viewWith(report, activity.atMs));
-    blockers.learn(view);
-    const due = blockers.dueForCheck(activity.atMs);
+    const view = (this.lastView = this.viewWith(report, atMs));
+    for (const blocker of blockers.all) blocker.learn(view);
+    const due = blockers.dueForCheck(atMs);
     const hasNewDeadlock = view.graph
       .cycles()
       .some((cycle) => !log.hasLogged(cycle) && cycle.some(({ owner }) => this.locks.isOwn(owner)));
-    const keys = [...due, ...(hasNewDeadlock ? view.graph.blocked : [])].map(({ key }) => key);
-    for (const blocker of due) blocker.checkedAtMs = activity.atMs;
+    const keys = [...due.map(({ lock }) => lock), ...(hasNewDeadlock ? view.graph.blocked : [])].map(
+      ({ key }) => key,
+    );
+    for (const blocker of due) blocker.checkedAtMs = atMs;
     const snapshots = keys.length > 0 ? await this.inspect(keys) : undefined;
     if (snapshots) this.reportProblems(view, due, snapshots);
     return POLL_MS;
@@ -199,26 +247,30 @@ export class HolderMonitor {
   /** Logs only what the server has just confirmed. */
   private reportProblems(view: ClusterView, checked: readonly Blocker[], snapshots: Snapshots): void {
     const nowMs = this.clock.now();
-    for (const blocker of checked) this.blockers.confirm(blocker, snapshots.get(blocker.key), nowMs);
+    for (const blocker of checked) this.blockers.confirm(blocker, snapshots.get(blocker.lock.key), view);
     for (const cycle of view.confirmedGraph(snapshots).cycles())
       if (cycle.some(({ owner }) => this.locks.isOwn(owner)))
         this.log.addDeadlock(deadlockOf(cycle, snapshots), nowMs);
-    const stuck = this.blockers.stuck(nowMs).filter((blocker) => checked.includes(blocker));
+    const stuck = this.blockers.stuck.filter((blocker) => checked.includes(blocker));
     this.log.addStuck(stuck, view, nowMs);
   }
 
   /** One refused attempt is not worth a request, unless its holder stays for long. */
-  private readIntervalMs(activity: LocalActivity): number {
-    const { atMs } = activity;
+  private async lookUpHolders(atMs: number): Promise<void> {
+    const isOwn = ({ owners }: Blocker): boolean =>
+      owners.length > 0 && owners.every((owner) => this.locks.isOwn(owner));
     const foreign = this.blockers.all.filter(
       (blocker) =>
-        !this.locks.isOwn(blocker.owner) &&
+        !isOwn(blocker) &&
         blocker.state !== 'released' &&
         (blocker.callers > 0 || blocker.timeouts > 1 || blocker.isOverdue(atMs)),
     );
-    if (foreign.some(({ metAtMs }) => atMs - metAtMs < SLOW_READ_MS)) return VIEW_MAX_AGE_MS;
-    // The others' waits show which of too many holds to report.
-    return foreign.length > 0 || activity.isTruncated ? SLOW_READ_MS : Infinity;
+    if (foreign.length === 0) return;
+    const hasNew = foreign.some(({ metAtMs }) => atMs - metAtMs < SLOW_READ_MS);
+    await this.others.refresh(hasNew ? VIEW_MAX_AGE_MS : SLOW_READ_MS);
+    if (!this.others.reports.some(({ body }) => body.isTruncated)) return;
+    const keys = foreign.map(({ lock }) => lock.key);
+    await this.publisher.requestHolds(keys, atMs);
   }
 
   private async inspect(keys: readonly string[]): Promise<Snapshots | undefined> {
@@ -240,11 +292,14 @@ export class HolderMonitor {
     const waits = activity.reportedWaits();
     const stuck = this.blockers.report(activity.atMs);
     const { contendedKeys } = this.viewWith({ holds: [], waits, stuck }, activity.atMs);
-    return { holds: activity.reportedHolds(contendedKeys), waits, stuck };
+    if (!activity.isTruncated) return { holds: activity.reportedHolds(contendedKeys), waits, stuck };
+    for (const { key } of this.wanted.reports.flatMap(({ body }) => body)) contendedKeys.add(key);
+    for (const { lock } of this.blockers.all) contendedKeys.add(lock.key);
+    return { holds: activity.reportedHolds(contendedKeys), waits, stuck, isTruncated: true };
   }
 
   private viewWith(own: ActivityReport, atMs: number): ClusterView {
-    return new ClusterView([...this.others.reports, { body: own, atMs }], atMs);
+    return new ClusterView([...this.others.reports, { body: own, atMs }], atMs, this.others.isStale);
   }
 }
 

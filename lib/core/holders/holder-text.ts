@@ -2,6 +2,7 @@
 import { printable, quote } from '../../common/errors.js';
 import { identityOf } from '../lease/owner.js';
 import type { Deadlock, HolderDetails } from './lock-info.js';
+import { isClipped } from './report-formats.js';
 
 /** As in `450 ms`, `12 s` or `35 min`. */
 export function durationText(ms: number): string {
@@ -11,6 +12,12 @@ export function durationText(ms: number): string {
 
 export function countText(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** The readable key if it is printed unchanged, and otherwise the shortened one. The CLI accepts the result. */
+export function printedKey({ key, name = key }: { readonly key: string; readonly name?: string }): string {
+  const isExact = !isClipped(name) && printable(quote(name)) === `"${name}"` && !/^\s|\s$|\s\s/.test(name);
+  return isExact ? name : key;
 }
 
 /** As in `Cart.pay on web-1 (held for 12 s, trace 4bf9…, waiting for "stock:7")`. */
@@ -28,8 +35,8 @@ export function describeHolder(owner: string, details: HolderDetails | undefined
 
 export function describeDeadlock({ cycle }: Deadlock): string {
   const steps = cycle.map(
-    ({ name, fence, owner, details }) =>
-      `${quote(name)} (fence ${fence}) is held by ${describeHolder(owner, details)}`,
+    (step) =>
+      `"${printedKey(step)}" (fence ${step.fence}) is held by ${describeHolder(step.owner, step.details)}`,
   );
   return `Deadlock: ${steps.join('; ')}.`;
 }

@@ -1,4 +1,5 @@
 import { chunksOf } from '../../common/chunks.js';
+import { serverKey } from '../../common/key.js';
 import type { LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 
 /** The limit of `LockBackend.inspectAll`. */
@@ -12,7 +13,7 @@ export async function inspectKeys(
 ): Promise<Map<string, LockSnapshot>> {
   const found = new Map<string, LockSnapshot>();
   for (const batch of chunksOf([...new Set(keys)], BATCH)) {
-    const names = batch.map((key) => `${prefix}:${key}`);
+    const names = batch.map((key) => serverKey(prefix, key));
     const snapshots = await (backend.inspectAll?.(names) ??
       Promise.all(names.map((name) => backend.inspect(name))));
     batch.forEach((key, nth) => {

@@ -1,5 +1,7 @@
 /** Summarizes the holders and waiters of this process. */
+import { listedKey, listedName } from '../../common/key.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
+import { LockOwners } from '../boundaries/lock-owners.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { CallHold } from './lock-call.js';
 import {
@@ -16,20 +18,37 @@ export const LONG_WAIT_MS = 500;
 const MAX_HOLDS = 200;
 const MAX_WAITS = 200;
 const MAX_AWAITED_KEYS = 3;
+const RETAINERS = { transaction: 'the open transaction', request: 'the unfinished request or scope' };
+
+/** A key that callers want. */
+export interface AwaitedKey {
+  /** As `list` returns it. */
+  readonly key: string;
+  /** Its readable form. */
+  readonly name: string;
+  readonly pattern: string | undefined;
+}
 
 /** The callers that wait for one key. */
 export interface KeyWaiters {
-  readonly key: string;
-  /** The caller that has waited longest. */
-  readonly first: AcquireRequest;
+  readonly lock: AwaitedKey;
+  /** The start and the limit of the longest wait. */
+  readonly sinceMs: number;
+  readonly waitMs: number;
+  /** The owner of one holder, if it is known. */
+  readonly holder: string | undefined;
+  /** Whether they wait for the server instead of a holder. */
+  readonly isOutage: boolean;
   callers: number;
 }
 
-/** Returns the key as `list` does; undefined for one that is never listed, such as a once-per-key marker. */
-export function listedKey(prefix: string, serverKey: string): string | undefined {
-  return serverKey.startsWith(prefix) && serverKey[prefix.length] === ':'
-    ? serverKey.slice(prefix.length + 1)
-    : undefined;
+export function awaitedKey(
+  prefix: string,
+  canonical: string,
+  { name, pattern }: Omit<AwaitedKey, 'key'>,
+): AwaitedKey {
+  const key = listedKey(prefix, canonical);
+  return { key, name: listedName(key, name), pattern };
 }
 
 /** A snapshot, without leaderships, shards and ticks: they are meant to last. */
@@ -49,15 +68,23 @@ export class LocalActivity {
     pending: readonly AcquireRequest[],
   ) {
     this.size = holds.length + pending.length;
-    this.holds = holds.filter(({ source, grant }) => source && listedKey(prefix, grant.claim.key));
+    this.holds = holds.filter(({ source }) => source);
     const waiters = new Map<string, KeyWaiters>();
+    for (const hold of this.holds) {
+      const followers = hold.source?.followers?.();
+      if (!followers?.count) continue;
+      const { key, owner: holder } = hold.grant.claim;
+      const { sinceMs, count: callers } = followers;
+      const lock = awaitedKey(prefix, key, hold);
+      waiters.set(key, { lock, sinceMs, waitMs: Infinity, holder, isOutage: false, callers });
+    }
     for (const request of pending) {
-      const key = listedKey(prefix, request.waitQueue.key);
-      if (key === undefined || !request.hadToWait || !request.options.call) continue;
-      const others = waiters.get(key);
-      if (others) others.callers++;
-      else waiters.set(key, { key, first: request, callers: 1 });
-      if (this.isLong(request)) this.linkHolders(request, key);
+      const { hadToWait, options, waitQueue, startMs } = request;
+      if (!hadToWait || !options.call) continue;
+      const ofKey = waiters.get(waitQueue.key) ?? waitersBehind(prefix, request);
+      waiters.set(waitQueue.key, ofKey);
+      ofKey.callers += options.call.source.followers?.().count ?? 1;
+      if (this.isLong(startMs)) this.linkHolders(request, ofKey.lock);
     }
     this.waiters = [...waiters.values()];
   }
@@ -77,9 +104,9 @@ export class LocalActivity {
 
   reportedWaits(): ReportedWait[] {
     return this.waiters
-      .filter(({ first }) => this.isLong(first))
+      .filter(({ sinceMs }) => this.isLong(sinceMs))
       .slice(0, MAX_WAITS)
-      .map(({ key, first, callers }) => ({ ...reportedKey(key, first.name), callers }));
+      .map(({ lock, callers }) => ({ ...reportedKey(lock.key, lock.name), callers }));
   }
 
   /** @param contended the keys that callers wait for or are stuck behind, whose holds come first */
@@ -101,27 +128,33 @@ export class LocalActivity {
   }
 
   private describe(hold: HeldLock): ReportedHold {
-    const { site, traceId } = hold.source ?? {};
+    const { site: caller, traceId, timeLimit, awaitsCommit } = hold.source ?? {};
+    const retainer = awaitsCommit ? 'transaction' : LockOwners.retainerOf(hold);
+    const site = retainer ? `${RETAINERS[retainer]} around ${caller ?? 'a finished call'}` : caller;
+    const key = this.keyOf(hold);
     return {
-      ...reportedKey(this.keyOf(hold), hold.name),
+      ...reportedKey(key, listedName(key, hold.name)),
       owner: hold.grant.claim.owner,
       isPermit: hold.mode === 'permits',
       ...(site !== undefined && { site: clip(site) }),
       ...(traceId !== undefined && { traceId }),
       heldMs: Math.round(this.atMs - hold.sinceMs),
       renews: hold.renews,
+      ttlMs: hold.reliableTtlMs,
+      ...(timeLimit && { limitInMs: Math.round(timeLimit.leftMs) }),
+      ...(retainer && { isRetained: true }),
       waitsFor: [...(this.awaited.get(hold)?.values() ?? [])],
     };
   }
 
-  private linkHolders({ options, waitQueue, name }: AcquireRequest, key: string): void {
+  private linkHolders({ options, waitQueue }: AcquireRequest, { key, name }: AwaitedKey): void {
     for (const hold of options.call?.holdsWhileWaitingFor(waitQueue.key) ?? []) {
       const keys = this.awaited.get(hold) ?? new Map<string, ReportedKey>();
       if (keys.size < MAX_AWAITED_KEYS) this.awaited.set(hold, keys.set(key, reportedKey(key, name)));
     }
   }
 
-  private isLong({ startMs }: AcquireRequest): boolean {
+  private isLong(startMs: number): boolean {
     return this.atMs - startMs >= LONG_WAIT_MS;
   }
 
@@ -130,6 +163,18 @@ export class LocalActivity {
   }
 
   private keyOf({ grant }: HeldLock): string {
-    return grant.claim.key.slice(this.prefix.length + 1);
+    return listedKey(this.prefix, grant.claim.key);
   }
+}
+
+function waitersBehind(prefix: string, first: AcquireRequest): KeyWaiters {
+  const { key, status } = first.waitQueue;
+  return {
+    lock: awaitedKey(prefix, key, first),
+    sinceMs: first.startMs,
+    waitMs: first.options.waitMs,
+    holder: status.busy?.holder,
+    isOutage: status.failure !== undefined,
+    callers: 0,
+  };
 }

@@ -1,3 +1,5 @@
+import type { TimeLimit } from './time-limit.js';
+
 /** Two frames, because the first is often a helper. Each further one costs time on every acquisition. */
 const FRAMES = 2;
 const FOREIGN_FRAME = /node_modules|node:|<anonymous>\)$|\(index \d+\)$|[\\/]core[\\/]locks\.[cm]?[jt]s:/;
@@ -17,9 +19,22 @@ interface OtelGlobal {
 /** A method of the lock service that the application has called. */
 export type EntryPoint = (...args: never[]) => unknown;
 
+/** The callers that wait for a single flight, which makes one acquisition for all of them. */
+export interface Followers {
+  readonly count: number;
+  /** When the first of them began to wait. */
+  readonly sinceMs: number;
+}
+
 /** The code and the trace that acquire a lock. A stack is formatted only if the lock is reported. */
 export class LockSource {
   traceId = activeTraceId();
+  /** The `atMost` of the call, or of the nearest call or job run around it. */
+  timeLimit: TimeLimit | undefined;
+  /** Set for a single flight. */
+  declare followers?: () => Followers;
+  /** Set when once-per-key work has returned, and its lock waits for a transaction. */
+  declare awaitsCommit?: true;
   private sample: LockSource | undefined;
   private trace: { stack?: unknown } | undefined;
 

@@ -14,7 +14,7 @@ const MAX_REPORTS = 1_000;
 /** Fewer refusals in a row may be part of a failover. */
 const REFUSALS_BEFORE_WARNING = 3;
 
-export type TopicName = 'holders' | 'contention' | 'evictions';
+export type TopicName = 'holders' | 'wanted' | 'contention' | 'evictions';
 
 export interface Received<T> {
   readonly body: T;
@@ -109,6 +109,8 @@ function received<T>(
 /** The last reports of one topic. Concurrent readers share a request. */
 export class ReportCache<T> {
   reports: readonly Received<T>[] = [];
+  /** Whether the last read has failed. */
+  isStale = false;
   private readAtMs = -Infinity;
   private reading: Promise<void> | undefined;
 
@@ -128,7 +130,9 @@ export class ReportCache<T> {
 
   private async read(): Promise<void> {
     this.readAtMs = this.exchange.clock.now();
-    this.reports = (await this.exchange.read(this.topic, this.parse)) ?? this.reports;
+    const reports = await this.exchange.read(this.topic, this.parse);
+    this.isStale = !reports;
+    this.reports = reports ?? this.reports;
     this.reading = undefined;
   }
 }

@@ -16,6 +16,12 @@ export interface ReportedHold extends ReportedKey {
   readonly traceId?: string;
   readonly heldMs: number;
   readonly renews: boolean;
+  /** Release 0.3 writes neither this field nor the next two. */
+  readonly ttlMs?: number;
+  /** The rest of its `atMost`. Negative once that has passed, or the work under it has ended. */
+  readonly limitInMs?: number;
+  /** Whether its call has returned, and a transaction or request keeps it. */
+  readonly isRetained?: boolean;
   readonly waitsFor: readonly ReportedKey[];
 }
 
@@ -35,6 +41,8 @@ export interface ActivityReport {
   readonly holds: readonly ReportedHold[];
   readonly waits: readonly ReportedWait[];
   readonly stuck: readonly ReportedBlocker[];
+  /** Whether long holds were left out. The writer then includes those whose keys are in the topic `wanted`. */
+  readonly isTruncated?: boolean;
 }
 
 /** An entry of the topic `contention`: the waits for a key in the period that began `ageMs` ago. */
@@ -61,21 +69,28 @@ export function clip(text: string): string {
   return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH - 1)}…` : text;
 }
 
+export function isClipped(text: string): boolean {
+  return text.length === MAX_TEXT_LENGTH && text.endsWith('…');
+}
+
 export function reportedKey(key: string, name: string): ReportedKey {
   return name === key ? { key } : { key, name: clip(name) };
 }
 
-type Shape = Readonly<Record<string, 'string' | 'string?' | 'number' | 'boolean'>>;
+type Shape = Readonly<Record<string, `${'string' | 'number' | 'boolean'}${'' | '?'}`>>;
 
 const KEY: Shape = { key: 'string', name: 'string?' };
 const HOLDER: Shape = { ...KEY, owner: 'string', heldMs: 'number' };
 
 export function parseActivity(body: unknown): ActivityReport {
-  const { holds, waits, stuck } = Object(body) as Record<string, unknown>;
+  const { holds, waits, stuck, isTruncated } = Object(body) as Record<string, unknown>;
   const shape: Shape = {
     ...HOLDER,
     isPermit: 'boolean',
     renews: 'boolean',
+    ttlMs: 'number?',
+    limitInMs: 'number?',
+    isRetained: 'boolean?',
     site: 'string?',
     traceId: 'string?',
   };
@@ -86,7 +101,13 @@ export function parseActivity(body: unknown): ActivityReport {
     })),
     waits: entries(waits, { ...KEY, callers: 'number' }),
     stuck: entries(stuck, { ...HOLDER, timeouts: 'number' }),
+    isTruncated: isTruncated === true,
   };
+}
+
+/** The topic `wanted`: the keys whose holders block the writer's callers. */
+export function parseWanted(body: unknown): readonly ReportedKey[] {
+  return entries(body, KEY);
 }
 
 export function parseContention(body: unknown): readonly ReportedContention[] {

@@ -1,7 +1,7 @@
 /** Decides when this process's reports are written. */
 import { HISTORY_MS, type ContentionHistory } from './contention-history.js';
 import type { ReportExchange } from './report-exchange.js';
-import type { ActivityReport } from './report-formats.js';
+import type { ActivityReport, ReportedHold } from './report-formats.js';
 
 const MIN_INTERVAL_MS = 1_000;
 /** Less than half of `WAITS_VALID_MS`, so that one write may fail. */
@@ -11,10 +11,14 @@ const HOLDS_REFRESH_MS = 300_000;
 const ACTIVITY_TTL_MS = 900_000;
 const RETRY_MS = 5_000;
 const HISTORY_DELAY_MS = 10_000;
+const WANTED_TTL_MS = 15_000;
+const MAX_WANTED = 200;
 
 /** Each `publish` method resolves with the time until it has to be called again. */
 export class ReportPublisher {
-  private owners: ReadonlySet<string> = new Set();
+  /** The holds in the last report, by owner. */
+  private holds: ReadonlyMap<string, ReportedHold> = new Map();
+  private wasTruncated = false;
   /** Describes the waits in the last report; empty if it had none. */
   private waits = '';
   /** Whether the server may have a report with waits: also while one is being written, or its successor has failed. */
@@ -22,14 +26,19 @@ export class ReportPublisher {
   private writtenAtMs = -Infinity;
   private notBeforeMs = -Infinity;
   private historyDueAtMs = Infinity;
+  private wantedAtMs = -Infinity;
 
   constructor(private readonly exchange: ReportExchange) {}
 
   /** A release alone causes no write: readers match each reported hold with a holder on the server. */
   async publishActivity(report: ActivityReport, nowMs: number): Promise<number> {
     const waits = waitsIn(report);
-    const isChanged = waits !== this.waits || report.holds.some(({ owner }) => !this.owners.has(owner));
-    const refreshMs = waits ? WAITS_REFRESH_MS : report.holds.length > 0 ? HOLDS_REFRESH_MS : Infinity;
+    const { holds, isTruncated = false } = report;
+    const isChanged =
+      waits !== this.waits ||
+      isTruncated !== this.wasTruncated ||
+      holds.some((hold) => !this.isPublished(hold, nowMs));
+    const refreshMs = waits ? WAITS_REFRESH_MS : holds.length > 0 ? HOLDS_REFRESH_MS : Infinity;
     if (!isChanged && refreshMs === Infinity) return Infinity;
     const dueAtMs = Math.max(this.notBeforeMs, isChanged ? nowMs : this.writtenAtMs + refreshMs);
     if (dueAtMs > nowMs) return dueAtMs - nowMs;
@@ -40,9 +49,18 @@ export class ReportPublisher {
     // Readers ignore old waits, so their end needs no second attempt.
     if (isWritten || !waits) this.waits = waits;
     if (!isWritten) return RETRY_MS;
-    this.owners = new Set(report.holds.map(({ owner }) => owner));
+    this.holds = new Map(holds.map((hold) => [hold.owner, hold]));
+    this.wasTruncated = isTruncated;
     this.writtenAtMs = nowMs;
     return refreshMs;
+  }
+
+  /** Asks the instances that cannot report all their holds for those of these keys. The request expires unless repeated. */
+  async requestHolds(keys: readonly string[], nowMs: number): Promise<void> {
+    if (keys.length === 0 || nowMs - this.wantedAtMs < WAITS_REFRESH_MS) return;
+    this.wantedAtMs = nowMs;
+    const wanted = keys.slice(-MAX_WANTED).map((key) => ({ key }));
+    await this.exchange.write('wanted', wanted, WANTED_TTL_MS);
   }
 
   /** Withdraws reported waits, which would otherwise count for some more seconds. Never rejects. */
@@ -63,6 +81,13 @@ export class ReportPublisher {
     this.historyDueAtMs = Infinity;
     await this.exchange.write('contention', history.report(nowMs), HISTORY_MS);
     return Infinity;
+  }
+
+  private isPublished({ owner, site, ttlMs, limitInMs }: ReportedHold, nowMs: number): boolean {
+    const last = this.holds.get(owner);
+    if (!last || last.site !== site || last.ttlMs !== ttlMs) return false;
+    if (last.limitInMs === undefined || limitInMs === undefined) return last.limitInMs === limitInMs;
+    return Math.abs(this.writtenAtMs + last.limitInMs - (nowMs + limitInMs)) < MIN_INTERVAL_MS;
   }
 }
 

@@ -1,21 +1,23 @@
 /** Logs stuck locks and deadlocks, throttled per hold and in total. */
-import { quote } from '../../common/errors.js';
 import { evictOldest } from '../../common/evict-oldest.js';
-import type { Blocker } from './blockers.js';
+import type { Blocker } from './blocker.js';
 import { detailsOf, type ClusterView } from './cluster-view.js';
-import { countText, describeDeadlock, describeHolder, durationText } from './holder-text.js';
+import { countText, describeDeadlock, describeHolder, durationText, printedKey } from './holder-text.js';
 import type { Deadlock } from './lock-info.js';
+import type { ReportedHold } from './report-formats.js';
 
 /** The interval between the lines about one hold doubles within these bounds. */
 const MIN_REPEAT_MS = 60_000;
 const MAX_REPEAT_MS = 900_000;
 const MAX_LINES_PER_MINUTE = 10;
+/** Beyond those lines, this many methods still get one each. */
+const MAX_METHODS_PER_MINUTE = 100;
 const MAX_REMEMBERED_DEADLOCKS = 1_000;
 
 export class StuckLockLog {
   private readonly repeats = new WeakMap<Blocker, { readonly atMs: number; readonly intervalMs: number }>();
   private readonly deadlocks = new Set<string>();
-  private minute = { startMs: -Infinity, lines: 0 };
+  private minute = { startMs: -Infinity, lines: 0, methods: new Set<string>() };
 
   constructor(private readonly warn: (message: string) => void) {}
 
@@ -27,7 +29,8 @@ export class StuckLockLog {
     for (const blocker of neverLoggedFirst) {
       const last = this.repeats.get(blocker);
       if (last && nowMs - last.atMs < last.intervalMs) continue;
-      if (!this.takeLine(nowMs)) return;
+      const method = view.holdOf(blocker.owner ?? '')?.site ?? blocker.lock.pattern;
+      if (!this.takeLine(`stuck ${method}`, nowMs)) continue;
       const intervalMs = last ? Math.min(last.intervalMs * 2, MAX_REPEAT_MS) : MIN_REPEAT_MS;
       this.repeats.set(blocker, { atMs: nowMs, intervalMs });
       const total = stuck.length > 1 ? ` ${stuck.length} locks are stuck in all.` : '';
@@ -40,7 +43,8 @@ export class StuckLockLog {
   }
 
   addDeadlock(deadlock: Deadlock, nowMs: number): void {
-    if (this.hasLogged(deadlock.cycle) || !this.takeLine(nowMs)) return;
+    const methods = deadlock.cycle.map(({ details }) => details.site ?? '').sort();
+    if (this.hasLogged(deadlock.cycle) || !this.takeLine(`deadlock ${methods.join()}`, nowMs)) return;
     this.deadlocks.add(idOf(deadlock.cycle));
     evictOldest(this.deadlocks, MAX_REMEMBERED_DEADLOCKS);
     this.warn(
@@ -48,9 +52,13 @@ export class StuckLockLog {
     );
   }
 
-  private takeLine(nowMs: number): boolean {
-    if (nowMs - this.minute.startMs >= 60_000) this.minute = { startMs: nowMs, lines: 0 };
-    return this.minute.lines++ < MAX_LINES_PER_MINUTE;
+  /** The locks of one method never use up the first line about another. */
+  private takeLine(method: string, nowMs: number): boolean {
+    if (nowMs - this.minute.startMs >= 60_000) this.minute = { startMs: nowMs, lines: 0, methods: new Set() };
+    const { methods } = this.minute;
+    const isFirst = !methods.has(method) && methods.size < MAX_METHODS_PER_MINUTE;
+    if (isFirst) methods.add(method);
+    return this.minute.lines++ < MAX_LINES_PER_MINUTE || isFirst;
   }
 }
 
@@ -62,7 +70,7 @@ function idOf(cycle: readonly { readonly owner: string }[]): string {
 }
 
 function stuckMessage(
-  { name, owner = '', sinceMs, timeouts, callers }: Blocker,
+  { lock, owner = '', sinceMs, timeouts, callers }: Blocker,
   view: ClusterView,
   nowMs: number,
 ): string {
@@ -70,5 +78,13 @@ function stuckMessage(
   const holder = describeHolder(owner, hold && detailsOf(hold));
   const duration = hold ? '' : ` for at least ${durationText(nowMs - sinceMs)}`;
   const waiting = callers === 0 ? '' : `, and ${callers} still ${callers === 1 ? 'waits' : 'wait'}`;
-  return `The lock ${quote(name)} is stuck: it stays with ${holder}${duration}. In this process, ${countText(timeouts, 'call')} timed out behind that holder${waiting}. If the holder hangs, release it in the console or with "nestjs-interlock release", and limit its work with atMost.`;
+  return `The lock "${printedKey(lock)}" is stuck: it stays with ${holder}${duration}. In this process, ${countText(timeouts, 'call')} timed out behind that holder${waiting}. If the holder hangs, release it in the console or with "nestjs-interlock release".${adviceFor(hold)}`;
+}
+
+/** Once-per-key calls and single flights, whose keys start with `~`, have no `atMost`. */
+function adviceFor(hold: ReportedHold | undefined): string {
+  if (hold?.isRetained)
+    return ' The call that acquired the lock has returned, so look at the code that runs after it.';
+  if (!hold || hold.limitInMs !== undefined || hold.key.startsWith('~')) return '';
+  return ' If its work may take this long, set atMost on @Locked or on its job.';
 }

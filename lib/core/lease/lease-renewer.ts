@@ -181,7 +181,7 @@ export class LeaseRenewer {
     if (lagMs > LATE_MS && lagMs > ttlMs * LATE_TTL_FRACTION)
       this.alert({ type: 'renewed-late', ...subjectOf(hold), lagMs, ttlMs });
     const heldMs = nowMs - hold.grant.sentAtMs;
-    if (heldMs < ttlMs * LONG_TTLS || hold.isKnownToLast) return;
+    if (heldMs < ttlMs * LONG_TTLS || hold.isKnownToLast || hold.source?.timeLimit?.isRunning) return;
     hold.isKnownToLast = true;
     this.alert({ type: 'held-long', ...subjectOf(hold), heldMs, ttlMs });
   }

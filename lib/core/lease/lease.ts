@@ -3,6 +3,7 @@ import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { LockError, LockUnavailableError, type LockLostError, quote } from '../../common/errors.js';
 import type { Duration } from '../../common/duration.js';
 import { describeLoss } from './loss-text.js';
+import type { LockSource } from '../holders/lock-source.js';
 import type { HeldLock, WorkUnit } from './held-lock.js';
 import type { WorkObserver } from './work-observer.js';
 
@@ -156,6 +157,11 @@ export class HeldLease implements Lease {
 
   get holdsByKey(): ReadonlyMap<string, HeldLock> {
     return new Map(this.holds.map((hold) => [hold.grant.claim.key, hold]));
+  }
+
+  /** @internal The descriptions of its locks in holder reports. */
+  get sources(): LockSource[] {
+    return this.holds.map(({ source }) => source).filter((source) => source !== undefined);
   }
 
   get fence(): bigint {

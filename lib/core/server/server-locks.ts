@@ -1,6 +1,6 @@
 import type { HolderSnapshot, KeySummary, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 import { quote } from '../../common/errors.js';
-import { candidateKeys } from '../../common/key.js';
+import { candidateKeys, isOnceKey, listedKey, serverKey } from '../../common/key.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import { deadlockOf, type ClusterView, type Snapshots } from '../holders/cluster-view.js';
 import { evictHolder, resolveForceReleaseOptions } from '../holders/force-release.js';
@@ -52,8 +52,9 @@ export class ServerLocks {
         describe = await this.describer();
         describedAtMs = clock.now();
       }
-      yield describe({ ...snapshot, key: snapshot.key.slice(this.prefix.length + 1) });
+      yield describe({ ...snapshot, key: listedKey(this.prefix, snapshot.key) });
     }
+    for (const call of await this.describe(await this.runningOnceCalls(prefix))) if (call) yield call;
   }
 
   /** Adds the published details to the results of `inspectAll`. Never rejects. */
@@ -71,7 +72,11 @@ export class ServerLocks {
   async contention(): Promise<LockContention> {
     await this.lifecycle.start();
     const [view, keys] = await Promise.all([this.monitor.view(), this.monitor.contendedKeys()]);
-    const reported = [...view.stuck.values()].sort((a, b) => b.heldMs - a.heldMs).slice(0, MAX_STUCK);
+    // A waiter of release 0.3 also reports a holder that is within its atMost.
+    const reported = [...view.stuck.values()]
+      .filter(({ owner }) => (view.holdOf(owner)?.limitInMs ?? 0) <= 0)
+      .sort((a, b) => b.heldMs - a.heldMs)
+      .slice(0, MAX_STUCK);
     const snapshots = await this.snapshotsOf([...reported, ...view.graph.blocked]);
     const describe = describerOf(view, snapshots);
     const stuck = reported.flatMap(({ key, owner, heldMs, timeouts }): StuckLock[] => {
@@ -92,6 +97,8 @@ export class ServerLocks {
     const keys = backend.keys?.bind(backend, start);
     for await (const page of keys ? this.scan(keys) : keyPagesOf(this.scan(() => backend.list(start))))
       yield page.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
+    const calls = await this.runningOnceCalls(prefix);
+    if (calls.length > 0) yield calls.map(({ key, waiting }) => ({ key, isWaitedFor: waiting > 0 }));
   }
 
   /** Whether `inspectAll` is one command, once the locks have started. */
@@ -104,20 +111,26 @@ export class ServerLocks {
   /** Returns the states of keys yielded by `keys`, in order. */
   async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
     const { backend } = this;
-    const names = keys.map((key) => `${this.prefix}:${key}`);
+    const names = keys.map((key) => serverKey(this.prefix, key));
     const read = (): Promise<readonly (LockSnapshot | null)[]> =>
       backend.inspectAll?.(names) ?? Promise.all(names.map((name) => backend.inspect(name)));
     const snapshots = await this.lifecycle.ask('sample the locks', read);
     return keys.map((key, nth) => {
       const snapshot = snapshots[nth] ?? null;
-      return snapshot && { ...snapshot, key };
+      return snapshot && !isMarker(key, snapshot) ? { ...snapshot, key } : null;
     });
   }
 
   async forceRelease(key: string, options: ForceReleaseOptions): Promise<boolean> {
     const { fence, by } = resolveForceReleaseOptions(options);
     if (fence !== undefined) return this.evictFences(key, [fence], by);
-    for (const canonical of candidateKeys(this.prefix, key)) {
+    const candidates = candidateKeys(this.prefix, key);
+    if (isOnceKey(key)) {
+      // Evicting the whole key would also clear a marker.
+      const fences = (await this.find(key))?.holders.map((holder) => holder.fence) ?? [];
+      return this.evictFences(key, fences, by);
+    }
+    for (const canonical of candidates) {
       await this.announce(canonical, undefined, by);
       if (await this.evict(key, canonical, () => this.backend.evict(canonical))) return true;
     }
@@ -134,8 +147,10 @@ export class ServerLocks {
     const holders = found?.holders.filter(({ fence }) => chosen.has(fence)) ?? [];
     const [first, second] = holders;
     if (!found || !first) return false;
-    const lock = { ...found, key: `${this.prefix}:${found.key}` };
+    const lock = { ...found, key: serverKey(this.prefix, found.key) };
     await this.announce(lock.key, second ? undefined : first.owner, by);
+    // The call may have succeeded meanwhile, and its marker has the same fencing token.
+    if (isOnceKey(found.key) && !(await this.find(key))) return false;
     const evict = (holder: HolderSnapshot): Promise<boolean> =>
       this.evict(key, lock.key, () => evictHolder(this.backend, lock, holder));
     let isReleased = false;
@@ -167,9 +182,19 @@ export class ServerLocks {
       const snapshot = await this.lifecycle.ask(`inspect ${quote(key)}`, () =>
         this.backend.inspect(canonical),
       );
-      if (snapshot) return { ...snapshot, key: canonical.slice(this.prefix.length + 1) };
+      const listed = listedKey(this.prefix, canonical);
+      if (snapshot && !isMarker(listed, snapshot)) return { ...snapshot, key: listed };
     }
     return null;
+  }
+
+  /** Finds the calls through the reports of their instances, because a scan would have to read every marker. */
+  private async runningOnceCalls(prefix: string): Promise<LockSnapshot[]> {
+    if (!isOnceKey(prefix) && !'~once:'.startsWith(prefix)) return [];
+    const { heldKeys, contendedKeys } = await this.monitor.view();
+    const keys = [...heldKeys, ...contendedKeys].filter((key) => isOnceKey(key) && key.startsWith(prefix));
+    const snapshots = await this.snapshotsOf(keys.map((key) => ({ key })));
+    return [...snapshots.values()].filter((snapshot) => !isMarker(snapshot.key, snapshot));
   }
 
   /** A deadlock that the server cannot confirm is left out. */
@@ -199,6 +224,11 @@ export class ServerLocks {
       void items.return().catch(() => undefined);
     }
   }
+}
+
+/** The marker of a finished once-per-key call holds up no caller, so only `OnceMarkers` shows and clears it. */
+function isMarker(listed: string, { holders }: LockSnapshot): boolean {
+  return isOnceKey(listed) && holders.some(({ state }) => state === 'lingering');
 }
 
 async function* keyPagesOf(

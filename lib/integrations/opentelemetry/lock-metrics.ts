@@ -22,7 +22,8 @@ const GAUGES = {
   contended: {
     name: 'interlock.contended.hold.age',
     unit: 's',
-    description: 'Age of the oldest hold, in any process, that callers in this process wait for',
+    description:
+      'Age of the oldest hold, in any process, that callers in this process wait for, unless within atMost',
   },
   owed: { name: 'interlock.owed', unit: '{cleanup}', description: 'Pending cleanups on the lock server' },
   unsent: {
@@ -45,6 +46,7 @@ export class LockMetrics {
   /** Every label set seen, by mode and pattern, so that idle gauges report 0. */
   private readonly labels = new Map<string, Attributes>();
   private readonly started = new Set<Attributes>();
+  private readonly contendedAgesMs = new Map([['none', 0]]);
   private readonly sites = new BoundedLabel(MAX_SITES);
   readonly stop: () => void;
 
@@ -183,11 +185,24 @@ export class LockMetrics {
       report('held', counts.get(attributes)?.held ?? 0, attributes);
       report('waiting', counts.get(attributes)?.waiting ?? 0, attributes);
     }
-    // The lock service of an older release does not measure it.
-    const contendedMs = (this.locks as Partial<LockService>).oldestContendedHoldMs ?? 0;
-    report('contended', contendedMs / 1000, this.base);
+    for (const [pattern, ageMs] of this.contendedHolds())
+      report('contended', ageMs / 1000, { ...this.base, 'interlock.pattern': pattern });
     report('owed', this.locks.pendingCleanups, this.base);
     report('unsent', this.locks.unsent, this.base);
+  }
+
+  /** The age by pattern label. A pattern that was contended before reports 0. */
+  private contendedHolds(): ReadonlyMap<string, number> {
+    const ages = this.contendedAgesMs;
+    for (const label of ages.keys()) ages.set(label, 0);
+    // The lock service of release 0.3 has only the total, and an older one has neither.
+    const { monitor, oldestContendedHoldMs = 0 } = this.locks as Partial<LockService>;
+    const found = monitor?.oldestContendedHoldsMs ?? new Map([[undefined, oldestContendedHoldMs]]);
+    for (const [pattern = 'none', ageMs] of found) {
+      const label = ages.has(pattern) || ages.size < MAX_LABELS ? pattern : OTHER;
+      ages.set(label, Math.max(ages.get(label) ?? 0, ageMs));
+    }
+    return ages;
   }
 }
 

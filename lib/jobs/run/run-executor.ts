@@ -2,6 +2,7 @@
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { describeError, truncate } from '../../common/describe-error.js';
 import { LockError } from '../../common/errors.js';
+import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import { CLOSING, type CallGrant } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
@@ -103,6 +104,8 @@ export class RunExecutor {
     const execution = new Execution(this.context, this.log, job, started, journal, grant);
     const { scope } = execution;
     this.executions.set(scope, execution);
+    const { atMostMs } = job.policy;
+    if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
     try {
       const result = await runStorage.run(scope, () => this.continue(scope, grant));
       this.end(execution, this.endingOf(execution, result));
@@ -112,6 +115,7 @@ export class RunExecutor {
       throw error;
     } finally {
       scope.isOpen = false;
+      timeLimits.get(scope)?.end();
     }
   }
 

@@ -7,6 +7,7 @@ import {
   type LockTimeoutError,
   type LockUnavailableError,
 } from '../../common/errors.js';
+import type { LockCall } from '../../core/holders/lock-call.js';
 import type { Lease } from '../../core/lease/lease.js';
 import type { Keys } from '../../common/key.js';
 import {
@@ -61,6 +62,8 @@ export interface LockedOptions extends GuardOptions {
 export interface GuardedCall {
   /** The method's label for messages: `Seats.sell`. */
   readonly site: string;
+  /** Names the holder in reports, if `site` is no method of the application. */
+  readonly origin?: LockCall;
   readonly keys: () => Keys;
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;

@@ -136,10 +136,16 @@ export class LockedCallRunner {
     });
   }
 
-  protected termsOf({ options, site, outage, skips, once }: GuardedCall): ResolvedLockOptions {
+  protected termsOf({ options, site, origin, outage, skips, once }: GuardedCall): ResolvedLockOptions {
     // An interceptor learns its handler only from a call.
     if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
-    return { ...this.steps.terms(options), site, failsFast: outage !== undefined, expectsBusy: skips };
+    return {
+      ...this.steps.terms(options),
+      site,
+      call: origin,
+      failsFast: outage !== undefined,
+      expectsBusy: skips,
+    };
   }
 
   /**

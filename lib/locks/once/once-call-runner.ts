@@ -68,7 +68,10 @@ export class OnceCallRunner extends LockedCallRunner {
     const { key, terms } = marker;
     const method = { sites, isHandler: call.handler !== undefined };
     const attempt: OnceAttempt = new OnceAttempt(lease, method, {
-      onAwaitingCommit: () => gate.onAwaitingCommit(key, attempt),
+      onAwaitingCommit: () => {
+        for (const source of lease.sources) source.awaitsCommit = true;
+        gate.onAwaitingCommit(key, attempt);
+      },
       onEnd: async (outcome, held) => gate.onEnd(key, attempt, await this.conclude(outcome, held, marker)),
     });
     gate.onStart(key, attempt);

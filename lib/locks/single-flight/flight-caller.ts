@@ -2,6 +2,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Clock, Timer } from '../../common/clock.js';
+import type { LockCall } from '../../core/holders/lock-call.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { Load, OnFlightUnavailable, SingleFlightOptions } from './flight-options.js';
 
@@ -10,6 +11,8 @@ export interface FlightCall {
   readonly load: Load<unknown>;
   readonly onUnavailable: OnFlightUnavailable;
   readonly terms: ResolvedLockOptions;
+  /** Names the caller in holder reports. */
+  readonly origin: LockCall;
   readonly signal: AbortSignal;
 }
 

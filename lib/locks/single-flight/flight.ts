@@ -11,6 +11,8 @@ import {
 import { pause } from '../../common/timeouts.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
+import type { HolderMonitor } from '../../core/holders/holder-monitor.js';
+import type { Followers } from '../../core/holders/lock-source.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import { outsideCaller } from '../../core/context/scope-storage.js';
@@ -45,6 +47,7 @@ export class Flight implements CallerHost {
     private readonly key: string,
     private readonly context: RuntimeContext,
     private readonly steps: LockSteps,
+    private readonly monitor: Pick<HolderMonitor, 'onFlightTimeout'>,
     private readonly close: () => void,
   ) {}
 
@@ -59,6 +62,7 @@ export class Flight implements CallerHost {
     const caller = new FlightCaller(call, this.context.clock, this);
     const isFirst = this.callers.size === 0;
     this.callers.add(caller);
+    call.origin.source.followers = this.followers;
     if (isFirst) outsideCaller(() => void this.run(call));
     else if (this.pausing && call.onUnavailable !== 'throw') this.pausing.abort();
     else if (this.obstacle && caller.isOverdue) this.onDeadline(caller);
@@ -71,6 +75,9 @@ export class Flight implements CallerHost {
     if (obstacle !== 'busy') return this.answerOutage(caller, obstacle ?? noResponseError(key));
     const waitedMs = Math.round(this.context.clock.now() - caller.sinceMs);
     const message = `The load of ${quote(key)} by another caller has not finished within ${waitedMs} ms; increase wait, or give the load a timeout.`;
+    const [hold] = this.lease?.holdsByKey.values() ?? [];
+    const loader = hold?.state === 'held' ? hold.grant.claim.owner : undefined;
+    this.monitor.onFlightTimeout(key, caller.call.terms, waitedMs, loader);
     caller.reject(new LockTimeoutError(message, { key, waitedMs }));
   }
 
@@ -82,13 +89,19 @@ export class Flight implements CallerHost {
     this.abandoned.abort(new LockError(`All callers of the load of ${quote(key)} have left.`, { key }));
   }
 
+  private readonly followers = (): Followers => {
+    const waiting = [...this.callers].filter((caller) => caller !== this.loader);
+    return { count: waiting.length, sinceMs: waiting[0]?.sinceMs ?? 0 };
+  };
+
   /** Never rejects. */
-  private async run({ terms }: FlightCall): Promise<void> {
+  private async run({ terms, origin }: FlightCall): Promise<void> {
     const { signal } = this.abandoned;
     const backoff = new Backoff(OUTAGE_BACKOFF);
     const onQueued = (): void => this.block('busy');
     const lock = {
       ...terms,
+      call: origin,
       namespace: 'flight',
       waitMs: Infinity,
       failsFast: true,
@@ -149,6 +162,8 @@ export class Flight implements CallerHost {
     if (!loader) return lease?.[Symbol.asyncDispose]();
     this.lease = lease;
     this.loader = loader;
+    // The caller that started the flight may have left.
+    for (const hold of lease?.holdsByKey.values() ?? []) hold.source = loader.call.origin.source;
     loader.clearDeadline();
     this.block('busy');
     const fill = (): Promise<unknown> => this.fill(loader.call, lease);

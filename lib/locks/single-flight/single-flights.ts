@@ -3,6 +3,9 @@ import { CombinedSignal, unlessAborted } from '../../common/abort.js';
 import { LockError, quote } from '../../common/errors.js';
 import { checkKey } from '../../common/key.js';
 import { limitedLeases } from '../../core/context/context.js';
+import type { HolderMonitor } from '../../core/holders/holder-monitor.js';
+import type { LockCall } from '../../core/holders/lock-call.js';
+import { enclosingTimeLimit } from '../../core/holders/time-limit.js';
 import { inputWarningsOf } from '../../core/input/input-warnings.js';
 import { mayBeFlawed } from '../../core/input/key-flaws.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
@@ -28,11 +31,17 @@ export class SingleFlights {
   constructor(
     private readonly context: RuntimeContext,
     private readonly steps: LockSteps,
+    private readonly monitor: Pick<HolderMonitor, 'onFlightTimeout'>,
   ) {
     this.hangs = new HangDetector(context, LONG_CALLBACK_MS);
   }
 
-  async run(key: string, options: SingleFlightOptions<unknown>, load: Load<unknown>): Promise<unknown> {
+  async run(
+    key: string,
+    options: SingleFlightOptions<unknown>,
+    load: Load<unknown>,
+    origin: LockCall,
+  ): Promise<unknown> {
     checkKey(key);
     const terms = this.steps.terms(flightLockOptions(options, load, this.context.server.settings));
     const input = inputWarningsOf(this.context);
@@ -44,11 +53,19 @@ export class SingleFlights {
     const hit = await unlessAborted(terms.signal, this.read(key, cached));
     if (needsSubscriber(hit)) throw lazyReadError(key);
     if (hit !== undefined && hit !== null) return hit;
+    origin.source.timeLimit = enclosingTimeLimit(limitedLeases());
     const ends = new CombinedSignal([...(terms.signal ? [terms.signal] : []), ...enclosingLimits()]);
     try {
       ends.signal.throwIfAborted();
       const onUnavailable = this.watched(options.onUnavailable ?? 'throw');
-      return await this.flightOf(key).join({ cached, load, onUnavailable, terms, signal: ends.signal });
+      return await this.flightOf(key).join({
+        cached,
+        load,
+        onUnavailable,
+        terms,
+        origin,
+        signal: ends.signal,
+      });
     } finally {
       ends.end();
     }
@@ -74,7 +91,7 @@ export class SingleFlights {
     const { flights } = this;
     const flight: Flight =
       flights.get(key) ??
-      new Flight(key, this.context, this.steps, () => {
+      new Flight(key, this.context, this.steps, this.monitor, () => {
         if (flights.get(key) === flight) flights.delete(key);
       });
     flights.set(key, flight);

@@ -1,4 +1,5 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
+import type { AsyncLocalStorage } from 'node:async_hooks';
+import { jobRunStorage } from '../../core/context/scope-storage.js';
 
 /** What decorators know of a job run. A run of an older release has no listener. */
 export interface CallListener {
@@ -10,7 +11,5 @@ export interface CallListener {
   readonly hasTimeLimit?: boolean;
 }
 
-const SHARED = Symbol.for('nestjs-interlock.runs');
-const shared = globalThis as { [SHARED]?: AsyncLocalStorage<CallListener | undefined> };
-/** The job run around the caller. Global, because this package may be loaded twice. */
-export const runStorage = (shared[SHARED] ??= new AsyncLocalStorage<CallListener | undefined>());
+/** The job run around the caller. */
+export const runStorage = jobRunStorage as AsyncLocalStorage<CallListener | undefined>;
