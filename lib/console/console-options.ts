@@ -1,5 +1,5 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */
@@ -56,7 +56,7 @@ export const EXTRA_NAMES: readonly string[] = [...EXTRAS];
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkOptions(options: ConsoleOptions): ConsoleOptions {
-  assertKnownKeys('option of the console', options, OPTIONS);
+  options = readOptions('option of the console', options, OPTIONS);
   const { write = false, title, by, csrfToken, csrfHeader } = options;
   if (typeof write !== 'boolean' && typeof write !== 'function')
     throw new LockConfigurationError(
@@ -81,7 +81,7 @@ export function checkOptions(options: ConsoleOptions): ConsoleOptions {
 
 /** @throws LockConfigurationError if an option is invalid, or neither `guards` nor `open` is set */
 export function checkExtras(extras: ConsoleExtras): RouteOptions {
-  assertKnownKeys('option of the console', extras, EXTRAS);
+  extras = readOptions('option of the console', extras, EXTRAS);
   const { path = 'interlock', guards = [], decorators = [], open } = extras;
   if (typeof path !== 'string' || !PATH.test(path))
     throw new LockConfigurationError(`path is ${show(path)}; expected a route such as 'interlock'.`);

@@ -21,7 +21,7 @@ import { RunningWork } from './lease/running-work.js';
 import { NodeHealthMonitor } from './health/node-health-monitor.js';
 import {
   flag,
-  assertKnownKeys,
+  readOptions,
   resolveLockOptions,
   type AdoptOptions,
   type GuardOptions,
@@ -320,8 +320,7 @@ export class Locks {
    * @throws LockConfigurationError if the handle is invalid or from a service with another prefix
    */
   async adopt(handle: string, options: AdoptOptions = {}): Promise<Lease> {
-    assertKnownKeys('option of adopt', options, ADOPT_OPTIONS);
-    const { once, ...rest } = options;
+    const { once, ...rest } = readOptions('option of adopt', options, ADOPT_OPTIONS);
     const terms = { ...this.terms(rest), call: new LockCall() };
     terms.call.source.captureCallerOf(ENTRY_POINTS.adopt);
     const lease = await (flag('once', once, false)

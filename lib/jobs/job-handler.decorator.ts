@@ -1,7 +1,7 @@
 /** `@JobHandler`: marks a method as the handler of stored jobs. */
 import { applyDecorators } from '@nestjs/common';
 import { LockConfigurationError, quote, show } from '../common/errors.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { markedMethods, markMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { JobHandler as RegisteredHandler } from './definitions/registered-job.js';
@@ -60,8 +60,7 @@ export type JobHandler = RegisteredHandler;
 export function JobHandler(name: string, options: JobHandlerOptions = {}): MethodDecorator {
   const mark = markMethod<HandlerMetadata>(JOB_HANDLERS, '@JobHandler', (site) => {
     checkHandlerName(name, `The name of @JobHandler on ${site}`);
-    assertKnownKeys(`option of @JobHandler on ${site}`, options, OPTIONS);
-    const { concurrency = 10, locks } = options;
+    const { concurrency = 10, locks } = readOptions(`option of @JobHandler on ${site}`, options, OPTIONS);
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > MAX_CONCURRENCY)
       throw new LockConfigurationError(
         `concurrency of ${site} is ${show(concurrency)}; expected an integer from 1 to ${MAX_CONCURRENCY}.`,

@@ -5,7 +5,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -84,7 +84,7 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
    * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: BarrierOptions): Promise<BarrierRound> {
-    assertKnownKeys('option of wait', options, OPTIONS);
+    options = readOptions('option of wait', options, OPTIONS);
     const { runtime } = this;
     const key = runtime.keyOf('barrier', name);
     const limits = runtime.waitLimits(options);

@@ -5,7 +5,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -84,7 +84,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    * @throws LockConfigurationError if the existing latch has a different count
    */
   async open(name: string, options: LatchOptions): Promise<boolean> {
-    assertKnownKeys('option of open', options, OPEN_OPTIONS);
+    options = readOptions('option of open', options, OPEN_OPTIONS);
     const key = this.runtime.keyOf('latch', name);
     const { maxCount } = await this.runtime.start();
     const count = checkInteger('count', options.count, 0, Math.min(MAX_COUNT, maxCount));
@@ -128,7 +128,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: WaitOptions = {}): Promise<void> {
-    assertKnownKeys('option of wait', options, WAIT_OPTIONS);
+    options = readOptions('option of wait', options, WAIT_OPTIONS);
     const { runtime } = this;
     const key = runtime.keyOf('latch', name);
     const limits = runtime.waitLimits(options);

@@ -1,5 +1,6 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
+import { refuseClass } from '../nest/invocation/guarded-method.js';
 import { assertKnownKeys } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
@@ -22,13 +23,14 @@ export function electionListener(
   group: string,
   options: ElectionListenerOptions,
 ): MethodDecorator {
-  return (target, property, descriptor: PropertyDescriptor) => {
+  return (target, property, descriptor: PropertyDescriptor | undefined) => {
     const site = methodLabel(target, property);
     assertKnownKeys(`option of ${decorator} on ${site}`, options, OPTIONS);
     const { locks } = options;
-    if (typeof descriptor.value !== 'function' || typeof target === 'function') {
+    refuseClass(decorator, target, descriptor, site);
+    if (typeof descriptor?.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
-        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
+        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor?.value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
       );
     }
     // the injected service only identifies whose elections the instance listens to

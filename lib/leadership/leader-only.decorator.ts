@@ -1,6 +1,6 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { isObservable, type Observable } from 'rxjs';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
@@ -55,8 +55,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
   return (target, property, descriptor: PropertyDescriptor) => {
     const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
-    assertKnownKeys(`option of @LeaderOnly on ${site}`, options, OPTIONS);
-    const { locks, onFollower } = options;
+    const { locks, onFollower } = readOptions(`option of @LeaderOnly on ${site}`, options, OPTIONS);
     if (onFollower !== undefined) checkOnFollower(onFollower, site);
     checkGroup(group);
     injectService(target, leaderServiceToken(locks));

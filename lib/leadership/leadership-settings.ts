@@ -2,7 +2,7 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/lease/held-lock.js';
-import { assertKnownKeys, flag } from '../core/input/options.js';
+import { assertKnownKeys, readOptions, flag } from '../core/input/options.js';
 import { outlastingDeadlineMs, type FailoverSettings } from '../spi/failover.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */
@@ -80,8 +80,7 @@ export class ElectionConfig {
     identity: string,
     private readonly failover: FailoverSettings = {},
   ) {
-    assertKnownKeys('leadership setting', settings, NAMES);
-    const { address, groups = {}, ...defaults } = settings;
+    const { address, groups = {}, ...defaults } = readOptions('leadership setting', settings, NAMES);
     this.candidateName = candidateName(identity, address);
     this.defaults = defaults;
     this.overrides = checkGroups(groups);

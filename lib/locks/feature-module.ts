@@ -2,6 +2,7 @@
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { flag } from '../core/input/options.js';
+import { coerceOptions } from '../common/option-values.js';
 import { aliasesOf } from '../nest/tokens/class-tokens.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
@@ -44,7 +45,7 @@ export function featureModuleOf(
   extras: FeatureExtras,
 ): DynamicModule {
   const { locks } = extras;
-  const global = flag('global', extras.global, true);
+  const global = flag('global', coerceOptions(extras).global, true);
   const parts = services.map(({ token, create }): Exclude<Provider, Type> => ({
     provide: token(locks),
     inject: [lockServiceToken(locks), ModulesContainer],

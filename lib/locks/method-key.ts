@@ -6,6 +6,7 @@ import { classNameOf } from '../nest/discovery/class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
 import { parametersOf, type Parameters } from './parameter-names.js';
+import { withSourceNames } from './renamed-parameters.js';
 
 /** The placeholder for the name of the instance's class. */
 const CLASS_PLACEHOLDER = '<class>';
@@ -45,10 +46,14 @@ export function methodKeys(
   }
   const marked = keyParamsOf(target, property);
   const signatures = signaturesOf(method, target, property);
-  const resolverFor = placeholderResolvers(signatures, marked, site);
-  const templates = (texts as readonly string[]).map((text) => {
+  const parsed = (texts as readonly string[]).map((text) => {
     refuseBraces(text, signatures, marked, site);
-    const template = new KeyTemplate(text, site);
+    return new KeyTemplate(text, site);
+  });
+  const heads = parsed.flatMap(({ placeholders }) => placeholders.map(({ head }) => head));
+  const names = heads.filter((head) => !marked.has(head) && head !== 'this' && head !== 'class');
+  const resolverFor = placeholderResolvers(withSourceNames(signatures, names), marked, site);
+  const templates = parsed.map((template) => {
     const resolvers = new Map(
       template.placeholders.map((placeholder) => [placeholder, resolverFor(placeholder)]),
     );

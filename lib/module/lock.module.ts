@@ -12,7 +12,8 @@ import {
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { flag, assertKnownKeys } from '../core/input/options.js';
+import { coerceOptions } from '../common/option-values.js';
+import { flag, readOptions } from '../core/input/options.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import {
@@ -87,8 +88,7 @@ export class LockModule {
    */
   static forRoot(options: LockModuleOptions & LockModuleExtras = {}): DynamicModule {
     checkObject(options);
-    assertKnownKeys('setting', options, ROOT_SETTINGS);
-    const { name, global, ...rest } = options;
+    const { name, global, ...rest } = readOptions('setting', options, ROOT_SETTINGS);
     checkExtras(name, global);
     checkOptions(rest);
     const optionsToken = optionsTokenOf(name);
@@ -109,7 +109,7 @@ export class LockModule {
    */
   static forRootAsync(options: LockModuleAsyncOptions): DynamicModule {
     checkObject(options);
-    const { name, global, imports = [] } = options;
+    const { name, global, imports = [] } = coerceOptions(options);
     checkExtras(name, global);
     const unknown = Object.keys(options).find((option) => !ASYNC_OPTIONS.has(option));
     if (unknown !== undefined) {

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { memory } from '../backends/memory/index.js';
+import { coerceOptions } from '../common/option-values.js';
 import { systemClock } from '../common/clock.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LockService } from '../locks/lock.service.js';
@@ -53,7 +54,7 @@ export class OptionsSource implements CompanionSettings {
   }
 
   async createService(name: string | undefined): Promise<LockService> {
-    const options = (this.options ??= await this.callFactory());
+    const options = (this.options ??= coerceOptions(await this.callFactory()));
     const settings = checkOptions(options);
     const service = new LockService(options.backend ?? memory(), settings, name);
     service[RUNTIME].context.startupWaits?.begin();

@@ -1,4 +1,4 @@
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
@@ -72,7 +72,7 @@ const MODULE = { decorator: '@Consumes', module: 'QueueModule', token: queueServ
  */
 export function Consumes(queue: string, options: ConsumesOptions = {}): MethodDecorator {
   const mark = markMethod<Consumer>(CONSUMERS, '@Consumes', (site) => {
-    assertKnownKeys(`option of @Consumes on ${site}`, options, OPTIONS);
+    options = readOptions(`option of @Consumes on ${site}`, options, OPTIONS);
     const { concurrency = 1, prefetch = 0, visibility, timeout, locks } = options;
     if (visibility !== undefined) durationMs('visibility', visibility, VISIBILITY);
     if (locks !== undefined) checkName(locks);

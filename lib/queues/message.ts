@@ -2,7 +2,7 @@
 import { describeError } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
@@ -116,7 +116,7 @@ export class Message<T = unknown> implements AsyncDisposable {
    *   timeout at the latest
    */
   async nack(options: { readonly delay?: Duration; readonly error?: unknown } = {}): Promise<boolean> {
-    assertKnownKeys('option of nack', options, NACK);
+    options = readOptions('option of nack', options, NACK);
     this.origin.input.checkDurations('nack()', options);
     const delay = options.delay ?? redeliveryDelayMs(this.backoffMs ?? 0, this.deliveries);
     return this.finish('nack', durationMs('delay', delay, DELAY), '', options.error);

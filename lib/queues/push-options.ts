@@ -1,5 +1,5 @@
 /** Options of a push, and their validation. */
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../core/input/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
@@ -89,8 +89,13 @@ export function createMessage(
 ): NewMessage {
   const json = serialize(data);
   if (options === undefined) return { id, data: json, key: '', priority: 0, delayMs: 0, ttlMs: Infinity };
-  assertKnownKeys('option of push', options, OPTIONS);
-  const { key, delay = 0, priority = 'normal', ttl, dedupe } = options;
+  const {
+    key,
+    delay = 0,
+    priority = 'normal',
+    ttl,
+    dedupe,
+  } = readOptions('option of push', options, OPTIONS);
   const rank = PRIORITIES.get(priority);
   if (rank === undefined)
     throw new LockConfigurationError(`priority is ${show(priority)}; expected 'high', 'normal' or 'low'.`);

@@ -1,4 +1,4 @@
-import { flag, assertKnownKeys } from '../core/input/options.js';
+import { flag, assertKnownKeys, readOptions } from '../core/input/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';
@@ -93,8 +93,7 @@ export class QueueSettingsResolver {
     isStrict = false,
     private readonly failover: FailoverSettings = {},
   ) {
-    assertKnownKeys('option of queues', settings, SETTINGS);
-    const { queues = {}, ...defaults } = settings;
+    const { queues = {}, ...defaults } = readOptions('option of queues', settings, SETTINGS);
     if (typeof queues !== 'object' || queues === null)
       throw new LockConfigurationError(
         `queues is ${show(queues)}; expected an object such as { mail: { maxLength: 1000 } }.`,

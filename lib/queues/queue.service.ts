@@ -7,7 +7,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -132,7 +132,7 @@ export class QueueService
    * @throws the reason of `signal` if it aborts
    */
   async take<T = unknown>(queue: string, options: TakeOptions = {}): Promise<Message<T> | null> {
-    assertKnownKeys('option of take', options, TAKE);
+    options = readOptions('option of take', options, TAKE);
     const [message = null] = await this.receive<T>(queue, 1, options);
     return message;
   }
@@ -147,7 +147,7 @@ export class QueueService
     queue: string,
     options: TakeOptions & { readonly max: number },
   ): Promise<readonly Message<T>[]> {
-    assertKnownKeys('option of takeMany', options, TAKE_MANY);
+    options = readOptions('option of takeMany', options, TAKE_MANY);
     return this.receive<T>(queue, checkCount('max', options.max, MAX_TAKE), options);
   }
 
@@ -163,7 +163,7 @@ export class QueueService
     queue: string,
     options: PopOptions = {},
   ): Promise<Pick<Message<T>, 'id' | 'data' | 'key'> | null> {
-    assertKnownKeys('option of pop', options, POP);
+    options = readOptions('option of pop', options, POP);
     for (;;) {
       const [message] = await this.receive<T>(queue, 1, options);
       if (!message) return null;
@@ -235,7 +235,7 @@ export class QueueService
    * @returns the number of messages moved
    */
   async redrive(queue: string, options: RedriveOptions = {}): Promise<number> {
-    assertKnownKeys('option of redrive', options, REDRIVE);
+    options = readOptions('option of redrive', options, REDRIVE);
     const rules = this.sourceQueue(queue, 'redrive');
     const { dead } = await this.inspect(queue);
     return this.inBatches(Math.min(checkCount('max', options.max), dead), (max) =>

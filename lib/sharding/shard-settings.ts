@@ -1,7 +1,7 @@
 /** Validates shard group options and computes each instance's quota. */
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
 
@@ -37,7 +37,7 @@ const MAX_SHARDS = 1_024;
 
 /** @throws LockConfigurationError if an option is invalid */
 export function shardSettings(options: ShardOptions, failover: FailoverSettings = {}): ShardSettings {
-  assertKnownKeys('option of shards', options, NAMES);
+  options = readOptions('option of shards', options, NAMES);
   const { shards, ttl = '10s' } = options;
   const group = checkGroup(options.group);
   if (!Number.isInteger(shards) || shards < 1 || shards > MAX_SHARDS) {

@@ -1,5 +1,6 @@
 /** `@Sharded`: calls a method with the shards that this instance owns. */
 import { recordGuard, type GuardRecord } from '../nest/discovery/guard-record.js';
+import { coerceOptions } from '../common/option-values.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
@@ -51,7 +52,7 @@ export function Sharded(
   return (target, property, descriptor) => {
     const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
-    const { locks, ...sharding } = options;
+    const { locks, ...sharding } = coerceOptions(options);
     const { group } = shardSettings(sharding);
     const token = shardServiceToken(locks);
     injectService(target, token);

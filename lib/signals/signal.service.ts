@@ -6,7 +6,7 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { checkSignal, assertKnownKeys } from '../core/input/options.js';
+import { checkSignal, readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -130,7 +130,7 @@ export class SignalService
    * @throws LockUnavailableError if the signal may not have been sent
    */
   async broadcast(name: string, data: unknown = null, options: BroadcastOptions = {}): Promise<number> {
-    assertKnownKeys('option of broadcast', options, BROADCAST_OPTIONS);
+    options = readOptions('option of broadcast', options, BROADCAST_OPTIONS);
     const retainMs = durationMs('remember', options.remember ?? 0, REMEMBER);
     const checked = checkName(name);
     this.input.checkDurations('broadcast()', options);
@@ -197,7 +197,7 @@ export class SignalService
   }
 
   private waitLimits(options: SignalWaitOptions): WaitLimits {
-    assertKnownKeys('option of a wait', options, WAIT_OPTIONS);
+    options = readOptions('option of a wait', options, WAIT_OPTIONS);
     const { timeout } = options;
     const { waitMs, callTimeoutMs } = this.context.server.settings;
     return {

@@ -1,6 +1,7 @@
 /** The Nest module that replaces `LockModule` in tests. */
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
 import { resolveSettings } from '../core/input/settings.js';
+import { coerceOptions } from '../common/option-values.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { companionProviders, type CompanionSettings } from '../module/companion-providers.js';
@@ -53,7 +54,7 @@ export class LockTestingModule {
   static driven(
     options: Omit<LockModuleOptions, 'backend' | 'clock'> & LockTestingOptions = {},
   ): DynamicModule {
-    const { name, ...moduleOptions } = options;
+    const { name, ...moduleOptions } = coerceOptions(options);
     const { leadership, records, requestScope, version, ...settings } = moduleOptions;
     // Unlike the module's check, this one refuses `backend`.
     resolveSettings(settings);

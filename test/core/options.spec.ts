@@ -8,7 +8,7 @@ import { faulty } from '../../lib/testing/faulty-backend.js';
 import { changed, setUp } from '../support/apps/rig.js';
 
 const THERE_ARE =
-  'expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, localHandoff, pattern, onLost, holdUntil, turns.';
+  'expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, localHandoff, pattern, onLost, holdUntil.';
 
 const WRONG_OPTIONS: [unknown, string][] = [
   [{ ttl: -1 }, 'ttl is -1; it must be between 20 ms and 86400000 ms.'],
@@ -36,7 +36,7 @@ const WRONG_OPTIONS: [unknown, string][] = [
   [{ permits: 0 }, 'permits is 0; expected an integer from 1 to 1000000.'],
   [{ permits: -3 }, 'permits is -3; expected an integer from 1 to 1000000.'],
   [{ permits: 2.5 }, 'permits is 2.5; expected an integer from 1 to 1000000.'],
-  [{ permits: '3' }, 'permits is "3"; expected an integer from 1 to 1000000.'],
+  [{ permits: '3x' }, 'permits is "3x"; expected an integer from 1 to 1000000.'],
   [{ permits: 1_000_001 }, 'permits is 1000001; expected an integer from 1 to 1000000.'],
   [{ permits: 3, take: 4 }, 'take is 4; expected an integer from 1 to 3.'],
   [{ permits: 3, take: 0 }, 'take is 0; expected an integer from 1 to 3.'],
@@ -66,7 +66,7 @@ const WRONG_OPTIONS: [unknown, string][] = [
 ];
 
 const SETTINGS_ARE =
-  'expected one of: prefix, identity, ttl, wait, localHandoff, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, strict, turns, failoverTime, startWithoutServer.';
+  'expected one of: prefix, identity, ttl, wait, localHandoff, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, strict, failoverTime, startWithoutServer.';
 
 const WRONG_SETTINGS: [unknown, string][] = [
   [
@@ -90,8 +90,8 @@ const WRONG_SETTINGS: [unknown, string][] = [
     'identity is "a b"; expected 1 to 64 letters, digits or any of _ . : @ - to name this instance.',
   ],
   [
-    { identity: '' },
-    'identity is ""; expected 1 to 64 letters, digits or any of _ . : @ - to name this instance.',
+    { identity: '?' },
+    'identity is "?"; expected 1 to 64 letters, digits or any of _ . : @ - to name this instance.',
   ],
   [
     { identity: 'a~b' },

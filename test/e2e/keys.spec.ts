@@ -510,7 +510,7 @@ describe('class definition fails', () => {
     [
       'a',
       { wiat: 1 },
-      'The lock on Seats.sell is misconfigured: There is no option "wiat"; expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, localHandoff, pattern, onLost, holdUntil, turns, onBusy, atMost, locks, onUnavailable.',
+      'The lock on Seats.sell is misconfigured: There is no option "wiat"; expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, localHandoff, pattern, onLost, holdUntil, onBusy, atMost, locks, onUnavailable.',
     ],
     [
       'a',

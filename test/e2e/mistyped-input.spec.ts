@@ -14,6 +14,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import {
   currentLease,
+  JobHandler,
   JobService,
   LeaderGuard,
   Locked,
@@ -70,6 +71,36 @@ function unitWarnings(): string[] {
     line.replace(/^The (.*) is (\d+) ms, because numbers are .*'\2s'.*/, '$1: $2'),
   );
 }
+
+describe('a duration that was meant in months', () => {
+  class Billing {
+    @JobHandler('bill')
+    async bill(): Promise<void> {}
+  }
+
+  it('is named once in modules, decorators and calls', async () => {
+    class Trials {
+      @OncePerKey('trial', { within: '1 M' })
+      async grant(): Promise<void> {}
+    }
+    await start({ providers: [Billing, Trials], imports: [QueueModule.forRoot({ keepDead: '"6M"' })] });
+    for (const name of ['a', 'b']) await app.get(JobService).schedule(name, { handler: 'bill', every: '1M' });
+
+    expect(lines.warn.toSorted()).toEqual([
+      expect.stringMatching(/^The every of .* is '1M', which means minutes, not months; .* use cron/),
+      expect.stringMatching(/^The keepDead of the queues is '6M'.* write '6m'/),
+      expect.stringMatching(/^The within of Trials.grant is '1M'/),
+    ]);
+  });
+
+  it('is not suspected in other spellings of minutes, or in other options', async () => {
+    await start({ providers: [Billing] }, { version: '1M' });
+    for (const every of ['1m', 'PT1M', '1 MIN', '60000MS'])
+      await app.get(JobService).schedule('a', { handler: 'bill', every, data: '1M' });
+
+    expect(lines.warn).toEqual([]);
+  });
+});
 
 describe('a duration that was meant in seconds', () => {
   it('is named at startup on every decorator and interceptor', async () => {

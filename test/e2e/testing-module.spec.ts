@@ -438,7 +438,7 @@ describe('driven', () => {
     const jobs = (await boot(locks, ScheduleModule.forRoot())).get(JobService);
     const registered = jobs.register('sync', { cron: '0 3 * * *', retry: { times: 1 } }, () => undefined);
     await expect(registered).rejects.toThrow('LockModule has records: false');
-    expect(() => LockTestingModule.driven({ version: '' })).toThrow('version is ""');
+    expect(() => LockTestingModule.driven({ version: 2 as never })).toThrow('version is 2');
   });
 
   test('invalid settings and calls throw descriptive errors', async () => {

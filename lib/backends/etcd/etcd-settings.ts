@@ -1,8 +1,9 @@
 /** Parses and validates the address and options of `etcd()`. */
 import { credentialsOf } from '../shared/lock-settings.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
-import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
+import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';
 import type { EtcdCertificates, Login } from './client/etcd-client.js';
 
@@ -46,9 +47,10 @@ interface Parts {
 /** @throws LockConfigurationError if the address or an option is invalid */
 export function settingsOf(
   target: string | URL | readonly (string | URL)[] | undefined,
-  options: EtcdOptions = {},
+  given: EtcdOptions = {},
 ): ResolvedEtcdSettings {
-  for (const name of Object.keys(options))
+  const options = coerceOptions(given);
+  for (const name of Object.keys(given))
     if (!OPTIONS.has(name))
       throw new LockConfigurationError(
         `etcd() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
@@ -66,7 +68,7 @@ export function settingsOf(
   return {
     addresses: [first.address, ...others.map(({ address }) => address)],
     login: loginOf(first.credentials, options),
-    tls: tlsOf(coerceBoolean(options.tls) ?? all.some(({ isSecure }) => isSecure)),
+    tls: tlsOf(options.tls ?? all.some(({ isSecure }) => isSecure)),
     folder,
     diagnostics,
   };

@@ -1,5 +1,6 @@
 /** Creates the in-process backend. */
 import type { Clock } from '../../common/clock.js';
+import { coerceOptions } from '../../common/option-values.js';
 import type { Duration } from '../../common/duration.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { lockDelayMsOf } from '../shared/lock-settings.js';
@@ -35,5 +36,5 @@ export interface MemoryOptions {
  */
 export function memory(options: MemoryOptions = {}): LockBackend {
   const server = options.server ?? new MemoryServer(options.clock ? { clock: options.clock } : {});
-  return new MemoryBackend(server, lockDelayMsOf(options));
+  return new MemoryBackend(server, lockDelayMsOf(coerceOptions(options)));
 }

@@ -1,9 +1,9 @@
 /** Parses and validates the arguments of `mongodb()`. */
 import { durationMs, type Duration } from '../../common/duration.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { checkTarget } from '../shared/connection/check-target.js';
 import { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
-import { coerceBoolean } from '../shared/connection/connection-options.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
 import { lockDelayMsOf, without } from '../shared/lock-settings.js';
 import { EXAMPLE, urlSource } from './connection/own-client.js';
@@ -58,7 +58,8 @@ const NAMES = { database: /^[^\s/\\."$\0]{1,63}$/, collection: /^(?!system\.)\w[
 const MAX_CONCURRENCY = 32;
 
 /** @throws LockConfigurationError if the target or a setting is invalid */
-export function settingsOf(target: unknown, given: MongodbLockSettings = {}): MongodbSettings {
+export function settingsOf(target: unknown, options: MongodbLockSettings = {}): MongodbSettings {
+  const given = coerceOptions(options);
   checkTarget('mongodb', EXAMPLE, [target]);
   const diagnostics = new ConnectionDiagnostics('mongodb', EXAMPLE);
   const limits = { minMs: 100, maxMs: 30_000 };
@@ -92,7 +93,7 @@ export function settingsOf(target: unknown, given: MongodbLockSettings = {}): Mo
 }
 
 function flagOf(setting: 'create' | 'changeStream', given: MongodbLockSettings): boolean {
-  const value = coerceBoolean(given[setting] ?? true);
+  const value: unknown = given[setting] ?? true;
   if (typeof value === 'boolean') return value;
   throw new LockConfigurationError(`${setting} is ${show(given[setting])}; use true or false.`);
 }

@@ -1,4 +1,5 @@
 import { lockDelayMsOf } from '../shared/lock-settings.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { mysqlNames, type MysqlNames } from './mysql-names.js';
 
@@ -15,7 +16,8 @@ export interface ResolvedMysqlSettings {
 }
 
 /** @throws LockConfigurationError if a setting is invalid */
-export function lockSettingsOf(given: MysqlLockSettings = {}): ResolvedMysqlSettings {
+export function lockSettingsOf(options: MysqlLockSettings = {}): ResolvedMysqlSettings {
+  const given = coerceOptions(options);
   return {
     names: mysqlNames(given.schema, given.name),
     create: createOf(given),

@@ -1,4 +1,5 @@
 import { lockDelayMsOf } from '../shared/lock-settings.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
@@ -23,7 +24,8 @@ export interface ResolvedPostgresSettings {
 }
 
 /** @throws LockConfigurationError if a setting is invalid */
-export function lockSettingsOf(given: PostgresLockSettings = {}): ResolvedPostgresSettings {
+export function lockSettingsOf(options: PostgresLockSettings = {}): ResolvedPostgresSettings {
+  const given = coerceOptions(options);
   return {
     names: postgresNames(given.schema, given.name),
     create: createOf(given),

@@ -1,7 +1,7 @@
 import { durationMs, type Duration } from '../../common/duration.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { lockDelayMsOf, without } from '../shared/lock-settings.js';
-import { coerceInteger } from '../shared/connection/connection-options.js';
 
 /** Lock settings for Redis. */
 export interface RedisLockSettings {
@@ -27,10 +27,11 @@ const REPLICA_TIMEOUT = { minMs: 10, maxMs: 60_000 };
 const MAX_REPLICAS = 100;
 
 /** @throws LockConfigurationError if a setting is invalid */
-export function lockSettingsOf(given: RedisLockSettings = {}): ResolvedLockSettings {
+export function lockSettingsOf(options: RedisLockSettings = {}): ResolvedLockSettings {
+  const given = coerceOptions(options);
   return {
     lockDelayMs: lockDelayMsOf(given),
-    replicas: replicasOf(coerceInteger(given.replicas ?? 0)),
+    replicas: replicasOf(given.replicas ?? 0),
     replicaTimeoutMs: durationMs('replicaTimeout', given.replicaTimeout ?? 500, REPLICA_TIMEOUT),
   };
 }

@@ -1,7 +1,7 @@
 /** Defines and validates the options of `redlock()`. */
 import { durationMs, type Duration } from '../../common/duration.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { coerceBoolean } from '../shared/connection/connection-options.js';
 import { redisConfig } from '../redis/client/connection-config.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from '../redis/client/redis-client.js';
 import type { NodeRedisClient } from '../redis/client/node-redis/node-redis-client.js';
@@ -62,7 +62,7 @@ export function resolveRedlock(given: RedlockOptions): ResolvedRedlock {
     throw new LockConfigurationError(
       `redlock() has no option ${unknown}; valid options: ${[...OPTION_NAMES].join(', ')}.`,
     );
-  const { nodes, maxTtl, durable = false, fenced = true, nodeTimeout = 250 } = given;
+  const { nodes, maxTtl, durable = false, fenced = true, nodeTimeout = 250 } = coerceOptions(given);
   if (nodes.length < MIN_NODES)
     throw new LockConfigurationError(
       `redlock() received ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}, too few to tolerate a failure; pass three or more, or use redis() with one.`,
@@ -96,8 +96,7 @@ function resolveNode(node: RedlockNode, index: number): NodeConfig {
   return { target: { ...config, options: withoutLockSettings(options) }, settings };
 }
 
-function flag(name: string, given: unknown): boolean {
-  const value = coerceBoolean(given);
+function flag(name: string, value: unknown): boolean {
   if (typeof value === 'boolean') return value;
   throw new LockConfigurationError(`${name} is ${show(value)}; pass true or false to redlock().`);
 }

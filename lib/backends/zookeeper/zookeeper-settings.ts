@@ -1,9 +1,10 @@
 /** Parses and validates the address and options of `zookeeper()`. */
 import type { ConnectionOptions } from 'node:tls';
 import { credentialsOf } from '../shared/lock-settings.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
-import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
+import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';
 import type { Host, Login } from './client/connection.js';
 import { nameOf } from './client/session.js';
@@ -48,9 +49,10 @@ const HOST = /^(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+))(?::(\d{1,5}))?$/;
 /** @throws LockConfigurationError if the address or an option is invalid */
 export function settingsOf(
   target: string | URL | undefined,
-  options: ZookeeperOptions = {},
+  given: ZookeeperOptions = {},
 ): ResolvedZookeeperSettings {
-  for (const name of Object.keys(options))
+  const options = coerceOptions(given);
+  for (const name of Object.keys(given))
     if (!OPTIONS.has(name))
       throw new LockConfigurationError(
         `zookeeper() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
@@ -59,9 +61,7 @@ export function settingsOf(
   const [, credentials, hosts = '', chroot = ''] = ADDRESS.exec(address) ?? [];
   if (hosts === '')
     throw new LockConfigurationError(`zookeeper() cannot parse its address; use the form ${EXAMPLE}.`);
-  const { recipe = 'sequential' } = options;
-  const tls = coerceBoolean(options.tls ?? false);
-  const create = options.create === undefined || coerceBoolean(options.create);
+  const { recipe = 'sequential', tls, create = true } = options;
   if (!['sequential', 'simple'].includes(recipe))
     throw new LockConfigurationError(`zookeeper() has no recipe ${show(recipe)}; use sequential or simple.`);
   if (typeof create !== 'boolean')

@@ -5,7 +5,7 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { optionNames } from '../../common/option-names.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
-import { assertKnownKeys } from '../input/options.js';
+import { readOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 
@@ -182,8 +182,7 @@ function withProblems(health: LockHealth, problems: readonly string[]): LockHeal
 }
 
 function resolveHealthOptions(options: HealthOptions): ResolvedHealthOptions {
-  assertKnownKeys('option of health', options, NAMES);
-  const { timeout = 800, maxAge = 1_000, probe = 'ping' } = options;
+  const { timeout = 800, maxAge = 1_000, probe = 'ping' } = readOptions('option of health', options, NAMES);
   if (probe !== 'ping' && probe !== 'lock') {
     throw new LockConfigurationError(`probe is ${show(probe)}; expected 'ping' or 'lock'.`);
   }

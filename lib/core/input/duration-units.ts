@@ -1,5 +1,6 @@
-/** Recognizes durations without a unit that were probably meant in seconds, as most other libraries count them. */
+/** Recognizes durations that were probably meant in another unit, as other libraries read them. */
 import { unitlessMs } from '../../common/duration.js';
+import { isDurationOption } from '../../common/option-values.js';
 
 type Test = (ms: number) => boolean;
 
@@ -38,6 +39,12 @@ const TESTS: ReadonlyMap<string, Test> = new Map([
 export function probableSeconds(option: string, value: unknown): number | undefined {
   const ms = unitlessMs(value);
   return ms !== undefined && ms > 0 && TESTS.get(option)?.(ms) ? ms : undefined;
+}
+
+/** Returns the amount of a duration such as '1M', which means minutes here, and months in Moment and Day.js. */
+export function probableMonths(option: string, value: unknown): string | undefined {
+  if (typeof value !== 'string' || !value.endsWith('M') || !isDurationOption(option)) return undefined;
+  return /^([\d.]+) *M$/.exec(value)?.[1];
 }
 
 /** A sentence to append to a message that would otherwise blame the event loop for a lease this short. */

@@ -1,8 +1,9 @@
 /** Warns of input that is valid, but probably not what its author meant. Refusing it would break running programs. */
 import { systemClock, type Clock } from '../../common/clock.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { quote } from '../../common/errors.js';
 import { redact } from '../../common/redact.js';
-import { probableSeconds } from './duration-units.js';
+import { probableMonths, probableSeconds } from './duration-units.js';
 import { describeFlaw, flawOf, type KeyFlaw } from './key-flaws.js';
 
 /** Keys may come from clients, who must not be able to flood the log. */
@@ -34,19 +35,27 @@ export class InputWarnings {
 
   constructor(
     private readonly log: NonNullable<InputOwner['log']>,
-    private readonly checksUnits: boolean,
+    private readonly checksSeconds: boolean,
   ) {}
 
   /** @param subject the owner of the options, such as `Orders.settle` or `a push`; not derived from a call's values */
-  checkDurations(subject: string, options: object | undefined, path = ''): void {
-    if (!this.checksUnits || typeof options !== 'object') return;
+  checkDurations(subject: string, given: object | undefined, path = ''): void {
+    if (typeof given !== 'object') return;
+    const options = coerceOptions(given);
     for (const name in options) {
       const value: unknown = options[name as keyof typeof options];
       if (typeof value === 'object' && value !== null) {
         if (NESTED.has(name) && path === '') this.checkDurations(subject, value, `${name}.`);
         continue;
       }
-      const ms = probableSeconds(name, value);
+      const months = probableMonths(name, value);
+      if (months !== undefined)
+        this.once(
+          `${subject} ${path}${name} in months`,
+          () =>
+            `The ${path}${name} of ${subject} is '${months}M', which means minutes, not months; for a month ${name === 'every' ? "use cron, as in '0 0 1 * *'" : "write '30d'"}. If minutes are intended, write '${months}m'.`,
+        );
+      const ms = this.checksSeconds ? probableSeconds(name, value) : undefined;
       if (ms === undefined) continue;
       this.once(
         `${subject} ${path}${name}`,

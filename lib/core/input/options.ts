@@ -1,5 +1,6 @@
 /** The options of an acquisition, with their validation and defaults. */
 import type { LockCall } from '../holders/lock-call.js';
+import { coerceOptions } from '../../common/option-values.js';
 import type { LockMode } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import { durationMs, type Duration, type DurationLimits } from '../../common/duration.js';
@@ -15,6 +16,8 @@ const MIN_HOLD: DurationLimits = { minMs: 0, maxMs: DAY_MS };
 const LOCAL_HANDOFF: DurationLimits = { minMs: 0, maxMs: 100 };
 const MAX_PERMITS = 1_000_000;
 export const MAX_PATTERN_LENGTH = 200;
+/** These options are accepted, but messages do not offer them. */
+const DEPRECATED_NAMES: ReadonlySet<string> = new Set(['turns']);
 
 /** The options of an acquisition. */
 export interface LockOptions {
@@ -162,8 +165,7 @@ export function resolveLockOptions(
   options: GuardOptions | undefined,
   defaults: LockDefaults,
 ): ResolvedLockOptions {
-  const given: GuardOptions = options === undefined ? {} : options;
-  assertKnownKeys('option', given, LOCK_OPTION_NAMES);
+  const given: GuardOptions = options === undefined ? {} : readOptions('option', options, LOCK_OPTION_NAMES);
   const minHoldMs = given.minHold === undefined ? 0 : durationMs('minHold', given.minHold, MIN_HOLD);
   const ttlMs = given.ttl === undefined ? Math.max(defaults.ttlMs, minHoldMs) : ttlMsOf(given.ttl);
   if (minHoldMs > ttlMs) {
@@ -227,6 +229,16 @@ export function ttlMsOf(value: unknown): number {
   return durationMs('ttl', value, TTL);
 }
 
+/**
+ * Refuses unknown options, and returns the others with their strings converted by {@link coerceOptions}.
+ *
+ * @param what as for {@link assertKnownKeys}
+ */
+export function readOptions<T>(what: string, given: T, names: ReadonlySet<string>): T {
+  assertKnownKeys(what, given, names);
+  return coerceOptions(given);
+}
+
 /** @param what describes the property in messages, as in `option of health` */
 export function assertKnownKeys(what: string, given: unknown, names: ReadonlySet<string>): void {
   if (typeof given !== 'object' || given === null || Array.isArray(given)) {
@@ -240,8 +252,9 @@ export function assertKnownKeys(what: string, given: unknown, names: ReadonlySet
   for (const name of Object.keys(given)) {
     if (names.has(name)) continue;
     const [noun, qualifier] = nounAndQualifierOf(what);
+    const offered = [...names].filter((known) => !DEPRECATED_NAMES.has(known));
     throw new LockConfigurationError(
-      `There is no ${noun} ${show(name)}${qualifier}; expected one of: ${[...names].join(', ')}.`,
+      `There is no ${noun} ${show(name)}${qualifier}; expected one of: ${offered.join(', ')}.`,
     );
   }
 }

@@ -5,7 +5,7 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
 import { checkPrefix } from '../../common/key.js';
 import { outlastingDeadlineMs, outlastingLeaseMs } from '../../spi/failover.js';
-import { checkReentrant, DEFAULT_TTL_MS, flag, resolveLockDefaults, assertKnownKeys } from './options.js';
+import { checkReentrant, DEFAULT_TTL_MS, flag, resolveLockDefaults, readOptions } from './options.js';
 
 /** Lock service settings. All have defaults. */
 export interface LockSettings {
@@ -92,7 +92,7 @@ const LIFECYCLE = { minMs: 0, maxMs: 600_000 };
  * @throws LockConfigurationError if a setting is invalid
  */
 export function resolveSettings(given: LockSettings, usualFailoverMs = 0): ResolvedSettings {
-  assertKnownKeys('setting', given, SETTING_NAMES);
+  given = readOptions('setting', given, SETTING_NAMES);
   const strict = flag('strict', given.strict, false);
   const failoverMs = durationMs('failoverTime', given.failoverTime ?? usualFailoverMs, FAILOVER);
   const startTimeout = given.startTimeout ?? outlastingDeadlineMs(10_000, { failoverMs });

@@ -2,7 +2,7 @@
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { VERSION } from '../../common/version.js';
-import { assertKnownKeys } from '../../core/input/options.js';
+import { readOptions } from '../../core/input/options.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import { labelsOf } from './lock-metrics.js';
@@ -38,7 +38,7 @@ const NAMES: ReadonlySet<string> = new Set(['meterProvider', 'tracerProvider', .
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
-  assertKnownKeys('option of telemetry', options, NAMES);
+  options = readOptions('option of telemetry', options, NAMES);
   for (const name of FLAGS) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === 'boolean') continue;

@@ -1,7 +1,7 @@
 /** The options of `@OncePerTick` and their validation. */
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { assertKnownKeys } from '../../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../../core/input/options.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './job-definition.js';
 
@@ -109,7 +109,7 @@ const TTL = { minMs: 100, maxMs: 3_600_000 };
 
 /** @throws LockConfigurationError that names the site */
 export function tickSettings(options: OncePerTickOptions, site: string): TickSettings {
-  assertKnownKeys(`option of @OncePerTick on ${site}`, options, NAMES);
+  options = readOptions(`option of @OncePerTick on ${site}`, options, NAMES);
   const { job = site, keep = '10m', onCrash = 'skip', ttl = '10s', atMost, overlap } = options;
   if (typeof job !== 'string' || job === '' || job.length > 150) {
     throw new LockConfigurationError(

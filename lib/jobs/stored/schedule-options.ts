@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { losslessJson } from '../../common/lossless-json.js';
-import { assertKnownKeys } from '../../core/input/options.js';
+import { readOptions } from '../../core/input/options.js';
 import type { JobTransactionOption } from '../changes/change-options.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 import { systemZone, type PlanSchedule } from '../definitions/job-plan.js';
@@ -99,7 +99,7 @@ export function definitionAsWritten(
     throw new LockConfigurationError(
       `The options of ${name} are ${show(options)}; expected an object such as { handler: 'report', cron: '0 9 * * 1' }.`,
     );
-  assertKnownKeys(`option of the job ${name}`, options, OPTIONS);
+  options = readOptions(`option of the job ${name}`, options, OPTIONS);
   const {
     handler,
     cron: _cron,

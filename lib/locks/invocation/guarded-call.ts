@@ -1,5 +1,6 @@
 /** The options and call description shared by `@Locked` and `LockInterceptor`. */
 import { durationMs, type Duration } from '../../common/duration.js';
+import { coerceOptions } from '../../common/option-values.js';
 import {
   LockConfigurationError,
   show,
@@ -134,7 +135,7 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
       `The options of the lock on ${site} are ${show(options)}; expected an object such as { wait: '2s' }.`,
     );
   }
-  const { onBusy, onUnavailable, locks, atMost, ...rest } = options;
+  const { onBusy, onUnavailable, locks, atMost, ...rest } = coerceOptions(options);
   let atMostMs: number | undefined;
   try {
     assertKnownKeys('option', options, NAMES);

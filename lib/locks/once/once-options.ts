@@ -2,7 +2,7 @@
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show, type LockDuplicateError } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
-import { assertKnownKeys, type GuardOptions } from '../../core/input/options.js';
+import { readOptions, type GuardOptions } from '../../core/input/options.js';
 import { MAX_LINGER_MS, type BackendTraits } from '../../spi/lock-backend.js';
 import { applyFallback, checkFallback, type Fallback, type OnUnavailable } from '../invocation/fallback.js';
 import { outageHandlerOf, splitOptions, type GuardedCall } from '../invocation/guarded-call.js';
@@ -91,8 +91,7 @@ export class OncePolicy {
       throw new LockConfigurationError(
         `${site} has no option within; say how long a successful call is remembered, as in { within: '3d' }.`,
       );
-    const { within, onDuplicate = 'skip', ...others } = options;
-    assertKnownKeys(`option of ${site}`, options, names);
+    const { within, onDuplicate = 'skip', ...others } = readOptions(`option of ${site}`, options, names);
     checkFallback(`onDuplicate of ${site}`, onDuplicate);
     const { options: lock, locks, onUnavailable } = splitOptions(site, others, key);
     // No request or transaction retains this lock, and no other call shares it.

@@ -16,6 +16,7 @@ export function guardedMethod(
   site: string,
 ): Method {
   const name = nameOf(decorator);
+  refuseClass(name, target, descriptor, site);
   const value = descriptor?.value;
   if (typeof value !== 'function') {
     throw new LockConfigurationError(
@@ -29,6 +30,19 @@ export function guardedMethod(
   }
   refuseGenerator(decorator, value, site);
   return value as Method;
+}
+
+/** @throws LockConfigurationError if a method decorator is on a class or a static field, which have no descriptor */
+export function refuseClass(
+  name: string,
+  target: object,
+  descriptor: object | undefined,
+  site: string,
+): void {
+  if (typeof target !== 'function' || descriptor !== undefined) return;
+  throw new LockConfigurationError(
+    `${name} is on ${site}, but it applies only to methods; put it on each instance method that needs it.`,
+  );
 }
 
 /** A generator would run only when iterated, after the lock is released. */

@@ -1,10 +1,10 @@
 /** Creates the client for a URL. */
 import { mayContainSecret } from '../../../common/redact.js';
+import { coerceBoolean } from '../../../common/option-values.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {
   checkUrl,
-  coerceBoolean,
   isSet,
   type AddressSyntax,
   type DriverOptions,

@@ -1,7 +1,8 @@
 /** Normalizes and validates the URL and options passed to a backend factory. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
+import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/option-values.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
-import { cleanUrl, isUrlObject, splitUrl, unquote, type UrlParts } from './connection-string.js';
+import { cleanUrl, isUrlObject, splitUrl, type UrlParts } from './connection-string.js';
 import { checkTarget } from './check-target.js';
 
 export type DriverOptions = Record<string, unknown>;
@@ -36,6 +37,8 @@ const NUMERIC_OPTION =
 const BOOLEAN_OPTION =
   /^(?:ssl|tls|keepAlive|noDelay|compress|waitForConnections|resetOnRelease|rejectUnauthorized|(?:enable|allow)[A-Z]\w+)$/;
 const NESTED_OPTIONS: ReadonlySet<string> = new Set(['ssl', 'tls', 'redisOptions']);
+/** The backends warn before they use the defaults of these options. */
+const REPORTED_IF_BLANK: ReadonlySet<string> = new Set(['db', 'max', 'connectionLimit']);
 const MAX_PORT = 65_535;
 
 /** False for the values that an unset environment variable produces. */
@@ -48,22 +51,11 @@ export function isPlaceholder({ scheme, hosts }: UrlParts): boolean {
   return scheme === '' || /\$[{(]|^undefined(?::|$)/.test(hosts);
 }
 
-/** Converts 'true', 'false', '1' and '0'; returns any other value unchanged. */
-export function coerceBoolean<T>(value: T): T | boolean {
-  const text = typeof value === 'string' ? unquote(value).toLowerCase() : '';
-  return /^(?:true|false|1|0)$/.test(text) ? text === 'true' || text === '1' : value;
-}
-
-/** Converts a string of digits; returns any other value unchanged. */
-export function coerceInteger<T>(value: T): T | number {
-  return typeof value === 'string' && /^\d+$/.test(unquote(value)) ? Number(unquote(value)) : value;
-}
-
 /** Normalizes `(url, options)`, `(options)` and `({ url, ...options })`, and checks the address. */
 export function resolveConnection(syntax: AddressSyntax, target: unknown, more?: object): ConnectionConfig {
   const diagnostics = new ConnectionDiagnostics(syntax.factory, syntax.example);
   const isUrl = typeof target === 'string' || isUrlObject(target);
-  const options = coerceOptions((isUrl ? more : target) ?? {});
+  const options = coerceDriverOptions((isUrl ? more : target) ?? {});
   // The driver's own option, such as `connectionString`, overrides the argument; `url` does not.
   if (isUrl) options['url'] = target;
   else dropOverriddenUrls(syntax, options, diagnostics);
@@ -175,14 +167,19 @@ function dropOverriddenUrls(
   }
 }
 
-function coerceOptions(given: object): DriverOptions {
+function coerceDriverOptions(given: object): DriverOptions {
   const options: DriverOptions = { ...given };
   for (const name of Object.keys(options)) {
+    if (NUMERIC_OPTION.test(name) && isBlank(options[name])) {
+      if (REPORTED_IF_BLANK.has(name)) options[name] = '';
+      else delete options[name];
+      continue;
+    }
     if (NUMERIC_OPTION.test(name)) options[name] = coerceInteger(options[name]);
     if (BOOLEAN_OPTION.test(name)) options[name] = coerceBoolean(options[name]);
     const value = options[name];
     if (!NESTED_OPTIONS.has(name) || typeof value !== 'object' || value === null) continue;
-    const nested = coerceOptions(value);
+    const nested = coerceDriverOptions(value);
     // Copied only if necessary: applications rotate certificates in place, and pg hides `key` from copies.
     if (Object.entries(value).some(([key, before]) => nested[key] !== before))
       options[name] = { ...nested, ...('key' in value && { key: value.key }) };

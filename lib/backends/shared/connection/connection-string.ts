@@ -1,4 +1,5 @@
 import { quote } from '../../../common/errors.js';
+import { unquote } from '../../../common/option-values.js';
 import { mayContainSecret } from '../../../common/redact.js';
 
 /**
@@ -28,14 +29,6 @@ export function splitUrl(url: string): UrlParts {
 /** Recognizes `URL` objects of any realm. */
 export function isUrlObject(value: unknown): value is URL {
   return Object.prototype.toString.call(value) === '[object URL]';
-}
-
-/** Removes the whitespace and quotes that env files and secret stores leave around a value. */
-export function unquote(text: string): string {
-  return text
-    .trim()
-    .replace(/^(["'`])(.*)\1$/s, '$2')
-    .trim();
 }
 
 /** Returns an address without quotes, whitespace or `jdbc:`, and with its scheme in lower case. */

@@ -1,7 +1,6 @@
 import type { Duration } from '../../../common/duration.js';
 import { LockConfigurationError, show } from '../../../common/errors.js';
 import { without } from '../lock-settings.js';
-import { coerceBoolean } from '../connection/connection-options.js';
 
 /** Lock settings shared by the SQL backends. */
 export interface SqlLockSettings {
@@ -23,8 +22,7 @@ const LOCK_SETTINGS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 
 
 /** @throws LockConfigurationError */
 export function createOf({ create = true }: SqlLockSettings): boolean {
-  const value = coerceBoolean(create);
-  if (typeof value === 'boolean') return value;
+  if (typeof create === 'boolean') return create;
   throw new LockConfigurationError(`create is ${show(create)}; use true to create missing tables, or false.`);
 }
 

@@ -1,0 +1,103 @@
+/** Reads option values as they arrive from the environment: as strings, which may be quoted, padded or blank. */
+
+/** Removes the whitespace and quotes that env files and secret stores leave around a value. */
+export function unquote(text: string): string {
+  return text
+    .trim()
+    .replace(/^(["'`])(.*)\1$/s, '$2')
+    .trim();
+}
+
+/** True for the value of a variable that is defined, but left empty. */
+export function isBlank(value: unknown): boolean {
+  return typeof value === 'string' && unquote(value) === '';
+}
+
+/** Converts 'true', 'false', '1' and '0'; returns any other value unchanged. */
+export function coerceBoolean<T>(value: T): T | boolean {
+  const text = typeof value === 'string' ? unquote(value).toLowerCase() : '';
+  return /^(?:true|false|1|0)$/.test(text) ? text === 'true' || text === '1' : value;
+}
+
+/** Converts a string of digits; returns any other value unchanged. */
+export function coerceInteger<T>(value: T): T | number {
+  return typeof value === 'string' && /^\d+$/.test(unquote(value)) ? Number(unquote(value)) : value;
+}
+
+/** Splits a list of names at whitespace. */
+export function namesIn(list: string): string[] {
+  return list.trim().split(/\s+/);
+}
+
+/** The options of all features and backends that can be configured. Keys, IDs and payloads are never altered. */
+const NAMES_BY_KIND = {
+  boolean: `candidate changeStream create durable fenced global keys metrics nodes once open queues records reentrant
+    renew requestScope spans startWithoutServer strict strictPayloads tls write`,
+  integer: `concurrency count max maxDead maxDeliveries maxLength parties permits prefetch replicas
+    shards take times`,
+  duration: `atMost backoff callTimeout delay every failoverTime keep keepDead localHandoff lockDelay maxAge maxTtl
+    minHold nodeTimeout pollInterval remember renewDeadline replicaTimeout requestTimeout retry shutdownTimeout
+    startTimeout stepDownTimeout timeout ttl turns visibility wait within`,
+  text: `address collection csrfHeader folder group holdUntil identity listen misfire mode name onBusy onCrash
+    onDuplicate onFollower onLost onUnavailable order overlap path place prefix priority probe recipe schema version`,
+};
+const KINDS: ReadonlyMap<string, string> = new Map(
+  Object.entries(NAMES_BY_KIND).flatMap(([kind, names]) =>
+    namesIn(names).map((name) => [name, kind] as const),
+  ),
+);
+
+/** A blank value of these options is left for the validation to refuse. */
+const NEVER_BLANK: ReadonlySet<string> = new Set([
+  // Their defaults would let two environments share their locks.
+  ...namesIn('collection folder name prefix schema'),
+  // They are required, or limit how many messages a call takes.
+  ...namesIn('count every group max parties shards times within'),
+]);
+
+/** Options whose values are options. */
+const NESTED: ReadonlySet<string> = new Set(['dedupe', 'leadership', 'retry']);
+/** Options whose values are options by the name of a group or queue. */
+const NESTED_BY_NAME: ReadonlySet<string> = new Set(['groups', 'queues']);
+const NEEDS_UNQUOTING = /^[\s"'`]|\s$/;
+
+export function isDurationOption(name: string): boolean {
+  return KINDS.get(name) === 'duration';
+}
+
+/**
+ * Converts strings to the types of their options, and omits blank ones so that their defaults apply. Invalid input is
+ * left to the validation. The argument is never modified, and is copied only if a value changes.
+ */
+export function coerceOptions<T>(options: T): T {
+  return mapValues(options, coerceValue);
+}
+
+function coerceValue(value: unknown, name: string): unknown {
+  if (typeof value === 'object') {
+    if (NESTED_BY_NAME.has(name)) return mapValues(value, coerceOptions);
+    return NESTED.has(name) ? coerceOptions(value) : value;
+  }
+  if (typeof value !== 'string') return value;
+  const kind = KINDS.get(name);
+  if (kind === undefined) return value;
+  const text = NEEDS_UNQUOTING.test(value) ? unquote(value) : value;
+  if (text === '') return NEVER_BLANK.has(name) ? text : undefined;
+  if (kind === 'integer') return text === 'Infinity' ? Infinity : coerceInteger(text);
+  return kind === 'boolean' ? coerceBoolean(text) : text;
+}
+
+/** Omits the properties that become undefined, because they would override defaults in a spread. */
+function mapValues<T>(object: T, convert: (value: unknown, name: string) => unknown): T {
+  if (typeof object !== 'object' || object === null || Array.isArray(object)) return object;
+  let copy: Record<string, unknown> | undefined;
+  for (const name in object) {
+    const given = object[name];
+    const value = convert(given, name);
+    if (Object.is(value, given)) continue;
+    copy ??= { ...(object as object) };
+    if (value === undefined) delete copy[name];
+    else copy[name] = value;
+  }
+  return (copy ?? object) as T;
+}

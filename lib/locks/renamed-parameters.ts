@@ -1,0 +1,33 @@
+/**
+ * Recognizes parameters that a bundler has numbered because the bundle has a top-level name like theirs. Even without
+ * minification, esbuild turns `from` into `from2`, and Rollup into `from$1`.
+ */
+import type { Parameters } from './parameter-names.js';
+
+const NUMBER = /^\$?\d+$/;
+/** esbuild starts counting at 2. */
+const BUNDLER_SUFFIX = /^(?:\$\d+|[2-9]|[1-9]\d+)$/;
+
+/**
+ * Restores each wanted name that no signature has, if exactly one parameter can have had it.
+ *
+ * @param wanted the names that the method's key refers to
+ */
+export function withSourceNames(
+  signatures: readonly Parameters[],
+  wanted: readonly string[],
+): readonly Parameters[] {
+  const present = new Set(signatures.flatMap(({ names, properties }) => [...names, ...properties.flat()]));
+  const missing = wanted.filter((name) => !present.has(name));
+  return signatures.map((signature) => {
+    const names = [...signature.names];
+    for (const name of missing) {
+      const [only, ...others] = signature.names.filter(
+        (parameter) => parameter?.startsWith(name) && NUMBER.test(parameter.slice(name.length)),
+      );
+      if (only === undefined || others.length > 0 || wanted.includes(only)) continue;
+      if (BUNDLER_SUFFIX.test(only.slice(name.length))) names[signature.names.indexOf(only)] = name;
+    }
+    return { ...signature, names };
+  });
+}

@@ -1,0 +1,44 @@
+import { describe, expect, it } from '@jest/globals';
+import {
+  JobHandler,
+  LeaderOnly,
+  Locked,
+  OncePerKey,
+  OncePerTick,
+  OnDeposed,
+  OnElected,
+  OnJobFailed,
+  Sharded,
+} from 'nestjs-interlock';
+import { Consumes } from 'nestjs-interlock/queues';
+import { OnSignal } from 'nestjs-interlock/signals';
+
+describe.each(
+  Object.entries({
+    '@Locked': Locked('key'),
+    '@OncePerKey': OncePerKey('key', { within: '1h' }),
+    '@OncePerTick': OncePerTick(),
+    '@LeaderOnly': LeaderOnly(),
+    '@Sharded': Sharded({ group: 'imports', shards: 2 }),
+    '@OnElected': OnElected(),
+    '@OnDeposed': OnDeposed(),
+    '@JobHandler': JobHandler('mail'),
+    '@OnJobFailed': OnJobFailed(),
+    '@Consumes': Consumes('mail'),
+    '@OnSignal': OnSignal('paid'),
+  }),
+)('%s', (name, decorator) => {
+  class Seats {}
+
+  it('names the class that it is on', () => {
+    expect(() => Reflect.apply(decorator, undefined, [Seats])).toThrow(
+      `${name} is on the class Seats, but it applies only to methods;`,
+    );
+  });
+
+  it('names the field that it is on', () => {
+    expect(() => Reflect.apply(decorator, undefined, [Seats.prototype, 'rows'])).toThrow(
+      `${name} is on Seats.rows,`,
+    );
+  });
+});
