@@ -57,3 +57,12 @@ export const ZERO_COUNTERS = [
   },
   { file: 'e2e/flood.spec.ts', before: '[unsent, undefined]', now: '[unsent, 0]' },
 ];
+
+/**
+ * Errors no longer offer the deprecated option `turns`. Since the fourth release.
+ * @type {import('./index.mjs').Release['replacements']}
+ */
+export const WITHOUT_TURNS = [
+  { file: 'e2e/keys.spec.ts', before: 'holdUntil, turns,', now: 'holdUntil,' },
+  { file: 'e2e/module.spec.ts', before: 'strict, turns,', now: 'strict,' },
+];

@@ -1,6 +1,6 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
 import third from './46d6ce0.mjs';
-import { INTERRUPTED_RUN, ZERO_COUNTERS } from './additions.mjs';
+import { INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
@@ -33,6 +33,7 @@ export default {
     // the list of valid options has grown
     { file: 'e2e/keys.spec.ts', before: 'atMost, locks.', now: 'atMost, locks, onUnavailable.' },
     ...ZERO_COUNTERS,
+    ...WITHOUT_TURNS,
     // the metrics carry the current version
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
     // an unset ttl follows minHold
