@@ -53,7 +53,6 @@ describe('keys', () => {
   });
 
   it.each([
-    ['', `prefix is ""; use`],
     ['a:b', `prefix is "a:b"; use`],
     ['a b', `prefix is "a b"; use`],
     ['{a}', `prefix is "{a}"; use`],
@@ -107,5 +106,9 @@ describe('keys', () => {
     const two = names.resolve(['B', 'a', 'b', 'ä']);
     expect(one).toEqual(two);
     expect(one.map(({ name }) => name).sort()).toEqual(['B', 'a', 'b', 'ä']);
+  });
+
+  it('[3] explains why a blank prefix is refused', () => {
+    expect(() => checkPrefix('')).toThrow(/^prefix is ""; use .* does not select the default/);
   });
 });
