@@ -110,10 +110,14 @@ export class OnceCallRunner extends LockedCallRunner {
       await lease[Symbol.asyncDispose]();
       return false;
     }
-    if (await releaseAsMarker(lease, marker)) return true;
-    // The work is complete, although its lock was lost or its release is not confirmed.
-    if ((await this.markAgain(marker, 0)) === undefined) return true;
+    const endMarking = this.gate.onSuccess(marker.key, marker.withinMs);
+    // The work is complete, even if its lock was lost or its release is not confirmed.
+    if ((await releaseAsMarker(lease, marker)) || (await this.markAgain(marker, 0)) === undefined) {
+      endMarking();
+      return true;
+    }
     void this.markAgain(marker, Math.min(marker.withinMs, MARK_RETRY_MS)).then((why) => {
+      endMarking();
       if (why !== undefined) this.warnUnmarked(marker, why);
     });
     return false;
@@ -123,7 +127,7 @@ export class OnceCallRunner extends LockedCallRunner {
   private async markAgain(marker: Marker, waitMs: number): Promise<string | undefined> {
     const terms = { ...marker.terms, waitMs, signal: undefined, failsFast: false };
     try {
-      const entry = await detached(() => this.gate.enter(marker.key, terms));
+      const entry = await detached(() => this.gate.enterToMark(marker.key, terms));
       if (entry === 'duplicate') return undefined;
       if (entry instanceof HeldLease && (await releaseAsMarker(entry, marker))) return undefined;
       return 'the lock server did not confirm its marker';

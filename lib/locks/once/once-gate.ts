@@ -18,17 +18,24 @@ const POLL_BACKOFF = { initialMs: 20, maxMs: 250 };
 /** How long a call whose wait has ended may take for a last look at the marker. */
 const LAST_READ_MS = 200;
 
+/** The lease under which the work may run, or the reason why it may not. */
+type Entry = HeldLease | AcquireFailure | 'duplicate';
+
 interface Waiter {
   /** Aborts when the call is known to be a duplicate. */
   readonly duplicate: AbortController;
   /** Its async context. Which transactions it is a part of may become clear only while it waits. */
   readonly context: AsyncResource;
+  /** Whether it wants the lock only to write the marker of finished work. */
+  readonly isMarking: boolean;
 }
 
 /** The calls of this process for one key. */
 interface KeyState {
   readonly waiters: Set<Waiter>;
   attempt?: OnceAttempt | undefined;
+  /** Set from a success until its marker is confirmed or given up, because the server may not know of it yet. */
+  unmarked?: { readonly untilMs: number } | undefined;
   /** The read in flight, which concurrent calls share. */
   read?: Promise<void> | undefined;
   polling?: AbortController | undefined;
@@ -47,14 +54,62 @@ export class OnceGate {
     private readonly request: LockSteps['request'],
   ) {}
 
-  /**
-   * Resolves with the lease under which the work may run, or with the reason why it may not.
-   *
-   * @throws LockTimeoutError if the running call cannot end before this one
-   */
-  async enter(key: string, terms: ResolvedLockOptions): Promise<HeldLease | AcquireFailure | 'duplicate'> {
+  /** @throws LockTimeoutError if the running call cannot end before this one */
+  async enter(key: string, terms: ResolvedLockOptions): Promise<Entry> {
+    if (this.isFinished(key)) return 'duplicate';
+    const entry = await this.wait(key, terms, false);
+    if (!this.isFinished(key)) return entry;
+    // The grant crossed the end of a call that had lost its lock.
+    if (entry instanceof HeldLease) await entry[Symbol.asyncDispose]();
+    return 'duplicate';
+  }
+
+  /** Like {@link enter}, for writing a marker. Only a marker on the server makes it a duplicate. */
+  enterToMark(key: string, terms: ResolvedLockOptions): Promise<Entry> {
+    return this.wait(key, terms, true);
+  }
+
+  onStart(key: string, attempt: OnceAttempt): void {
+    this.stateOf(key).attempt = attempt;
+  }
+
+  /** Answers the waiters in the attempt's own transactions, which would otherwise hold up the commit. */
+  onAwaitingCommit(key: string, attempt: OnceAttempt): void {
+    this.answer(key, (waiter) => isRepeatedBy(attempt, waiter));
+  }
+
+  /** Turns away the calls of this process until the returned function is called, and for at most `withinMs`. */
+  onSuccess(key: string, withinMs: number): () => void {
     const state = this.stateOf(key);
-    const waiter = { duplicate: new AbortController(), context: new AsyncResource('nestjs-interlock.once') };
+    const unmarked = (state.unmarked = { untilMs: this.clock.now() + withinMs });
+    this.answer(key, ({ isMarking }) => !isMarking);
+    return () => {
+      if (state.unmarked !== unmarked) return;
+      state.unmarked = undefined;
+      this.forgetIfIdle(key, state);
+    };
+  }
+
+  /** @param isMarked whether the server has confirmed the marker */
+  onEnd(key: string, attempt: OnceAttempt, isMarked: boolean): void {
+    const state = this.stateOf(key);
+    if (state.attempt === attempt) state.attempt = undefined;
+    if (isMarked) this.answer(key, () => true);
+    this.forgetIfIdle(key, state);
+  }
+
+  private isFinished(key: string): boolean {
+    const unmarked = this.states.get(key)?.unmarked;
+    return unmarked !== undefined && this.clock.now() < unmarked.untilMs;
+  }
+
+  private async wait(key: string, terms: ResolvedLockOptions, isMarking: boolean): Promise<Entry> {
+    const state = this.stateOf(key);
+    const waiter = {
+      duplicate: new AbortController(),
+      context: new AsyncResource('nestjs-interlock.once'),
+      isMarking,
+    };
     const { signal: isDuplicate } = waiter.duplicate;
     const ends = new CombinedSignal(terms.signal ? [terms.signal, isDuplicate] : [isDuplicate]);
     state.waiters.add(waiter);
@@ -69,29 +124,12 @@ export class OnceGate {
     }
   }
 
-  onStart(key: string, attempt: OnceAttempt): void {
-    this.stateOf(key).attempt = attempt;
-  }
-
-  /** Answers the waiters in the attempt's own transactions, which would otherwise hold up the commit. */
-  onAwaitingCommit(key: string, attempt: OnceAttempt): void {
-    this.answer(key, (waiter) => isRepeatedBy(attempt, waiter));
-  }
-
-  /** @param isMarked whether the server has confirmed the marker */
-  onEnd(key: string, attempt: OnceAttempt, isMarked: boolean): void {
-    const state = this.stateOf(key);
-    if (state.attempt === attempt) state.attempt = undefined;
-    if (isMarked) this.answer(key, () => true);
-    this.forgetIfIdle(key, state);
-  }
-
   private async acquire(
     key: string,
     state: KeyState,
     terms: ResolvedLockOptions,
     isDuplicate: AbortSignal,
-  ): Promise<HeldLease | AcquireFailure | 'duplicate'> {
+  ): Promise<Entry> {
     const { clock } = this;
     const startMs = clock.now();
     const read = async (limitMs: number): Promise<void> => {
@@ -153,7 +191,7 @@ export class OnceGate {
     if (state.waiters.size > 0) return;
     state.polling?.abort();
     state.polling = undefined;
-    if (!state.attempt) this.states.delete(key);
+    if (!state.attempt && !state.unmarked) this.states.delete(key);
   }
 }
 

@@ -374,6 +374,31 @@ describe('with faults', () => {
     expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
   });
 
+  test.each(['during the work', 'during the outage', 'just after the outage'])(
+    'a local duplicate that arrives %s does not overtake the marker',
+    async (arrival) => {
+      const { locks, backend } = await world.start();
+      const [gate, repeat] = [new Gate(), jest.fn(ran)];
+      const arrive = async (now: string): Promise<unknown> =>
+        now === arrival && world.watch(locks.once('k', { ...hour, wait: '10m' }, repeat));
+      await world.watch(locks.once('k', hour, () => gate.opened));
+      const duplicates = [await arrive('during the work')];
+      backend.plan = () => 'hang';
+      gate.open();
+      await world.clock.settle();
+      duplicates.push(await arrive('during the outage'));
+      await world.clock.advance(60_000);
+      backend.plan = [];
+      duplicates.push(await arrive('just after the outage'));
+      expect(duplicates).toContainEqual({ state: undefined });
+      await world.clock.advance(20_000);
+
+      expect(repeat).not.toHaveBeenCalled();
+      expect(await locks.clearOnce('k')).toBe(true);
+      expect(await locks.once('k', hour, ran)).toBe('ran');
+    },
+  );
+
   test('a marker that cannot be written is logged', async () => {
     const { locks, backend } = await world.start();
     await world.watch(locks.once('k', { within: '40s' }, () => void (backend.plan = () => 'before')));
