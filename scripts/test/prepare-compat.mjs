@@ -24,9 +24,11 @@ const CURRENT_SUPPORT = [
   'test/support/servers/zookeeper-server.ts',
 ];
 
+const PROGRAMS = 'scripts/servers/programs.mjs';
+
 /** Modules without a public name. A released test that imports one gets the copy of its own release. */
 const INTERNAL =
-  /\/(lease|options|lock-spans|server-attributes|ledger|runner-of|runtime-of|guard-runner|job-log-client|output-state|memory-[a-z-]+-store|overload-detector|timeouts|event-dispatch)$/;
+  /\/(lease|options|lock-spans|server-attributes|ledger|runner-of|runtime-of|guard-runner|job-log-client|output-state|memory-[a-z-]+-store|overload-detector|timeouts|event-dispatch|open-report-store|boundaries\/[a-z-]+)$/;
 
 /** @param {string} commit @param {string} target @param {...string} paths */
 function checkOut(commit, target, ...paths) {
@@ -39,6 +41,17 @@ function checkOut(commit, target, ...paths) {
 /** @param {string} file @param {(text: string) => string} change */
 function edit(file, change) {
   writeFileSync(file, change(readFileSync(file, 'utf8')));
+}
+
+/**
+ * Replaces a released file with a module of the working tree.
+ * @param {string} file
+ * @param {string} path relative to the repository root
+ */
+function reexport(file, path) {
+  const specifier = relative(dirname(file), join(root, path)).replace(/\.ts$/, '.js');
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, `export * from '${specifier}';\n`);
 }
 
 /**
@@ -83,14 +96,10 @@ function prepareTests(release) {
       folder,
       existsSync(join(folder, path)) ? path : path.replace(/support[/]\w+/, 'support'),
     );
-    const current = relative(dirname(released), join(root, path)).replace(/\.ts$/, '.js');
-    writeFileSync(released, `export * from '${current}';\n`);
+    reexport(released, path);
   }
   // only the working tree knows where the servers are
-  writeFileSync(
-    join(folder, 'scripts/servers.mjs'),
-    "export * from '../../../../../scripts/servers/programs.mjs';\n",
-  );
+  for (const path of ['scripts/servers.mjs', PROGRAMS]) reexport(join(folder, path), PROGRAMS);
   for (const { file, title, why } of excluded) {
     removeTest(join(tests, file), title);
     console.log(`${commit}: excluded "${title}": ${why}`);

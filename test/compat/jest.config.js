@@ -4,7 +4,9 @@ import { RELEASES } from './releases/index.mjs';
 
 const [nest12] = config.projects;
 /** These need a release that a sampled run does not build. */
-const EARLIER_RELEASES = process.env['INTERLOCK_SAMPLE'] ? ['/beside-stored-jobs', '/unrecorded-ticks'] : [];
+const EARLIER_RELEASES = process.env['INTERLOCK_SAMPLE']
+  ? ['/beside-stored-jobs', '/job-outbox', '/unrecorded-ticks']
+  : [];
 const common = { ...nest12, testPathIgnorePatterns: ['/node_modules/'] };
 
 /** Released tests against the current library, and tests of mixed versions; scripts/test/prepare-compat.mjs prepares both. */

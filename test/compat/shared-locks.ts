@@ -180,6 +180,31 @@ function describeRelease(release: string, server: SharedServer, isNewest: boolea
           }
         });
 
+      if (releasesFrom('2652ebb2').includes(release)) {
+        it('each honours and clears the once-per-key markers of the other', async () => {
+          for (const [writer, reader] of ways()) {
+            const key = `mail:${writer.version}`;
+            expect([await writer.do('once', key), await reader.do('once', key)]).toEqual([true, false]);
+            expect(await reader.do('inspectOnce', key)).toMatchObject({ state: 'done' });
+            expect(await reader.do('clearOnce', key)).toBe(true);
+            await until(() => writer.do('once', key), 'the work runs again');
+          }
+        });
+
+        if (kind !== 'redlock')
+          it('each reads the holder reports of the other', async () => {
+            const read = async ([holder, reader]: [App, App]): Promise<void> => {
+              const key = `export:${holder.version}`;
+              const { id } = await holder.do('hold', key);
+              const details = async () => (await reader.do('inspect', key))?.holders[0]?.details;
+              await until(async () => (await details()) !== undefined, 'the report', undefined, 200);
+              expect(await details()).toMatchObject({ renews: true, waitsFor: [] });
+              await holder.do('release', id);
+            };
+            await Promise.all(ways().map(read));
+          });
+      }
+
       it('no tick is run by both', async () => {
         await until(
           async () => {

@@ -11,6 +11,8 @@ import { AppProcess, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
+/** The release whose lock routines the working tree still uses, if any, by backend. */
+const CURRENT_ROUTINES: Readonly<Record<string, string>> = { postgres: '2652ebb2', mysql: '2652ebb2' };
 
 /**
  * Checks current guards against the statements of each release, and the current backend on a release's routines.
@@ -58,14 +60,16 @@ export function describeSqlRoutines(
     it.each([
       ['with `create: false`', false],
       ['without the privilege to create routines', true],
-    ])('the current version starts, warns that they are outdated, and shares locks %s', async (_, create) => {
+    ])('the current version starts, warns if they are outdated, and shares locks %s', async (_, create) => {
       const name = `previous_${release}_${create}`;
       await using old = await AppProcess.start('locks', release, server, name);
       const url = await grantRuntime(name);
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        expect(reports.map(({ message }) => message)).toEqual([expect.stringContaining('Run the migration')]);
+        expect(reports.map(({ message }) => message)).toEqual(
+          CURRENT_ROUTINES[server.kind] === release ? [] : [expect.stringContaining('Run the migration')],
+        );
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
         // That release had no batch procedure on MySQL.

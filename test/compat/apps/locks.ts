@@ -117,6 +117,11 @@ const commands = {
     const { signal } = leaseOf(id);
     if (!signal.aborted) await once(signal, 'abort');
   },
+  /** Returns whether the work ran. Since 0.3. */
+  once: async (key: string) =>
+    (await locks.once(key, { within: '10m', onDuplicate: 'skip' }, () => true)) ?? false,
+  inspectOnce: (key: string) => locks.inspectOnce(key),
+  clearOnce: (key: string) => locks.clearOnce(key),
   forceRelease: (key: string) => locks.forceRelease(key),
   inspect: (key: string) => locks.inspect(key),
   list: async (prefix: string) => {

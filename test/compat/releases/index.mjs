@@ -2,6 +2,7 @@ import first from './6381548.mjs';
 import second from './ae6d43f.mjs';
 import third from './46d6ce0.mjs';
 import fourth from './e4ddc57.mjs';
+import fifth from './2652ebb2.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -16,15 +17,15 @@ import fourth from './e4ddc57.mjs';
  */
 
 /** Oldest first. */
-const ALL = [first, second, third, fourth];
+const ALL = [first, second, third, fourth, fifth];
 
-export const NEWEST = fourth.commit;
+export const NEWEST = fifth.commit;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
  * @type {readonly Release[]}
  */
-export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [first, fourth] : ALL;
+export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [first, fifth] : ALL;
 
 /**
  * The commits of the checked releases from `oldest` to `newest`.

@@ -1,0 +1,49 @@
+import fourth from './e4ddc57.mjs';
+
+/** @type {import('./index.mjs').Release} */
+export default {
+  commit: '2652ebb2',
+  project: 'tsconfig.build.json',
+  generator: 'scripts/build/embed-scripts.mjs',
+  entries: fourth.entries,
+  // without the tests of internals, and those that repeat a behaviour on each server or transport
+  specs: [
+    ...fourth.specs.map((glob) => glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|')),
+    'cli/once',
+    'jobs/{listener-names,one-off}',
+    'once/{decorator,interceptor,once}',
+    'single-flight/single-flight',
+    'testing/triggered-jobs',
+  ],
+  excluded: [
+    ...fourth.excluded.filter(({ title }) => !title.includes('doctor')),
+    ...[
+      { file: 'jobs/stored.spec.ts', title: 'a job whose %s the server denies fails only its own caller' },
+      {
+        file: 'jobs/one-off.spec.ts',
+        title: 'does not run early if the start of its old run was not acknowledged',
+      },
+      {
+        file: 'e2e/scheduled.spec.ts',
+        title: 'does not start if its lock is lost while the start of its run is recorded',
+      },
+    ].map((test) => ({ ...test, why: 'it replaces a method of an internal store' })),
+    {
+      file: 'once/once.spec.ts',
+      title:
+        "a helper's transaction outside a request is awaited if the work uses it, and reported otherwise",
+      why: 'it calls beginTransaction(), which is internal',
+    },
+  ],
+  replacements: [
+    // its own declarations refuse these too
+    { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
+    {
+      file: 'e2e/mistyped-input.spec.ts',
+      before: '{ reserve: undefined })',
+      now: '{ reserve: undefined } as object)',
+    },
+    // the metrics carry the current version
+    { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
+  ],
+};
