@@ -7,7 +7,7 @@ const ROOT = join(import.meta.dirname, '../..');
 
 /** Test files whose first run fails, by whether CI runs them again. `isFirst` is true only in the first run. */
 const RETRIED = {
-  'a timeout': `it('x', hang, isFirst ? 50 : 60_000);`,
+  'a timeout beside a server': `withServer(); it('x', hang, isFirst ? 50 : 60_000);`,
   'a server that did not start': `let server;
     beforeAll(() => { if (isFirst) throw new ServerStartError(); server = { stop() {} }; });
     afterAll(() => server.stop());
@@ -22,17 +22,19 @@ const RETRIED = {
   'a request that timed out in a poll': `it('x', () => until(() => !isFirst || unavailable('it did not respond within 1 ms'), 'x'));`,
 };
 const NOT_RETRIED = {
+  'a hang without a server': `it('x', hang, 50);`,
+  'a hang after the server has stopped': `await (await startServer()).kill(); it('x', hang, 50);`,
   'an error that reads like a timeout': `it('x', () => { if (isFirst) throw new Error('Exceeded timeout of 1 ms'); });`,
   'a refused request': `it('x', () => { if (isFirst) unavailable('it is read-only'); });`,
   'a lock that the server has lost': `it('x', () => { if (isFirst) lost('gone'); });`,
   'a failure before an expiry': `it('x', () => beforeExpiry(60_000, async () => expect(isFirst).toBe(false)));`,
   'a poll that gave up': `it('x', () => until(() => !isFirst, 'one delivery', 10));`,
-  'a timeout during a poll': `it('x', () => until(() => !isFirst, 'one delivery', 500), 50);`,
-  'a timeout during a poll on every tick': `let isOver = !isFirst; afterAll(() => { isOver = true; });
+  'a timeout during a poll': `withServer(); it('x', () => until(() => !isFirst, 'one delivery', 500), 50);`,
+  'a timeout during a poll on every tick': `withServer(); let isOver = !isFirst; afterAll(() => { isOver = true; });
     it('x', () => untilTick(() => isOver), 50);`,
-  'an assertion whose cleanup hangs': `it('x', async () => { try { expect(isFirst).toBe(false); } finally { await hang(); } }, 200);`,
+  'an assertion whose cleanup hangs': `withServer(); it('x', async () => { try { expect(isFirst).toBe(false); } finally { await hang(); } }, 200);`,
   'a poll whose cleanup times out': `it('x', () => until(() => !isFirst, 'one delivery', 10).finally(() => untilReady(() => !isFirst, 'x', 10)));`,
-  'an assertion after a timeout': `afterEach(() => { expect(isFirst).toBe(false); }); it('x', hang, 50);`,
+  'an assertion after a timeout': `withServer(); afterEach(() => { expect(isFirst).toBe(false); }); it('x', hang, 50);`,
   'a marked failure after a safety violation': `it('x', () => retryOnOverload(async (overload) => {
       Object.assign(overload, { sumMs: 1_000, forbidsRetry: true });
       checkTiming(() => expect(isFirst).toBe(false));
@@ -52,11 +54,14 @@ function runInCi(bodies: Record<string, string>): { status: number | null; stdou
     import { checkTiming, retryOnOverload } from '../../lib/testing/contract/overload-detector.js';
     import { beforeExpiry } from '../../test/support/before-expiry.js';
     import { until as untilTick } from '../../test/support/gate.js';
+    import { GuardedProcess } from '../../test/support/processes/guarded-process.js';
     import { reportRetry } from '../../test/support/report-retry.js';
     import { formTopology, ServerStartError } from '../../test/support/servers/server-start-error.js';
     import { until, untilReady } from '../../test/support/until.js';
     const isFirst = !existsSync(import.meta.filename + '.ran');
     writeFileSync(import.meta.filename + '.ran', '');
+    const startServer = () => GuardedProcess.start(import.meta.dirname, 'sleep', ['600']);
+    const withServer = () => { const server = startServer(); beforeAll(() => server); afterAll(async () => (await server).kill()); };
     const hang = () => isFirst ? new Promise(() => {}) : Promise.resolve();
     const lost = (reason) => { throw Object.assign(new Error(), { name: 'LockLostError', reason }); };
     const unavailable = (text) => { throw Object.assign(new Error(text), { name: 'LockUnavailableError' }); };`;
@@ -80,13 +85,18 @@ describe('CI', () => {
     const { status, stdout, stderr } = runInCi({
       ...RETRIED,
       own: `it('x', () => reportRetry('9C: late'));`,
+      stalled: `let tries = 0; it('x', () => retryOnOverload(async (overload) => {
+        overload.sumMs = 1_000;
+        checkTiming(() => assert(++tries > 1, 'too late'));
+      }));`,
     });
     for (const name of Object.keys(RETRIED))
       expect(stdout).toMatch(
         new RegExp(`^passed only on retry: .*/${name.replaceAll(' ', '-')}.spec.ts: x: .`, 'm'),
       );
     expect(stdout).toContain('passed only on retry: 9C: late\n');
-    expect(stdout).toMatch(/^10 passed, 0 failed, 0 skipped\n$/m);
+    expect(stdout).toMatch(/^passed only on retry: .*stalled.spec.ts: x: .*too late$/m);
+    expect(stdout).toMatch(/^11 passed, 0 failed, 0 skipped\n$/m);
     expect(stderr).not.toContain('Ran all test suites');
     expect(status).toBe(0);
   });

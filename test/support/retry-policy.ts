@@ -3,10 +3,13 @@
  * Such a file adds a line to INTERLOCK_RETRYABLE, which `scripts/test/main.mjs` reads.
  */
 import { appendFileSync } from 'node:fs';
+import { relative } from 'node:path';
 import { expect } from '@jest/globals';
 import { addEventHandler } from 'jest-circus';
 import type { LockLostError } from '../../lib/common/errors.js';
-import { isTimingFailure } from '../../lib/testing/contract/overload-detector.js';
+import { isTimingFailure, retryListeners } from '../../lib/testing/contract/overload-detector.js';
+import { reportRetry } from './report-retry.js';
+import { isServerRunning } from './servers/running-servers.js';
 import { ServerStartError } from './servers/server-start-error.js';
 import { polls } from './until.js';
 
@@ -20,8 +23,9 @@ let withoutSetup: object | undefined;
 
 /** Recognizes the timeouts of Jest, Playwright, a request or a lease's renewal, and those that a test has marked. */
 function isTimeout(error: unknown): boolean {
-  // Jest rejects with a string, so the message of an Error never matches.
-  if (typeof error === 'string') return error.startsWith('Exceeded timeout of ');
+  // Jest rejects with a string, so the message of an Error never matches. Without a server, nothing is slow enough to
+  // explain its timeout: the test hangs, as after a lost wake-up.
+  if (typeof error === 'string') return error.startsWith('Exceeded timeout of ') && isServerRunning();
   const { name, message = '', reason } = Object(error) as Partial<LockLostError>;
   if (name === 'LockLostError') return reason === 'silent';
   if (name === 'LockUnavailableError' || name === 'BackendError')
@@ -37,6 +41,11 @@ function isRetryable(error: unknown): boolean {
   if (assertionCalls - numPassingAsserts > ownAssertions) return false;
   return error instanceof ServerStartError || (isTimeout(error) && polls.unmet === 0);
 }
+
+retryListeners.add((error) => {
+  const { testPath = '', currentTestName } = expect.getState();
+  reportRetry(`${relative('.', testPath)}: ${currentTestName}: ${String(error)}`);
+});
 
 addEventHandler((event, state) => {
   if (event.name === 'test_fn_failure' && isRetryable(event.error))

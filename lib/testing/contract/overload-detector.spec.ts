@@ -1,5 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
-import { retryOnOverload, timingFailure, type OverloadDetector } from './overload-detector.js';
+import {
+  retryListeners,
+  retryOnOverload,
+  timingFailure,
+  type OverloadDetector,
+} from './overload-detector.js';
+
+// The retries of this file are intended, and do not belong in the summary of the run.
+retryListeners.clear();
 
 /** An attempt that blocks the event loop and fails the given number of times. */
 function failing(

@@ -11,6 +11,9 @@ const RETRY_BUDGET_MS = 60_000;
 
 const timingFailures = new WeakSet<object>();
 
+/** Called with the first error of each test that passed only on retry. */
+export const retryListeners = new Set<(error: unknown) => void>();
+
 /** Marks an error as a missed deadline, or as the result of one. */
 export function timingFailure<T>(error: T): T {
   if (typeof error === 'object' && error !== null) timingFailures.add(error);
@@ -33,11 +36,15 @@ export function checkTiming(assertions: () => void): void {
 /** Retries an attempt that ended in a {@link timingFailure} under overload. Each retry emits a process warning. */
 export async function retryOnOverload(attempt: (overload: OverloadDetector) => Promise<void>): Promise<void> {
   const endMs = performance.now() + RETRY_BUDGET_MS;
+  let firstError: unknown;
   for (let tries = 1; ; tries++) {
     const overload = new OverloadDetector();
     try {
-      return await attempt(overload);
+      await attempt(overload);
+      if (tries > 1) for (const listener of retryListeners) listener(firstError);
+      return;
     } catch (error) {
+      firstError ??= error;
       // The mark is withdrawn, so that no caller retries a failure that overload does not explain.
       if (!overload.isOverloaded || overload.forbidsRetry) timingFailures.delete(error as object);
       if (!isTimingFailure(error) || tries === MAX_ATTEMPTS || performance.now() > endMs) throw error;

@@ -242,6 +242,24 @@ export class RunContext {
   }
 
   /**
+   * Expects all these waiters of one key to be served, with at most `limitMs` between consecutive grants since the fault.
+   * The total time would measure the server's speed.
+   */
+  async expectProgress(waiters: readonly Attempt[], limitMs: number): Promise<void> {
+    for (const waiting of waiters) {
+      if ((await within(limitMs + TIMEOUT_MS, waiting.granted)) && this.history.holdings.has(waiting.id))
+        continue;
+      return this.failRequest('I6', `${waiting.id} was not served: ${this.failureOf(waiting)}`);
+    }
+    const grants = this.history.all.filter(({ retMs }) => retMs > this.healedMs);
+    let fromMs = this.healedMs;
+    for (const { actor, retMs } of grants.toSorted((one, other) => one.retMs - other.retMs)) {
+      this.checkDuration('I6', 'take-over', retMs - fromMs, limitMs, this.stolenMs([actor], fromMs, retMs));
+      fromMs = retMs;
+    }
+  }
+
+  /**
    * Makes a successor present its fencing token to the resource, which cannot reject the previous holder before that. Its
    * own turn does not guarantee it: a successor that stalls past its TTL skips the read.
    *

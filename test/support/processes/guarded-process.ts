@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { frozen } from './frozen.js';
+import { countServer } from '../servers/running-servers.js';
 
 /**
  * Starts the program, prints its pid and waits for stdin to close, which happens however this process exits. Then kills
@@ -27,6 +28,7 @@ export class GuardedProcess {
       cwd: folder,
       stdio: ['pipe', 'pipe', 'ignore'],
     });
+    countServer(guard);
     const [line] = (await once(createInterface(guard.stdout), 'line')) as [string];
     return new GuardedProcess(guard, Number(line));
   }

@@ -10,6 +10,7 @@ import { scratchParent } from './scratch-parent.js';
 import { timingFailure } from '../../../lib/testing/contract/overload-detector.js';
 import { findRedisServer } from '../../../scripts/servers/programs.mjs';
 import { frozen } from '../processes/frozen.js';
+import { countServer } from './running-servers.js';
 import { freePort } from '../network/ports.js';
 import { ServerStartError } from './server-start-error.js';
 
@@ -160,6 +161,7 @@ export class RedisServer implements AsyncDisposable {
       env: { ...process.env, ...this.environment },
       stdio: ['pipe', 'pipe', 'ignore'],
     });
+    countServer(guard);
     this.guard = guard;
     const [line] = (await once(createInterface(guard.stdout), 'line')) as [string];
     this.processId = Number(line);

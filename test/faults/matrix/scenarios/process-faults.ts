@@ -206,7 +206,7 @@ export const localHandoffInterrupted: FaultScenario = {
   variants: 2,
   async run(ctx) {
     const [passer, other] = ctx.actors as [Actor, Actor];
-    const options = { ttlMs: ctx.ttlMs, waitMs: 30_000, turn: true, turnsMs: 20 };
+    const options = { ttlMs: ctx.ttlMs, waitMs: BURST_WAIT_MS, turn: true, turnsMs: 20 };
     const callersOf = (actor: Actor): Attempt[] =>
       Array.from({ length: TURNS }, () => actor.acquire(ctx.key(), options));
     const [mine, others] = [callersOf(passer), callersOf(other)];
@@ -220,6 +220,6 @@ export const localHandoffInterrupted: FaultScenario = {
       passer.thaw();
       await Promise.all(mine.map(({ granted }) => granted));
     }
-    for (const attempt of others) await ctx.expectServed(attempt, ctx.takeOverMs);
+    await ctx.expectProgress(others, ctx.takeOverMs);
   },
 };
