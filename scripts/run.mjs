@@ -1,9 +1,12 @@
 import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The root folder of the repository. */
-export const root = fileURLToPath(new URL('..', import.meta.url));
+const parent = fileURLToPath(new URL('..', import.meta.url));
+
+/** The root folder of the repository, also for the copy of this file that `nest build` writes to `.tmp/nest`. */
+export const root = existsSync(join(parent, 'package.json')) ? parent : join(parent, '../../');
 
 /**
  * Runs a command and resolves with what it printed; a failure is an error that carries the output.

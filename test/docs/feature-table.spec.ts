@@ -101,8 +101,8 @@ const FEATURES: Record<string, Probe> = {
   queues: inApplication((app) => app.get(QueueService).push('mail', 1), QueueModule.forRoot()),
   signals: inApplication((app) => app.get(SignalService).broadcast('done', 1), SignalModule.forRoot()),
   latches: inApplication((app) => app.get(CounterService).next('id'), LatchModule.forRoot()),
-  '`lockdelay`': (create) => create({ lockDelay: 500 }).traits.lockDelayMs === 500,
-  '`localhandoff`': (create) => create().reserve !== undefined,
+  'lock delay': (create) => create({ lockDelay: 500 }).traits.lockDelayMs === 500,
+  'local handoff': (create) => create().reserve !== undefined,
 };
 
 async function isSupported(probe: Probe, create: BackendFactory): Promise<boolean> {

@@ -132,10 +132,13 @@ afterAll(async () => {
   await Promise.all([stopFeed(), redis.stop(), postgres.stop(), library[Symbol.asyncDispose]()]);
 });
 
-test('lock a method: one request gets the seat and the other a 409', async () => {
+test.each([
+  ['getting started', 'backups/7'],
+  ['lock a method', 'seats/12'],
+])('%s: one request gets the lock and the other a 409', async (_, path) => {
   // Repeated, because a stalled instance may see the request only after the first one has ended.
   await until(async () => {
-    const statuses = await Promise.all(instances.map(({ url }) => post(`${url}/seats/12`)));
+    const statuses = await Promise.all(instances.map(({ url }) => post(`${url}/${path}`)));
     return ascending(statuses).join() === '201,409';
   }, 'one 201 and one 409');
 });

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { root } from '../../scripts/run.mjs';
 import { freePort } from '../support/network/ports.js';
+import { until } from '../support/until.js';
 
 const START_LIMIT_MS = 60_000;
 
@@ -23,8 +24,8 @@ export async function firstExample(redisUrl: string): Promise<string> {
   return replace(elsewhere, 'listen(3000)', "listen(Number(process.env['PORT']))");
 }
 
-/** Starts the example and sends two concurrent requests and a later one for one cart, of which only one may succeed. */
-export async function checkOutOnce(folder: string, program: string): Promise<void> {
+/** Starts the example. Of two concurrent buyers of a seat and a later one, only one may succeed, and the job must run. */
+export async function sellSeatOnce(folder: string, program: string): Promise<void> {
   const port = await freePort();
   const env = { ...process.env, PORT: String(port) };
   const app = spawn(process.execPath, [program], { cwd: folder, env, stdio: ['ignore', 'pipe', 'pipe'] });
@@ -32,9 +33,9 @@ export async function checkOutOnce(folder: string, program: string): Promise<voi
   for (const stream of [app.stdout, app.stderr])
     stream.on('data', (chunk: Buffer) => (output += String(chunk)));
   const closed = once(app, 'close');
-  const url = `http://127.0.0.1:${port}/checkout`;
-  const buy = async (cart: string): Promise<number> =>
-    (await fetch(`${url}/${cart}`, { method: 'POST' })).status;
+  const url = `http://127.0.0.1:${port}/seats`;
+  const buy = async (seat: string): Promise<number> =>
+    (await fetch(`${url}/${seat}`, { method: 'POST' })).status;
   const isUp = (): Promise<boolean> =>
     fetch(url).then(
       () => true,
@@ -43,12 +44,13 @@ export async function checkOutOnce(folder: string, program: string): Promise<voi
   try {
     const untilMs = performance.now() + START_LIMIT_MS;
     while (!(await isUp()) && app.exitCode === null && performance.now() < untilMs) await sleep(50);
-    const cart = randomUUID();
-    const answers = [...(await Promise.all([buy(cart), buy(cart)])), await buy(cart)];
+    const seat = randomUUID();
+    const answers = [...(await Promise.all([buy(seat), buy(seat)])), await buy(seat)];
     assert.deepEqual(
       answers.toSorted((a, b) => a - b),
       [201, 409, 409],
     );
+    await until(() => output.includes('Seats sold: '), 'the leader prints its report');
   } catch (error) {
     throw new Error(`${program} did not do what the README says\n${output}`, { cause: error });
   } finally {

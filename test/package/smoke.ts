@@ -16,7 +16,7 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { IS_SAMPLED } from '../support/variants.js';
-import { checkOutOnce, firstExample } from './first-example.js';
+import { firstExample, sellSeatOnce } from './first-example.js';
 import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 import { checkStarter } from './starter.js';
 
@@ -96,6 +96,7 @@ async function makeProject(
   await writeJson(join(folder, 'package.json'), { name: `smoke-nest-${nest}`, private: true });
   const ofNest = ['common', 'core', 'platform-express', 'terminus'].map((name) => `@nestjs/${name}@${nest}`);
   const others = [
+    `@nestjs/schedule@${nest === 11 ? 6 : nest}`,
     'reflect-metadata@0.2',
     'rxjs@7',
     `ioredis@${redis}`,
@@ -252,8 +253,8 @@ async function checkProject(
   await probe(folder, env);
   await compile(folder, line);
   const programs = await buildExample(folder, example);
-  await Promise.all(programs.map((program) => checkOutOnce(folder, program)));
-  log(`${folder.slice(-7)}: the first example refuses a double click: ${programs.join(', ')}`);
+  await Promise.all(programs.map((program) => sellSeatOnce(folder, program)));
+  log(`${folder.slice(-7)}: the first example sells a seat once: ${programs.join(', ')}`);
 }
 
 /** An existing Nest 10 application, whose other packages are too old for this one to use. */
@@ -277,8 +278,8 @@ async function checkNest10(folder: string, tarball: string, prepared: Promise<Pr
     files: ['example.cts'],
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
-  await checkOutOnce(folder, 'example.cjs');
-  log('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a double click');
+  await sellSeatOnce(folder, 'example.cjs');
+  log('nest-10: installs beside redis 4 and mysql2 2, and the first example sells a seat once');
 }
 
 interface Prepared {

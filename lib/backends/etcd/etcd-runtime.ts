@@ -53,7 +53,7 @@ export class EtcdRuntime {
     const client = await EtcdClient.open({ addresses, tls, login, clock }, listener);
     const revalidate = (): void => context.revalidate();
     const watcher = new Watcher(client, clock, revalidate);
-    const leases = new LeasePool(client, clock, (lease) => registry.isUsed(lease), revalidate);
+    const leases = new LeasePool(client, clock, (lease): boolean => registry.isUsed(lease), revalidate);
     const epochKey = new ProcessEpochKey(client, leases, folder, identity, ttlMs);
     const names = new EntryNames(folder);
     const queues = new WaitQueues(client, names, epochKey);
