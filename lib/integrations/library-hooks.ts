@@ -1,11 +1,11 @@
-import { isProxy } from 'node:util/types';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
-import { onFirstFactoryResult } from '../nest/internals/provider-factories.js';
+import { onLateInstances } from '../nest/internals/late-instances.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { trackEventsOf } from './event-libraries.js';
-import { trackClients } from './transactions/client-discovery.js';
-import { classOf } from '../common/reflection.js';
+import { hasClasslessClients } from './transactions/adapters/prisma-8.js';
+import { candidateOf, trackClients, trackLoadedLibraries } from './transactions/client-discovery.js';
+import { warnOfUntrackedLibraries } from './transactions/tracking-log.js';
 import type { Candidate, Tracking } from './transactions/transaction-library.js';
 import { trackHandlersOf, trackWorkersIn } from './worker-libraries.js';
 
@@ -21,27 +21,36 @@ export class LibraryHooks {
     this.install();
   }
 
-  /** The names of the libraries whose transactions are tracked. Searches again, so it is complete whenever it is read. */
+  /** The tracked libraries of which the providers have a client. Each read searches again. */
   get transactionLibraries(): readonly string[] {
     this.trackTransactions();
     return [...this.libraries].filter(([, tracking]) => tracking === 'tracked').map(([name]) => name);
   }
 
-  /** Covers the instances that did not exist at construction, and those that factories create per request. */
+  /** Covers the instances that did not exist at construction, and those that Nest creates later. */
   onModuleInit(): void {
     this.install();
-    onFirstFactoryResult(this.providers.modules, (instance) =>
-      this.trackTransactions([{ instance, prototype: isProxy(instance) ? undefined : classOf(instance) }]),
-    );
+    onLateInstances(this.providers.modules, (instances) => {
+      const found = this.trackTransactions(instances.map(candidateOf));
+      // A client of Prisma 8 has no class, so each one must be wrapped.
+      if (found.has('Prisma') && hasClasslessClients()) return true;
+      // A lazy module may have loaded further libraries and drivers.
+      trackLoadedLibraries();
+      warnOfUntrackedLibraries();
+      return false;
+    });
   }
 
   /** Covers the clients and workers that services create in their own `onModuleInit`. */
   onApplicationBootstrap(): void {
     for (const { instance } of this.candidates()) trackWorkersIn(instance);
     this.trackTransactions();
+    trackLoadedLibraries();
+    warnOfUntrackedLibraries();
   }
 
   private install(): void {
+    trackLoadedLibraries();
     for (const { prototype, instance } of this.candidates()) {
       trackHandlersOf(prototype);
       trackEventsOf(prototype, instance, this.isStrict);
@@ -57,13 +66,15 @@ export class LibraryHooks {
     }));
   }
 
-  private trackTransactions(roots: Iterable<Candidate> = this.candidates()): void {
-    for (const [name, tracking] of trackClients(roots)) {
+  private trackTransactions(roots: Iterable<Candidate> = this.candidates()): Map<string, Tracking> {
+    const found = trackClients(roots);
+    for (const [name, tracking] of found) {
       if (tracking === 'unsupported' && this.libraries.get(name) !== tracking)
         nestLogSink('LockModule').warn(
           `LockModule cannot track the transactions of this version of ${name}, so locks are released before the commit. Lock before you open a transaction, or open it through trackTransaction().`,
         );
       this.libraries.set(name, tracking);
     }
+    return found;
   }
 }

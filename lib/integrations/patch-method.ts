@@ -14,7 +14,8 @@ export function patchMethod<M extends Method>(
   const owner = ownerOf(target, name);
   if (!owner) return false;
   const original = Reflect.get(owner, name) as M;
-  if (patched.has(original)) return true;
+  // The spies of Jest and Vitest must keep their identity.
+  if (patched.has(original) || '_isMockFunction' in original) return true;
   // Some libraries check the arity of each other's methods.
   const wrapper = Object.defineProperty(wrap(original), 'length', { value: original.length });
   patched.add(wrapper);

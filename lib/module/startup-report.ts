@@ -9,6 +9,7 @@ import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockModuleOptions } from './module-options.js';
 import type { OptionsSource } from './options-source.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
+import { announceLibraries } from '../integrations/transactions/tracking-log.js';
 
 /** A large cluster would otherwise fill the line. */
 const MAX_ADDRESSES = 7;
@@ -37,7 +38,7 @@ export class StartupReport implements OnModuleInit {
 
   private lineOf(context: RuntimeContext): string {
     const { prefix, identity, strict } = context.server.settings;
-    const libraries = this.libraries.transactionLibraries.join(', ') || 'none';
+    const libraries = announceLibraries(this.libraries.transactionLibraries).join(', ') || 'none';
     return `Locks use ${context.traits.name}${locationOf(context)}; prefix "${prefix}"; identity "${identity}"; strict: ${strict}; tracked transaction libraries: ${libraries}.`;
   }
 }

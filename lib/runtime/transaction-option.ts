@@ -36,9 +36,18 @@ export function transactionClientOf(option: object | boolean | undefined, call: 
   throw noTransactionError(call);
 }
 
-/** Returns the open, tracked transaction around the caller that an object of a driver or ORM belongs to. */
+const byObject = new WeakMap<object, Transaction>();
+
+/** Records a library's object for a transaction, such as the argument of a nested transaction's callback. */
+export function registerTransactionObject(object: object, transaction: Transaction): void {
+  byObject.set(object, transaction);
+}
+
+/** Returns the open, tracked transaction that an object of a driver or ORM belongs to. */
 export function trackedTransactionOf(object: object): Transaction | undefined {
   const aliases = aliasesOf(object);
+  const registered = aliases.map((alias) => byObject.get(alias)).find((one) => one?.isOpen);
+  if (registered) return registered;
   const candidates = [...activeTransactions(), ...(callerContext()?.suspended ?? [])];
   return candidates.find(
     ({ isOpen, client }) => isOpen && client && aliasesOf(client).some((alias) => aliases.includes(alias)),
@@ -50,14 +59,19 @@ interface OrmObject {
   readonly queryRunner?: object;
   getEntityManager?(): OrmObject;
   getContext?(isValidated: boolean): object;
+  getTransactionContext?(): object | undefined;
 }
 
 /** TypeORM and MikroORM have several objects for one transaction, such as its manager and its repositories. */
-function aliasesOf(object: OrmObject): unknown[] {
+function aliasesOf(object: OrmObject): object[] {
   const manager = object.getEntityManager?.() ?? object.manager ?? object;
-  return [object, manager, manager.queryRunner, manager.getContext?.(false)].filter(
-    (alias) => alias !== undefined,
-  );
+  return [
+    object,
+    manager,
+    manager.queryRunner,
+    manager.getContext?.(false),
+    manager.getTransactionContext?.(),
+  ].filter((alias) => alias !== undefined);
 }
 
 function noTransactionError(call: string): LockConfigurationError {

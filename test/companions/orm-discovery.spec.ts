@@ -42,6 +42,12 @@ describe('finding clients', () => {
     ['the client of a field', () => ({ db: new MongoClient('mongodb://127.0.0.1').db('shop') }), ['MongoDB']],
     ['a map of tenants', () => ({ clients: new Map([['acme', knex({ client: 'pg' })]]) }), ['Knex']],
     ['a list of shards', () => ({ shards: [overPg(URL)] }), ['Drizzle']],
+    ['a client behind a proxy', () => new Proxy(overPg(URL), {}), ['Drizzle']],
+    [
+      'a field behind two proxies',
+      () => new Proxy({ db: new Proxy(knex({ client: 'pg' }), {}) }, {}),
+      ['Knex'],
+    ],
     ['nothing else', () => ({ transaction: () => undefined, session: {}, data: Buffer.alloc(8) }), []],
   ])('finds %s', async (_, create, libraries) => {
     expect(await start(create())).toEqual({ libraries, warnings: [] });
@@ -176,6 +182,22 @@ describe('trackTransactionsOf', () => {
     expect(holders).toEqual([0, 1]);
     expect(await locks.inspect('stock')).toBeNull();
     await locks.stop();
+  });
+
+  test.each<[string, () => object]>([
+    ['Drizzle', () => overPg(URL)],
+    ['Knex', () => knex({ client: 'pg' })],
+    ['MongoDB', () => new MongoClient('mongodb://127.0.0.1')],
+    ['Mongoose', () => createConnection()],
+  ])('accepts a proxy of %s, also one that only forwards reads', (_, create) => {
+    const client = create();
+    const read = (_target: object, name: PropertyKey): unknown => Reflect.get(client, name);
+    const bind = (target: object, name: PropertyKey): unknown => {
+      const value = read(target, name);
+      return typeof value === 'function' ? value.bind(client) : value;
+    };
+    for (const proxy of [new Proxy(client, {}), new Proxy({}, { get: read }), new Proxy({}, { get: bind })])
+      expect(trackTransactionsOf(proxy) === proxy).toBe(true);
   });
 
   test('refuses any other object', () => {

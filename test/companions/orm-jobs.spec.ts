@@ -26,10 +26,13 @@ test.each(variants(['PostgreSQL', 'MariaDB'], 0))(
       afterCommit: 2,
       errors: ['declined', expect.stringContaining('it is not tracked')],
     };
+    // No client is a provider, so only the libraries that are loaded as CommonJS are tracked.
+    const elsewhereOf = (name: string): object =>
+      /^(?:Drizzle|Kysely|postgres\.js)/.test(name) ? elsewhere : { ...same, afterCommit: 3 };
     expect(Object.keys(results)).toEqual(expect.arrayContaining(['Prisma same', 'Sequelize other']));
     expect(results).toEqual(
       Object.fromEntries(
-        Object.keys(results).map((name) => [name, name.endsWith('same') ? same : elsewhere]),
+        Object.keys(results).map((name) => [name, name.endsWith('same') ? same : elsewhereOf(name)]),
       ),
     );
   },

@@ -32,6 +32,8 @@ const CANARY_SHAPES: ShapeName[] = [
   'read before the lock, repeatable read',
   'savepoint that rolls back',
   'swallowed error',
+  'library-owned, beside unrelated calls',
+  'objects of the transaction and its savepoint',
   'push',
   'manual commit hook that locks',
   'begin helper',
@@ -180,6 +182,7 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
       const early = warns(/released before its transaction ended/);
       return check(setup, false, {
         'lock, then transaction': all['lock, then transaction'],
+        'library-owned, beside unrelated calls': all['library-owned, beside unrelated calls'],
         'transaction, then lock': early,
         // MongoDB refuses the second writer, and the shape does not roll back.
         manual: kind === 'mongodb' ? undefined : all.manual && early,

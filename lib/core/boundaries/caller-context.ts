@@ -39,6 +39,8 @@ export interface CallerContext {
   readonly emitter?: Emitter | undefined;
   /** Set while a library's own code begins or ends a callback transaction. */
   readonly opening?: Opening | undefined;
+  /** Set by an adapter inside a library method that may begin a transaction of its own, such as TypeORM's `save()`. */
+  readonly operation?: object | undefined;
 }
 
 export const contextStorage = callerStorage as AsyncLocalStorage<CallerContext | undefined>;

@@ -24,6 +24,7 @@ export function watchForEscape(transaction: Transaction): Transaction {
 }
 
 export function reportStatement(transaction: Transaction): void {
+  transaction.noteUse();
   for (const scope of enclosingScopes())
     if (scope.open && transaction.contains(scope)) listeners.get(scope.service)?.(scope.lease, transaction);
 }

@@ -32,7 +32,6 @@ export class ManualTransaction {
   readonly watchers = new Set<() => void>();
   private scope: RequestScope | undefined;
   private readonly enclosing = callerContext()?.transactions ?? [];
-  private readonly users = new WeakSet<HeldLease>();
   /** By the request, job or handler of the call that would be at fault. */
   private readonly suspicions = new Map<RequestScope | undefined, () => void>();
   private hasOutlivedScope = false;
@@ -44,7 +43,7 @@ export class ManualTransaction {
     transaction.onStatement = () => {
       this.statements++;
       this.hasEscaped ||= !isInContext(transaction);
-      for (const { lease } of enclosingScopes()) this.users.add(lease);
+      transaction.noteUse();
       if (isSuspended(transaction)) reportStatement(transaction);
     };
     transaction.onOutcome((outcome) => this.end(outcome !== 'rolled-back'));
@@ -70,7 +69,7 @@ export class ManualTransaction {
 
   /** Whether the code under that lease has run one of its statements. */
   isUsedBy(lease: HeldLease): boolean {
-    return this.users.has(lease);
+    return this.transaction.isUsedBy(lease);
   }
 
   /** Whether the caller, which is in these transactions, may be the code that a helper has returned it to. */

@@ -3,6 +3,7 @@
  * `transaction()` and its query runner, receive the same `Transaction`, so the lowest one can report the commit.
  */
 import { isPromise } from 'node:util/types';
+import { enterStore } from '../../common/enter-store.js';
 import {
   callerContext,
   contextInside,
@@ -12,7 +13,6 @@ import {
   type CallerContext,
   type Opening,
 } from './caller-context.js';
-import { enterContext } from './enter-context.js';
 import { watchForEscape } from './escaped-client.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction, startTrackingManualTransactions } from './manual-transaction.js';
@@ -105,11 +105,25 @@ export function runTransaction<R>(source: TransactionSource, open: (call: Transa
 export function beginTransaction(source: TransactionSource): Transaction {
   const outer = copyOfContext();
   const joined = joinOpening(outer);
-  const transaction = joined ?? new Transaction(source, true);
-  if (!joined) outer.opening?.others.push(transaction);
+  if (joined) return enter(joined, outer);
+  const transaction = new Transaction(source, true);
+  outer.opening?.others.push(transaction);
+  ManualTransaction.track(transaction);
+  return enter(transaction, outer);
+}
+
+/**
+ * Tracks a transaction that one library method both begins and ends, such as TypeORM's `save()`. Only the hooks that the
+ * method calls are inside it. The adapter must keep the method's async context from reaching the method's caller.
+ */
+export function beginLibraryTransaction(source: TransactionSource): Transaction {
+  return enter(new Transaction(source, true), copyOfContext());
+}
+
+/** Puts the rest of the running code, and its continuations, inside the transaction. */
+function enter(transaction: Transaction, outer: CallerContext): Transaction {
   const context = contextInside(transaction, outer);
-  if (!joined) ManualTransaction.track(transaction);
-  enterContext(context);
+  enterStore(contextStorage, context);
   transaction.onOutcome(() => {
     // resumes the transactions that it suspended
     Object.assign(context, {

@@ -1,4 +1,5 @@
-import { currentScope, type Scope } from '../context/context.js';
+import { currentScope, enclosingScopes, type Scope } from '../context/context.js';
+import type { HeldLease } from '../lease/lease.js';
 import { findRequestScope } from './request-scope.js';
 import { Boundary } from './boundary.js';
 
@@ -23,7 +24,8 @@ export interface Savepoint {
   end(outcome: 'released' | 'rolled-back'): Promise<unknown> | undefined;
 }
 
-const openTransactions = new Set<Transaction>();
+/** The open transactions of this process. Only `Transaction` changes the set. */
+export const openTransactions = new Set<Transaction>();
 
 /**
  * One database transaction, from the request for a connection until it has committed or rolled back. Library adapters
@@ -44,7 +46,9 @@ export class Transaction extends Boundary {
   onStatement: (() => void) | undefined;
   /** The keys that it holds, awaits or runs under, as callers wrote them. */
   readonly keys = new Set<string>();
-  private outcome: TransactionOutcome | undefined;
+  /** Set by `end`. */
+  outcome: TransactionOutcome | undefined;
+  private usingLeases: WeakSet<HeldLease> | undefined;
   private ending: Promise<unknown> | undefined;
   private readonly listeners: OutcomeListener[] = [];
   /** For each open savepoint, the number of listeners that precede it. */
@@ -80,6 +84,16 @@ export class Transaction extends Boundary {
   /** Call in the async context of the code that runs one of its statements. */
   noteStatement(): void {
     this.onStatement?.();
+  }
+
+  /** Records that the locked calls around the running code have used this transaction. */
+  noteUse(): void {
+    for (const { lease } of enclosingScopes()) (this.usingLeases ??= new WeakSet()).add(lease);
+  }
+
+  /** Whether the code under the lease has used this transaction. Use inside its own callback is not recorded. */
+  isUsedBy(lease: HeldLease): boolean {
+    return this.usingLeases?.has(lease) === true;
   }
 
   /**

@@ -1,4 +1,4 @@
-/** Finds the clients of database libraries, and tracks their transactions. */
+/** Finds the classes of database libraries, among the loaded modules or through a client, and tracks their transactions. */
 import { isProxy } from 'node:util/types';
 import { LockConfigurationError } from '../../common/errors.js';
 import { enableManualTransactions } from '../../core/boundaries/transaction-tracking.js';
@@ -15,7 +15,10 @@ import { prisma } from './adapters/prisma.js';
 import { sequelize } from './adapters/sequelize.js';
 import { typeOrm } from './adapters/typeorm.js';
 import { classOf, fieldsOf, isObject } from '../../common/reflection.js';
-import type { Candidate, Tracking } from './transaction-library.js';
+import { watchLoadedModules } from './loaded-modules.js';
+import { copyOfTarget, forwardedClient } from './proxied-clients.js';
+import { noteTracked } from './tracking-log.js';
+import type { Candidate, Tracking, TransactionLibrary } from './transaction-library.js';
 
 const LIBRARIES = [
   nestjsCls,
@@ -34,9 +37,11 @@ const LIBRARIES = [
 /** Reaches `service.db`, `service.db.client` and `service.clients.get(tenant)`. */
 const FIELD_DEPTH = 2;
 
+const newModules = watchLoadedModules();
+
 /**
- * Tracks the transactions of a client that is neither a provider nor a field of one at startup, such as a module's
- * constant or a client per tenant. Call it before the first transaction.
+ * Tracks the transactions of a client that `LockModule` cannot find, such as a constant of an ES module or a bundle.
+ * The client may be behind a proxy. Call it before the first transaction.
  *
  * @returns the client
  * @throws LockConfigurationError if the object belongs to no library or version that can be tracked
@@ -45,11 +50,28 @@ const FIELD_DEPTH = 2;
  * export const db = trackTransactionsOf(drizzle(url));
  */
 export function trackTransactionsOf<Client extends object>(client: Client): Client {
-  const found = trackClients([{ prototype: classOf(client), instance: targetOf(client) }]);
-  if ([...found.values()].includes('tracked')) return client;
+  const tracks = (candidate: Candidate | undefined): boolean =>
+    candidate !== undefined && [...trackClients([candidate]).values()].includes('tracked');
+  if (tracks(candidateOf(targetOf(client))) || (isProxy(client) && tracks(forwardedClient(client))))
+    return client;
   throw new LockConfigurationError(
     'trackTransactionsOf() received no client of a library and version that it can track. Pass a connected client of TypeORM, MikroORM, Prisma, Drizzle, Sequelize, Knex, Kysely, Mongoose or MongoDB, or describe its transactions to trackTransaction().',
   );
+}
+
+/**
+ * Tracks the libraries that the process has loaded as CommonJS, wherever their clients are. An unsupported version is
+ * not reported, because the application may not use it.
+ */
+export function trackLoadedLibraries(): void {
+  for (const module of newModules())
+    for (const library of LIBRARIES)
+      if (library.files?.test(module.path) && library.trackExports?.(module.exports) === 'tracked')
+        enable(library);
+}
+
+export function candidateOf(instance: unknown): Candidate {
+  return { instance, prototype: isProxy(instance) ? undefined : classOf(instance) };
 }
 
 /** Searches the objects and their fields. Returns the libraries that it found, by name. */
@@ -63,10 +85,14 @@ export function trackClients(roots: Iterable<Candidate>): Map<string, Tracking> 
       const identity = candidate.instance ?? candidate.prototype;
       if (seen.has(identity)) continue;
       seen.add(identity);
-      if (track(candidate, found) || depth === FIELD_DEPTH) continue;
-      for (const instance of fieldsOf(candidate.instance))
-        if (isObject(instance))
-          next.push({ instance, prototype: isProxy(instance) ? undefined : classOf(instance) });
+      if (track(candidate, found)) continue;
+      const target = isProxy(candidate.instance) ? copyOfTarget(candidate.instance as object) : undefined;
+      if ((target && track(target, found)) || depth === FIELD_DEPTH) continue;
+      next.push(
+        ...fieldsOf((target ?? candidate).instance)
+          .filter(isObject)
+          .map(candidateOf),
+      );
     }
     candidates = next;
   }
@@ -77,9 +103,14 @@ function track(candidate: Candidate, found: Map<string, Tracking>): boolean {
   for (const library of LIBRARIES) {
     const tracking = library.track(candidate);
     if (!tracking) continue;
-    if (library.hasManualForm) enableManualTransactions();
+    if (tracking === 'tracked') enable(library);
     if (found.get(library.name) !== 'unsupported') found.set(library.name, tracking);
     return true;
   }
   return false;
+}
+
+function enable({ name, hasManualForm }: TransactionLibrary): void {
+  if (hasManualForm) enableManualTransactions();
+  noteTracked(name);
 }

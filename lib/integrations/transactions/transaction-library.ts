@@ -6,6 +6,8 @@ export interface Candidate {
   readonly prototype: object | undefined;
   /** May be absent or not constructed yet, while Nest creates the providers. */
   readonly instance: unknown;
+  /** Set if `instance` is only a copy of the fields of this proxy. */
+  readonly proxy?: object;
 }
 
 /** `unsupported`: the object belongs to the library, but to a version whose transactions cannot be tracked. */
@@ -20,6 +22,10 @@ export interface TransactionLibrary {
    * client. Must not run the candidate's getters or methods before it has recognized it.
    */
   track(candidate: Candidate): Tracking | undefined;
+  /** Matches the paths, with forward slashes, of the CommonJS files that export the library's classes. */
+  readonly files?: RegExp;
+  /** Like `track`, for the exports of a loaded file that `files` matches. The file may belong to another package. */
+  trackExports?(exports: unknown): Tracking | undefined;
 }
 
 /** Any method of a library. */

@@ -79,6 +79,8 @@ export class JobTransactions {
    * @throws LockConfigurationError if the change cannot be atomic, and the transaction is not tracked
    */
   async join(joined: JoinedTransaction, prepare: () => Promise<PreparedChange>): Promise<void> {
+    // The transaction of an older copy of the package lacks this method.
+    joined.tracked?.noteUse?.();
     const calls = this.callsOf(joined);
     const placing = calls.tail.then(async () => {
       const change = await prepare();

@@ -1,56 +1,60 @@
 /** Finds the transactions whose commit decides a once-per-key call. */
 import { callerContext } from '../../core/boundaries/caller-context.js';
 import { InferredTransactions } from '../../core/boundaries/inferred-transactions.js';
-import { currentHandler, unscopedManualTransactions } from '../../core/boundaries/manual-transaction.js';
+import { manualTransactionOf } from '../../core/boundaries/manual-transaction.js';
 import { enclosingRequestScopes } from '../../core/boundaries/request-scope.js';
-import { activeTransactions, currentTransaction } from '../../core/boundaries/transaction-tracking.js';
-import type { Transaction } from '../../core/boundaries/transaction.js';
+import { currentTransaction } from '../../core/boundaries/transaction-tracking.js';
+import { openTransactions, type Transaction } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 
 export type OpenTransaction = Pick<Transaction, 'onOutcome'>;
 
-/** The transactions in which the caller's statements may run, on all databases. */
-export function possibleTransactions(): OpenTransaction[] {
-  // also adapts the innermost one if an older copy of this package tracks it; its others report no outcome
+/** The transactions in the caller's async context, on all databases. */
+export function contextTransactions(): OpenTransaction[] {
+  // This call also adapts the innermost transaction of an older copy of this package, whose others report no outcome.
   if (!currentTransaction()) return [];
-  const begunByHelpers = inferredTransactions().certain.filter(({ hasDirectCaller }) => !hasDirectCaller);
-  const all = [...activeTransactions(), ...begunByHelpers.map(({ transaction }) => transaction)];
-  return all.filter((one) => 'onOutcome' in one);
+  return callerContext()?.transactions.filter((one) => one.isActive && 'onOutcome' in one) ?? [];
 }
 
 /**
- * The open manual transactions outside the caller's async context that the work under a lease has begun or used. If
- * helpers have begun several on a connection and no statement tells which one it is in, all of them count.
+ * Call when the work under the lease starts, and call the result when the work has settled. The result returns the
+ * transactions that the work has used, and the manual ones that it has begun and left open. A transaction that both
+ * began and ended during the work is omitted, because the work has seen its outcome.
  */
-export function transactionsUsedBy(lease: HeldLease): OpenTransaction[] {
-  const inferred = inferredTransactions();
-  const used = [...inferred.candidates, ...inferred.inherited, ...unscopedManualTransactions()].filter(
-    (one) => one.isUsedBy(lease) || one.transaction.scope?.lease === lease,
-  );
-  const rivals = inferred.candidates.filter(
-    (one) =>
-      !one.hasDirectCaller &&
-      inferred.hasRival(one) &&
-      !used.some(({ connection }) => connection === one.connection),
-  );
-  return [...used, ...rivals].map(({ transaction }) => transaction).filter(({ isOpen }) => isOpen);
+export function watchUsedTransactions(lease: HeldLease): () => OpenTransaction[] {
+  const openAtStart = [...openTransactions];
+  return () =>
+    [...new Set([...openAtStart, ...openTransactions])]
+      .filter((transaction) => transaction.isUsedBy(lease) || isBegunUnder(lease, transaction))
+      .map(withPastOutcome);
+}
+
+function isBegunUnder(lease: HeldLease, transaction: Transaction): boolean {
+  if (!manualTransactionOf(transaction)) return false;
+  for (let { scope } = transaction; scope; scope = scope.outer) if (scope.lease === lease) return true;
+  return false;
+}
+
+/** Makes a transaction that has ended already report its outcome at once. */
+function withPastOutcome(transaction: Transaction): OpenTransaction {
+  const { outcome } = transaction;
+  return outcome ? { onOutcome: (listener) => void listener(outcome) } : transaction;
 }
 
 /**
- * Outside a request, job or handler, only a statement ties a helper's transaction to the work. Calls `warn` with the
- * place where it began if the commit of another one later suggests that it was the caller's too.
+ * The transactions whose commit a duplicate must not wait for, because its own caller commits them. They include the
+ * transaction that a helper has begun in the caller's request. Detached work, and a listener that nothing awaits, can
+ * wait for the transactions that they inherit.
  */
-export function watchUnprovenHelpers(lease: HeldLease, warn: (begunAt: string) => void): void {
-  for (const one of unscopedManualTransactions())
-    if (!one.isUsedBy(lease) && one.transaction.scope?.lease !== lease)
-      one.suspect(currentHandler(), () => warn(String(one.site)));
-}
-
-/** Omits those that detached work, or a listener that nothing awaits, may outlive. */
 export function ownTransactions(): OpenTransaction[] {
   const { inherited = [], emitter } = callerContext() ?? {};
   const isAwaited = emitter?.state === 'pending' || emitter?.state === 'awaited';
-  return possibleTransactions().filter((one) => isAwaited || !inherited.some((other) => other === one));
+  const begunByHelpers = inferredTransactions()
+    .certain.filter((manual) => manual.hasEscaped || !manual.hasDirectCaller)
+    .map(({ transaction }) => transaction);
+  return [...contextTransactions(), ...begunByHelpers].filter(
+    (one) => isAwaited || !inherited.some((other) => other === one),
+  );
 }
 
 /** Those that a newer one on the same connection has suspended, and that therefore wait for the caller. */

@@ -2,7 +2,7 @@
 import type { TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { WorkObserver } from '../../core/lease/work-observer.js';
-import { possibleTransactions, transactionsUsedBy, type OpenTransaction } from './caller-transactions.js';
+import { contextTransactions, watchUsedTransactions, type OpenTransaction } from './caller-transactions.js';
 
 /** `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed. */
 export type AttemptOutcome = 'done' | 'failed' | 'interrupted' | 'unknown';
@@ -25,6 +25,7 @@ export class OnceAttempt implements WorkObserver {
   awaitsCommit = false;
   /** Keeps the lock after the work's own lease has ended. */
   private readonly share: HeldLease;
+  private usedTransactions: () => OpenTransaction[];
   private failure: Exclude<AttemptOutcome, 'done'> | undefined;
   /** The last call of the handler behind an interceptor. An inner interceptor may retry it. */
   private handler: { hasSucceeded: boolean } | undefined;
@@ -37,8 +38,9 @@ export class OnceAttempt implements WorkObserver {
   ) {
     this.share = lease.share();
     lease.observer = this;
+    this.usedTransactions = watchUsedTransactions(lease);
     if (method.isHandler) this.handler = { hasSucceeded: false };
-    else this.join(possibleTransactions());
+    else this.join(contextTransactions());
   }
 
   /** False once its lock is lost or being released. */
@@ -63,7 +65,8 @@ export class OnceAttempt implements WorkObserver {
     this.handler = handler;
     this.failure = undefined;
     this.uncommitted.clear();
-    this.join(possibleTransactions());
+    this.usedTransactions = watchUsedTransactions(this.lease);
+    this.join(contextTransactions());
     result.then(
       () => (handler.hasSucceeded = true),
       () => undefined,
@@ -75,7 +78,7 @@ export class OnceAttempt implements WorkObserver {
     const { lease } = this;
     if (!hasReturned || lease.leftWorkOut || this.handler?.hasSucceeded === false) this.onIncomplete();
     if (lease.mayHaveStoppedWork) this.failure ??= 'interrupted';
-    this.join(transactionsUsedBy(lease));
+    this.join(this.usedTransactions());
     this.awaitsCommit = true;
     await this.endIfDecided();
   }

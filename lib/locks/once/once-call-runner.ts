@@ -17,7 +17,6 @@ import { markDeclined, type JobTracker } from '../../nest/invocation/job-tracker
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { GuardedCall, OnceTerms } from '../invocation/guarded-call.js';
 import { LockedCallRunner, type LockSteps } from '../invocation/locked-call-runner.js';
-import { watchUnprovenHelpers } from './caller-transactions.js';
 import { OnceAttempt, type AttemptOutcome } from './once-attempt.js';
 import { OnceGate } from './once-gate.js';
 
@@ -80,9 +79,6 @@ export class OnceCallRunner extends LockedCallRunner {
       const result = await this.steps.guard(lease, terms, call.body);
       hasReturned = true;
       if (call.response?.()?.hasFailed) attempt.onIncomplete();
-      watchUnprovenHelpers(lease, (begunAt) =>
-        this.warnOnce(`helper ${call.site}`, () => helperWarning(call.site, begunAt)),
-      );
       return result;
     } finally {
       await attempt.finish(hasReturned);
@@ -153,10 +149,6 @@ function singleKeyOf({ keys, site }: GuardedCall): string {
   const key: unknown = Array.isArray(given) && given.length === 1 ? given[0] : given;
   if (typeof key === 'string') return key;
   throw new LockKeyError(`The key of ${site} is ${show(given)}; expected one string. Nothing has run.`);
-}
-
-function helperWarning(site: string, begunAt: string): string {
-  return `${site} was recorded as done before a transaction ended, so a rollback would not have freed its key. A helper began that transaction and returned (${begunAt}); wrap the transaction and its work in locks.scope().`;
 }
 
 function unfinishedError(

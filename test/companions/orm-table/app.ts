@@ -78,6 +78,7 @@ async function runCell(
   const locked: Tools['locked'] = (body) => app.get(Stock)[name]!(body);
   const tools: Tools = {
     ...(client as Required<Client>),
+    locks: app.get(LockService),
     locked,
     add: (tx) =>
       locked(() => {

@@ -12,6 +12,8 @@ export interface Tx {
   readonly readCustomer: () => Promise<unknown>;
   /** Makes the server end the transaction, without the library's knowledge. */
   readonly terminate: () => Promise<unknown>;
+  /** The library's object, as the `transaction` option takes it. */
+  readonly object?: object;
   readonly query?: Query;
   readonly savepoint?: (work: Work) => Promise<unknown>;
   /** Registers a hook that the library awaits after the commit or rollback. */
@@ -27,6 +29,10 @@ export interface Client {
   readonly transaction: (work: Work, isolation?: Isolation) => PromiseLike<unknown>;
   /** Calls the library's begin method before its first `await`. */
   readonly begin?: () => Promise<ManualTx>;
+  /** The methods that begin and end a transaction by themselves. Each calls the hook inside its transaction. */
+  readonly operations?: readonly ((hook: Work) => PromiseLike<unknown>)[];
+  /** Like `transaction`, with a time after which the library rolls back. */
+  readonly withTimeout?: (timeoutMs: number, work: Work) => PromiseLike<unknown>;
 }
 
 /** One way to provide a library in a Nest application. */

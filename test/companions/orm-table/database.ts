@@ -35,9 +35,10 @@ const POSTGRES_SCHEMA = `
 export async function recreateSchema(): Promise<void> {
   if (mongoAdmin)
     return void (await mongoAdmin.db().collection('stock').replaceOne({}, { n: 0 }, { upsert: true }));
-  await admin('DROP TABLE IF EXISTS stock, customer, deferred, fatal');
+  await admin('DROP TABLE IF EXISTS stock, customer, visit, deferred, fatal');
   await admin('CREATE TABLE stock AS SELECT 0 AS n');
   await admin('CREATE TABLE customer AS SELECT 1 AS id');
+  await admin('CREATE TABLE visit (id varchar(36) PRIMARY KEY)');
   if (isPostgres) await admin(POSTGRES_SCHEMA);
 }
 
@@ -70,6 +71,7 @@ export function sqlTx(query: Query): Tx {
 
 export function mongoTx(stock: Collection, session: ClientSession): Tx {
   return {
+    object: session,
     readCustomer: () => stock.findOne({ customer: 1 }, { session }),
     async increment() {
       const row = await stock.findOne({}, { session });

@@ -24,6 +24,8 @@ function ends(outcomes: readonly string[], more: Expectation['cell'] = {}, calle
 }
 
 const commits = ends(['committed']);
+/** The shape makes its own assertions. */
+const passes = ends([], {}, 1);
 const declined = ends(['rolled-back'], { errors: times(CALLERS, 'Error: declined') });
 
 /** Updates may be lost, or refused by the database, so there must be one warning. */
@@ -45,6 +47,7 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
   const hasSavepoints = isSql && !isRefused && !/Kysely|Prisma 6/.test(setup);
   const hasHooks = /TypeORM|MikroORM|Sequelize/.test(setup);
   const readsFirst = isPostgres ? commits : warnsOfSnapshot;
+  const operations = setup.startsWith('TypeORM') ? 3 : Number(/MikroORM|Sequelize/.test(setup));
   const anyErrors = { errors: expect.any(Array) };
   return {
     'lock, then transaction': commits,
@@ -71,6 +74,16 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'refused commit': when(isPostgres, ends(['rolled-back'], { errors: times(CALLERS, expect.any(String)) })),
     'retried callback': when(!isSql, ends(['committed', 'rolled-back'], {}, 1)),
     'retried commit': when(!isSql, ends(['committed'], {}, 1)),
+
+    // The promises of Sequelize 5 lose the async context before a hook runs.
+    'library-owned, with a lock in its hook': when(
+      operations > 0 && setup !== 'Sequelize 5',
+      ends(times(operations, 'committed')),
+    ),
+    'library-owned, beside unrelated calls': when(operations > 0, passes),
+    'retried callback, beside unrelated calls': when(!isSql, passes),
+    'timeout while the callback hangs': when(/^Prisma(?! 8)/.test(setup), passes),
+    'objects of the transaction and its savepoint': when(!isRefused, passes),
 
     push: when(isSql, ends(['committed'], { pushed: CALLERS })),
     'push that rolls back': when(isSql, declined),

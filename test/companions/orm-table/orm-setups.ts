@@ -1,15 +1,29 @@
 /** TypeORM, MikroORM and Sequelize. */
+import { randomUUID } from 'node:crypto';
 import type { EntityManager as MikroManager, IsolationLevel } from '@mikro-orm/postgresql';
-import type { Sequelize, Transaction } from 'sequelize';
+import type { FindOptions, Model, ModelStatic, Sequelize, Transaction } from 'sequelize';
 import type { DataSource, EntityManager, QueryRunner } from 'typeorm';
-import { load, type Client, type Row, type Setup, type Tx } from './client.js';
+import { load, type Client, type Row, type Setup, type Tx, type Work } from './client.js';
 import { isPostgres, sqlTx, url } from './database.js';
 
 type Hook = () => Promise<void>;
 
+interface Visit {
+  id: string;
+}
+
+/** The hook that runs when a row of `visit` is written, by the row's id. */
+const visitHooks = new Map<string, Work>();
+
+function visitWith(hook: Work, id: string = randomUUID()): Visit {
+  visitHooks.set(id, hook);
+  return { id };
+}
+
 export function typeOrmTx(manager: EntityManager): Tx {
   return {
     ...sqlTx((sql) => manager.query(sql)),
+    object: manager,
     savepoint: (work) => manager.transaction((nested) => work(typeOrmTx(nested))),
     afterEnd: (hook) => void (manager.queryRunner!.data['hook'] = hook),
   };
@@ -17,7 +31,17 @@ export function typeOrmTx(manager: EntityManager): Tx {
 
 export async function connectTypeOrm(name: string): Promise<DataSource> {
   const library = await load<typeof import('typeorm')>(name);
-  const source = await new library.DataSource({ type: isPostgres ? 'postgres' : 'mysql', url }).initialize();
+  const entities = [
+    new library.EntitySchema<Visit>({ name: 'visit', columns: { id: { type: String, primary: true } } }),
+  ];
+  const source = await new library.DataSource({
+    type: isPostgres ? 'postgres' : 'mysql',
+    url,
+    entities,
+  }).initialize();
+  const onWrite = ({ entity, manager }: { entity?: Visit; manager: EntityManager }) =>
+    entity && visitHooks.get(entity.id)?.(typeOrmTx(manager));
+  source.subscribers.push({ beforeInsert: onWrite, beforeRemove: onWrite });
   const runHook = ({ queryRunner }: { queryRunner: QueryRunner }) =>
     (queryRunner.data['hook'] as Hook | undefined)?.();
   source.subscribers.push({ afterTransactionCommit: runHook, afterTransactionRollback: runHook });
@@ -26,7 +50,13 @@ export async function connectTypeOrm(name: string): Promise<DataSource> {
 
 export async function typeOrm(name: string): Promise<Setup> {
   const source = await connectTypeOrm(name);
+  const visits = source.getRepository<Visit>('visit');
   const client: Client = {
+    operations: [
+      (hook) => visits.save(visitWith(hook)),
+      async (hook) => visits.remove(visitWith(hook, (await visits.save({ id: randomUUID() })).id)),
+      (hook) => visits.createQueryBuilder().useTransaction(true).insert().values(visitWith(hook)).execute(),
+    ],
     transaction(work, isolation) {
       const run = (manager: EntityManager): Promise<unknown> => work(typeOrmTx(manager));
       if (!isolation) return source.transaction(run);
@@ -47,21 +77,36 @@ export async function typeOrm(name: string): Promise<Setup> {
 
 export async function mikroOrm(): Promise<Setup> {
   const name = isPostgres ? '@mikro-orm/postgresql' : '@mikro-orm/mariadb';
-  const { MikroORM } = await load<typeof import('@mikro-orm/postgresql')>(name);
+  const { MikroORM, EntitySchema } = await load<typeof import('@mikro-orm/postgresql')>(name);
   const hooks = new WeakMap<object, Hook>();
   const runHook = async ({ transaction }: { transaction?: object }) => hooks.get(transaction!)?.();
+  const visit = new EntitySchema<Visit>({
+    name: 'visit',
+    properties: { id: { type: 'string', primary: true } },
+    hooks: {
+      beforeCreate: [
+        async ({ entity, em }) => void (await visitHooks.get(entity.id)?.(txOf(em as MikroManager))),
+      ],
+    },
+  });
   const orm = await MikroORM.init({
     clientUrl: url,
-    discovery: { warnWhenNoEntities: false },
+    entities: [visit],
     subscribers: [{ afterTransactionCommit: runHook, afterTransactionRollback: runHook }],
     logger: () => undefined,
   });
   const txOf = (em: MikroManager): Tx => ({
     ...sqlTx((sql) => em.execute(sql)),
+    object: em,
     savepoint: (work) => em.transactional((nested) => work(txOf(nested))),
     afterEnd: (hook) => void hooks.set(em.getTransactionContext<object>()!, hook),
   });
+  const flush = (hook: Work): Promise<void> => {
+    const em = orm.em.fork();
+    return em.persist(em.create(visit, visitWith(hook))).flush();
+  };
   const client: Client = {
+    operations: [flush],
     transaction: (work, isolation) =>
       orm.em
         .fork()
@@ -75,13 +120,18 @@ export async function mikroOrm(): Promise<Setup> {
   return { module: { providers: [{ provide: MikroORM, useValue: orm }] }, client: () => client };
 }
 
-function sequelizeClient(db: Sequelize): Client {
+function sequelizeClient(db: Sequelize, visits: ModelStatic<Model>): Client {
   const txOf = (transaction: Transaction): Tx => ({
     ...sqlTx(async (sql) => (await db.query(sql, { transaction }))[0] as Row[]),
+    object: transaction,
     savepoint: async (work) => db.transaction({ transaction }, (nested) => work(txOf(nested))),
     afterEnd: (hook) => transaction.afterCommit(hook),
   });
+  visits.addHook('beforeFind', async ({ where, transaction }: FindOptions) => {
+    await visitHooks.get((where as unknown as Visit).id)?.(txOf(transaction!));
+  });
   return {
+    operations: [(hook) => visits.findOrCreate({ where: { ...visitWith(hook) } })],
     transaction(work, isolation) {
       if (!isolation) return db.transaction((tx) => work(txOf(tx)));
       const isolationLevel = isolation.toUpperCase() as Transaction.ISOLATION_LEVELS;
@@ -95,17 +145,26 @@ function sequelizeClient(db: Sequelize): Client {
 }
 
 const SEQUELIZE_OPTIONS = { logging: false, pool: { max: 10 } };
+const VISIT_ID = { type: 'varchar(36)', primaryKey: true };
+const VISIT_TABLE = { tableName: 'visit', timestamps: false };
 
 export async function nestjsSequelize(): Promise<Setup> {
   const { SequelizeModule, getConnectionToken } = await import('@nestjs/sequelize');
+  const { Column, Model: Base, Table } = await import('sequelize-typescript');
+  @Table(VISIT_TABLE)
+  class Visits extends Base {}
+  Column(VISIT_ID)(Visits.prototype, 'id');
   return {
-    module: { imports: [SequelizeModule.forRoot({ uri: url, ...SEQUELIZE_OPTIONS })] },
-    client: (app) => sequelizeClient(app.get(getConnectionToken())),
+    module: { imports: [SequelizeModule.forRoot({ uri: url, models: [Visits], ...SEQUELIZE_OPTIONS })] },
+    client: (app) => sequelizeClient(app.get(getConnectionToken()), Visits),
   };
 }
 
 export async function sequelize(name: string): Promise<Setup> {
   const { default: Library } = await load<{ default: typeof Sequelize }>(name);
   const db = new Library(url, SEQUELIZE_OPTIONS);
-  return { module: { providers: [{ provide: 'db', useValue: db }] }, client: () => sequelizeClient(db) };
+  return {
+    module: { providers: [{ provide: 'db', useValue: db }] },
+    client: () => sequelizeClient(db, db.define('visit', { id: VISIT_ID }, VISIT_TABLE)),
+  };
 }

@@ -22,7 +22,11 @@ export const prismaOptions = (isolation?: Isolation): object =>
   isolation ? { isolationLevel: LEVELS[isolation] } : {};
 
 export function prismaTx(tx: Prisma): Tx {
-  return { ...sqlTx((sql) => tx.$queryRawUnsafe(sql)), readCustomer: () => tx.customer.findFirst() };
+  return {
+    ...sqlTx((sql) => tx.$queryRawUnsafe(sql)),
+    object: tx,
+    readCustomer: () => tx.customer.findFirst(),
+  };
 }
 
 function clientOf(prisma: Prisma, hasSavepoints = true): Client {
@@ -33,6 +37,7 @@ function clientOf(prisma: Prisma, hasSavepoints = true): Client {
   const txOf = hasSavepoints ? nestable : prismaTx;
   return {
     transaction: (work, isolation) => prisma.$transaction((tx) => work(txOf(tx)), prismaOptions(isolation)),
+    withTimeout: (timeout, work) => prisma.$transaction((tx) => work(txOf(tx)), { timeout }),
   };
 }
 
@@ -123,6 +128,7 @@ export async function prisma8(): Promise<Setup> {
       await tx.execute(statement.affectedCount().build());
       return [];
     }),
+    object: tx,
     savepoint: (work) => tx.transaction((nested) => work(txOf(nested))),
   });
   return {

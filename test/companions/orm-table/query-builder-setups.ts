@@ -19,6 +19,7 @@ function rowsOf(result: unknown): Row[] {
 export function drizzleTx(tx: Drizzle): Tx {
   return {
     ...sqlTx(async (sql) => rowsOf(await tx.execute(sql))),
+    object: tx,
     savepoint: (work) => tx.transaction((nested) => work(drizzleTx(nested))),
   };
 }
@@ -55,6 +56,7 @@ const KNEX_CONFIG = { client: isPostgres ? 'pg' : 'mysql2', connection: url, log
 function knexClient(knex: Knex): Client {
   const txOf = (trx: Knex.Transaction): Tx => ({
     ...sqlTx(async (sql) => rowsOf(await trx.raw(sql))),
+    object: trx,
     savepoint: (work) => trx.transaction((nested) => work(txOf(nested))),
   });
   return {
@@ -101,8 +103,10 @@ function kyselyConfig({ PostgresDialect, MysqlDialect }: KyselyModule): KyselyCo
 }
 
 function kyselyClient(db: Kysely<object>, { sql }: KyselyModule): Client {
-  const txOf = (trx: Kysely<object>): Tx =>
-    sqlTx(async (text) => (await sql.raw<Row>(text).execute(trx)).rows);
+  const txOf = (trx: Kysely<object>): Tx => ({
+    ...sqlTx(async (text) => (await sql.raw<Row>(text).execute(trx)).rows),
+    object: trx.withoutPlugins(),
+  });
   const transaction: Client['transaction'] = (work, isolation) => {
     const builder = isolation ? db.transaction().setIsolationLevel(isolation) : db.transaction();
     return builder.execute((trx) => work(txOf(trx)));

@@ -1,10 +1,14 @@
 /** The columns of the table: ways to combine a transaction with a locked increment. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { trackTransaction } from '../../../lib/index.js';
+import { trackTransaction, type LockService } from '../../../lib/index.js';
+import { trackedTransactionOf } from '../../../lib/runtime/transaction-option.js';
 import { Gate } from '../../support/gate.js';
-import type { Client, Isolation, ManualTx, Tx } from './client.js';
+import type { Client, Isolation, ManualTx, Tx, Work } from './client.js';
 
 export interface Tools extends Required<Client> {
+  readonly locks: LockService;
   /** Runs the body in a `@Locked` method. */
   readonly locked: (body: () => PromiseLike<unknown>) => Promise<void>;
   /** Increments in that method, and records the outcome that its transaction reports. */
@@ -47,6 +51,27 @@ async function finish(tx: ManualTx, { add }: Tools): Promise<void> {
 async function beginInHelper({ begin }: Tools): Promise<ManualTx> {
   await sleep(1);
   return begin();
+}
+
+/** Makes a locked call and a once-per-key call while the operation's transaction is open, and then fails the operation. */
+async function callBeside(
+  operation: (hook: Work) => PromiseLike<unknown>,
+  { locks, locked }: Tools,
+): Promise<void> {
+  const [begun, finished] = [new Gate(), new Gate()];
+  const running = operation(async () => {
+    begun.open();
+    await finished.opened;
+    decline();
+  });
+  await Promise.race([begun.opened, running]);
+  const key = randomUUID();
+  await locked(async () => undefined);
+  await locks.once(key, { within: '1h' }, () => undefined);
+  const seen = [await locks.inspect('stock'), (await locks.inspectOnce(key))?.state];
+  finished.open();
+  await assert.rejects(async () => running, /declined/);
+  assert.deepEqual(seen, [null, 'done']);
 }
 
 export const SHAPES = {
@@ -122,6 +147,35 @@ export const SHAPES = {
     });
     await inCallback((tx, { add }) => add(tx))(tools);
   },
+
+  'library-owned, with a lock in its hook': async ({ operations, add }) => {
+    for (const operation of operations) await operation((tx) => add(tx).then(restOfTheWork));
+  },
+  'library-owned, beside unrelated calls': async (tools) => {
+    for (const operation of tools.operations) await callBeside(operation, tools);
+  },
+  'retried callback, beside unrelated calls': async (tools) => {
+    await tools.failNext('update', 1, { errorCode: 112, errorLabels: ['TransientTransactionError'] });
+    await callBeside((hook) => tools.transaction((tx) => tx.increment().then(() => hook(tx))), tools);
+  },
+  'timeout while the callback hangs': async ({ withTimeout, locks }) => {
+    const [locked, finished] = [new Gate(), new Gate()];
+    const hanging = withTimeout(500, async () => {
+      await locks.using('stock', () => undefined);
+      await locks.using('running', () => (locked.open(), finished.opened));
+    });
+    await Promise.race([locked.opened, hanging]);
+    const running = await locks
+      .using('stock', { wait: '20s' }, () => locks.inspect('running'))
+      .finally(() => finished.open());
+    await assert.rejects(async () => hanging, /expired transaction/);
+    assert.equal(running?.holders.length, 1);
+  },
+  'objects of the transaction and its savepoint': inCallback(async (tx: Tx) => {
+    const tracked = trackedTransactionOf(tx.object!);
+    assert.ok(tracked);
+    await tx.savepoint?.(async (nested) => assert.ok(trackedTransactionOf(nested.object!) === tracked));
+  }),
 
   push: inCallback((tx, { add, push }) => add(tx).then(push)),
   'push that rolls back': inCallback((tx, { add, push }) => add(tx).then(push).then(decline)),

@@ -12,7 +12,7 @@ import {
   type LockEvent,
 } from 'nestjs-interlock';
 import { FAULTS } from 'nestjs-interlock/testing';
-import { beginTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
+import { beginTransaction, runTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
 import { Instances, inTransaction, requestsOf } from '../../support/apps/instances.js';
 import { Gate } from '../../support/gate.js';
@@ -303,7 +303,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
     expect(await locks.inspectOnce('k')).toBeNull();
   });
 
-  test("a helper's transaction outside a request is awaited if the work uses it, and reported otherwise", async () => {
+  test("a helper's transaction outside a request is awaited only if the work uses it", async () => {
     const { locks } = await world.start({ strict });
     const begin = async (): Promise<Transaction> => {
       await world.clock.settle();
@@ -317,8 +317,49 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
 
     const unused = await begin();
     await locks.once('unused', hour, ran);
+    expect(await locks.inspectOnce('unused')).toMatchObject({ state: 'done' });
     await unused.end('committed');
-    expect(world.warnings).toEqual([expect.stringMatching(/recorded as done before.*locks\.scope/)]);
+    expect(world.warnings).toEqual([]);
+  });
+
+  test.each([1, 2])(
+    'the rollback of %i unused helper transactions in its request undoes nothing',
+    async (count) => {
+      const { locks } = await world.start({ strict });
+      const source = { connection: {} };
+      const begin = (): Promise<Transaction> => world.clock.settle().then(() => beginTransaction(source));
+      await locks.scope(async () => {
+        const others = await Promise.all(Array.from({ length: count }, begin));
+        for (const other of others) other.noteStatement();
+        await locks.once('k', hour, ran);
+        for (const other of others) await other.end('rolled-back');
+      });
+      expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+      expect(world.warnings).toEqual([]);
+    },
+  );
+
+  test("a helper's transaction that the work has used frees the key if it rolls back during the work", async () => {
+    const { locks } = await world.start({ strict });
+    const used = await world.clock.settle().then(() => beginTransaction({ connection: {} }));
+    await locks.once('k', hour, async () => {
+      used.noteStatement();
+      await used.end('rolled-back');
+    });
+    expect(await locks.inspectOnce('k')).toBeNull();
+  });
+
+  test('a transaction that has left its callback is awaited if the work uses it', async () => {
+    const { locks } = await world.start({ strict });
+    const [handedOut, finished] = [new Gate<Transaction>(), new Gate()];
+    const running = runTransaction({ connection: {} }, (call) =>
+      call.run({}, () => (handedOut.open(call.transaction), finished.opened.then(fail))),
+    );
+    const used = await handedOut.opened;
+    await locks.once('k', hour, () => used.noteStatement());
+    finished.open();
+    await expect(running).rejects.toBe(failure);
+    expect(await locks.inspectOnce('k')).toBeNull();
   });
 
   test('an unconfirmed commit frees the key, with a warning', async () => {

@@ -1,5 +1,7 @@
 /** Tracks Drizzle. A database passes its transactions and statements to a session, whose class depends on the driver. */
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClasses } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
@@ -7,6 +9,7 @@ import {
   hasRealMethods,
   trackingOf,
   type Method,
+  type Tracking,
   type TransactionLibrary,
   type Work,
 } from '../transaction-library.js';
@@ -33,17 +36,32 @@ export const drizzle: TransactionLibrary = {
   name: 'Drizzle',
   track({ instance }) {
     const prototype = classOf(fieldOf(instance, 'session'));
-    if (!hasRealMethods(prototype, 'prepareQuery', 'transaction') || !kindOf(prototype)) return undefined;
+    if (!isSessionClass(prototype)) return undefined;
     // A synchronous transaction ends before a lock can be acquired.
-    if (fieldOf(instance, 'resultKind') === 'sync') return 'tracked';
-    // The transaction is a lazy value, which runs in a context of its own.
-    if (kindOf(prototype).includes('Effect')) return 'unsupported';
-    return trackingOf(
-      patchMethod(prototype, 'prepareQuery', trackStatement),
-      patchMethod(prototype, 'transaction', trackCallback),
-    );
+    return fieldOf(instance, 'resultKind') === 'sync' ? 'tracked' : trackSessionClass(prototype);
+  },
+  files: /\/drizzle-orm[^/]*\/.+\/session\.c?js$/,
+  trackExports(exports) {
+    const prototype = exportedClasses(exports, 'Session').find(isSessionClass);
+    // For most SQLite drivers, only a client shows whether its transactions are synchronous.
+    const mayBeSynchronous =
+      kindOf(classOf(prototype)).includes('SQLite') && kindOf(prototype) !== 'LibSQLSession';
+    return prototype && !mayBeSynchronous ? trackSessionClass(prototype) : undefined;
   },
 };
+
+function isSessionClass(prototype: object | undefined): prototype is object {
+  return hasRealMethods(prototype, 'prepareQuery', 'transaction') && kindOf(prototype) !== '';
+}
+
+function trackSessionClass(prototype: object): Tracking {
+  // The transaction is a lazy value, which runs in a context of its own.
+  if (kindOf(prototype).includes('Effect')) return 'unsupported';
+  return trackingOf(
+    patchMethod(prototype, 'prepareQuery', trackStatement),
+    patchMethod(prototype, 'transaction', trackCallback),
+  );
+}
 
 function kindOf(entity: object | undefined): string {
   const kind: unknown = entity?.constructor && Reflect.get(entity.constructor, ENTITY_KIND);
@@ -67,6 +85,7 @@ function trackCallback(original: Transact<Session>): Transact<Session> {
 
 function bind(tx: Tx, transaction: SqlTransaction): void {
   transactions.set(tx.session, transaction);
+  registerTransactionObject(tx, transaction.tracked);
   patchMethod(classOf(tx), 'transaction', trackSavepoint);
 }
 

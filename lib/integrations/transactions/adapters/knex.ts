@@ -4,12 +4,21 @@
  */
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
 import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
-import { hasRealMethods, trackingOf, type TransactionLibrary, type Work } from '../transaction-library.js';
+import {
+  hasRealMethods,
+  trackingOf,
+  type Method,
+  type Tracking,
+  type TransactionLibrary,
+  type Work,
+} from '../transaction-library.js';
 
 interface Client {
   readonly dialect: string;
@@ -32,29 +41,53 @@ type Query = (this: Client, connection: object, query: unknown, ...rest: unknown
 
 /** By the driver's connection. */
 const transactions = new WeakMap<object, SqlTransaction>();
+/** Each transaction and savepoint has a client of its own. */
+const byClient = new WeakMap<Client, Transaction>();
 
 export const knex: TransactionLibrary = {
   name: 'Knex',
   hasManualForm: true,
-  track({ instance }) {
-    const prototype = classOf(fieldOf(fieldOf(instance, 'context'), 'client'));
-    if (!hasRealMethods(prototype, 'transaction', 'acquireConnection', 'queryCompiler')) return undefined;
-    return trackingOf(
-      patchMethod(prototype, 'query', trackStatement),
-      patchMethod(prototype, 'stream', trackStatement),
-      patchMethod(prototype, 'transaction', trackBegin),
-    );
-  },
+  track: ({ instance }) => trackClientClass(classOf(fieldOf(fieldOf(instance, 'context'), 'client'))),
+  files: /\/knex[^/]*\/lib\/(?:client|dialects\/[^/]+\/index)\.js$/,
+  trackExports: (exports) => trackClientClass(exportedClass(exports)),
 };
+
+function trackClientClass(prototype: object | undefined): Tracking | undefined {
+  if (!hasRealMethods(prototype, 'transaction', 'acquireConnection', 'queryCompiler')) return undefined;
+  patchMethod(prototype, 'initializePool', trackNewClients);
+  return trackingOf(
+    patchMethod(prototype, 'query', trackStatement),
+    patchMethod(prototype, 'stream', trackStatement),
+    patchMethod(prototype, 'transaction', trackBegin),
+  );
+}
+
+/** Knex loads the class of a dialect only when the application creates its first client. */
+function trackNewClients(original: Method): Method {
+  return function (...args) {
+    trackClientClass(classOf(this));
+    return original.apply(this, args);
+  };
+}
+
+/** Makes the callback record its argument as an object of the transaction. */
+function registering(work: Work, tracked: Transaction | undefined): Work {
+  if (!tracked) return work;
+  return (trx) => {
+    registerTransactionObject(trx, tracked);
+    byClient.set((trx as { client: Client }).client, tracked);
+    return work(trx);
+  };
+}
 
 function trackBegin(original: Transact): Transact {
   return function (work, ...rest) {
-    if (this.transacting) return original.call(this, work, ...rest);
+    if (this.transacting) return original.call(this, registering(work, byClient.get(this)), ...rest);
     const source = { connection: this.pool ?? this };
     const open = (tracked: Transaction, callback: Work): KnexTransaction => {
       const transaction = new SqlTransaction(tracked, { ...source, dialect: dialectOf(this.dialect) });
       try {
-        return follow(original.call(this, callback, ...rest), transaction);
+        return follow(original.call(this, registering(callback, tracked), ...rest), transaction);
       } catch (error) {
         void transaction.end({ error });
         throw error;

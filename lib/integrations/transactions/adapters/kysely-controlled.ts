@@ -1,4 +1,5 @@
-/** Follows the object of Kysely's `startTransaction()`, and those derived from it, to the commit or rollback. */
+/** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { onSettled } from '../on-settled.js';
 import type { SqlTransaction } from '../sql/sql-transaction.js';
@@ -18,8 +19,9 @@ const DERIVING_COMMANDS = ['savepoint', 'rollbackToSavepoint', 'releaseSavepoint
 const transactions = new WeakMap<object, SqlTransaction>();
 const classes = new WeakSet<object>();
 
-export function trackControlledTransaction(trx: object, transaction: SqlTransaction): void {
+export function trackTransactionObject(trx: object, transaction: SqlTransaction): void {
   transactions.set(trx, transaction);
+  registerTransactionObject(trx, transaction.tracked);
   const prototype = classOf(trx);
   if (!prototype || classes.has(prototype)) return;
   classes.add(prototype);
@@ -33,7 +35,7 @@ function trackDerived(original: Method<object, object>): Method<object, object> 
   return function (...args) {
     const derived = original.apply(this, args);
     const transaction = transactions.get(this);
-    if (transaction) transactions.set(derived, transaction);
+    if (transaction) trackTransactionObject(derived, transaction);
     return derived;
   };
 }
@@ -51,7 +53,7 @@ function trackCommand(around: Around): (original: Method<object, Command>) => Me
 
 const derive: Around = async (execute, transaction) => {
   const derived = await execute();
-  transactions.set(derived, transaction);
+  trackTransactionObject(derived, transaction);
   return derived;
 };
 

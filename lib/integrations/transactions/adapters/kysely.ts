@@ -1,11 +1,11 @@
 /** Tracks Kysely. Its classes keep everything in private fields, and are reachable only through their instances. */
 import { beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
 import { onSettled } from '../on-settled.js';
-import { findSocket } from '../sql/connection-end.js';
+import { findConnection, isBegin } from '../drivers.js';
 import type { Dialect } from '../sql/dialects.js';
 import { runSqlTransaction, SqlTransaction, type Database } from '../sql/sql-transaction.js';
-import { parseStatement } from '../sql/statements.js';
 import { classOf } from '../../../common/reflection.js';
 import {
   hasRealMethods,
@@ -14,7 +14,7 @@ import {
   type TransactionLibrary,
   type Work,
 } from '../transaction-library.js';
-import { trackControlledTransaction } from './kysely-controlled.js';
+import { trackTransactionObject } from './kysely-controlled.js';
 
 interface Kysely {
   getExecutor(): Executor;
@@ -33,8 +33,8 @@ type Execute = (this: object, work?: Work<Kysely>, ...rest: unknown[]) => Promis
 
 interface ConnectionState {
   transaction?: SqlTransaction;
-  /** Null if the driver uses none, or writes to it later. */
-  socket?: object | null;
+  /** Null if it cannot be found. */
+  driverConnection?: object | null;
 }
 
 /** By transaction builder. */
@@ -51,6 +51,9 @@ export const kysely: TransactionLibrary = {
     patchMethod(prototype, 'startTransaction', trackBuilder);
     return trackingOf(patchMethod(prototype, 'transaction', trackBuilder));
   },
+  files: /\/dist\/(?:cjs\/)?kysely\.js$|\/kysely[^/]*\/dist\/index\.js$/,
+  trackExports: (exports) =>
+    kysely.track({ prototype: exportedClass(exports, 'Kysely'), instance: undefined }),
 };
 
 function trackBuilder(original: Method<Kysely, object>): Method<Kysely, object> {
@@ -100,16 +103,16 @@ function trackBegin(original: Execute): Execute {
     )) as Kysely;
     await bind(trx, transaction);
     transaction.tracked.client = trx;
-    trackControlledTransaction(trx, transaction);
     return trx;
   };
 }
 
 function bind(trx: Kysely, transaction: SqlTransaction): Promise<void> {
+  trackTransactionObject(trx, transaction);
   return trx.getExecutor().provideConnection(async (connection) => {
     const state = stateOf(connection);
     state.transaction = transaction;
-    transaction.endWith(state.socket);
+    transaction.endWith(state.driverConnection);
   });
 }
 
@@ -135,9 +138,9 @@ function stateOf(connection: Connection): ConnectionState {
     connection[name] = (query, ...rest) => {
       const send = (): unknown => original.call(connection, query, ...rest);
       if (state.transaction?.tracked.isOpen) return state.transaction.observe(query.sql, send);
-      if (state.socket !== undefined || parseStatement(query.sql).kind !== 'setup') return send();
-      const { result, socket } = findSocket(send);
-      state.socket = socket ?? null;
+      if (state.driverConnection !== undefined || !isBegin(query.sql)) return send();
+      const { result, connection: found } = findConnection(send);
+      state.driverConnection = found ?? null;
       return result;
     };
   }

@@ -9,9 +9,16 @@ import {
 } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClasses } from '../loaded-modules.js';
 import { onSettled } from '../on-settled.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
-import { hasRealMethods, trackingOf, type TransactionLibrary, type Work } from '../transaction-library.js';
+import {
+  hasRealMethods,
+  trackingOf,
+  type Tracking,
+  type TransactionLibrary,
+  type Work,
+} from '../transaction-library.js';
 import { knex } from './knex.js';
 import { kysely } from './kysely.js';
 import { mongodb } from './mongodb.js';
@@ -37,15 +44,20 @@ export const mikroOrm: TransactionLibrary = {
     if (!hasRealMethods(prototype, 'discoverEntity', 'isConnected', 'getMetadata')) return undefined;
     const manager = fieldOf(instance, 'em');
     if (!hasRealMethods(classOf(manager), 'getConnection', 'getUnitOfWork')) return undefined;
-    const connection = classOf((manager as { getConnection(): unknown }).getConnection());
-    return trackingOf(
-      patchMethod(connection, 'transactional', trackCallback),
-      patchMethod(connection, 'begin', trackBegin),
-      patchMethod(connection, 'commit', trackCommit),
-      patchMethod(connection, 'rollback', trackRollback),
-    );
+    return trackConnectionClass(classOf((manager as { getConnection(): unknown }).getConnection()));
   },
+  files: /\/@mikro-orm\/(?!core\/)[^/]+\/\w+Connection\.js$/,
+  trackExports: (exports) => trackConnectionClass(exportedClasses(exports, 'Connection')[0]),
 };
+
+function trackConnectionClass(prototype: object | undefined): Tracking {
+  return trackingOf(
+    patchMethod(prototype, 'transactional', trackCallback),
+    patchMethod(prototype, 'begin', trackBegin),
+    patchMethod(prototype, 'commit', trackCommit),
+    patchMethod(prototype, 'rollback', trackRollback),
+  );
+}
 
 function trackCallback(original: Transactional): Transactional {
   return function (work, options) {

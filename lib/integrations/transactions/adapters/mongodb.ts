@@ -1,7 +1,10 @@
 /** Tracks the MongoDB driver. Every transaction belongs to a session, and `withTransaction` uses the manual methods. */
+import { callerContext, type Opening } from '../../../core/boundaries/caller-context.js';
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
 import { onSettled, type Failure } from '../on-settled.js';
 import { classOf } from '../../../common/reflection.js';
 import {
@@ -16,13 +19,15 @@ import { hasBegunOnServer, type Session } from './mongodb-session.js';
 
 type Transact = (this: Session, work: Work<Session>, ...rest: unknown[]) => unknown;
 
-interface Attempt {
+interface SessionState {
   readonly transaction: Transaction;
   /** A commit has been sent, and may have taken effect. */
   isInDoubt: boolean;
 }
 
-const attempts = new WeakMap<Session, Attempt>();
+const states = new WeakMap<Session, SessionState>();
+/** Marks the async context of the driver's own code in the session's last `withTransaction`. */
+const openings = new WeakMap<Session, Opening | undefined>();
 const sessionClasses = new WeakSet<object>();
 
 export const mongodb: TransactionLibrary = {
@@ -32,6 +37,9 @@ export const mongodb: TransactionLibrary = {
     if (!hasRealMethods(prototype, 'startSession', 'withSession', 'db', 'watch')) return undefined;
     return trackingOf(patchMethod(prototype, 'startSession', trackSessions));
   },
+  files: /\/lib\/mongo_client\.js$/,
+  trackExports: (exports) =>
+    mongodb.track({ prototype: exportedClass(exports, 'MongoClient'), instance: undefined }),
 };
 
 function trackSessions(original: Method): Method {
@@ -54,6 +62,7 @@ function trackCallback(original: Transact): Transact {
   return function (work, ...rest) {
     if (typeof work !== 'function' || this.inTransaction()) return original.call(this, work, ...rest);
     return runTransaction({ connection: this.client }, (call) => {
+      openings.set(this, callerContext()?.opening);
       // No client, because a push cannot join this transaction.
       const callback: Work<Session> = (...args) =>
         call.run(undefined, () => {
@@ -69,6 +78,9 @@ function trackBegin(original: Method<Session>): Method<Session> {
   return function (...args) {
     const result = original.apply(this, args);
     void abandon(this);
+    // `withTransaction` calls its callback next, which tracks this transaction, also in a retry.
+    const opening = openings.get(this);
+    if (opening && opening === callerContext()?.opening) return result;
     const transaction = beginTransaction({ connection: this.client });
     bind(this, transaction);
     if (transaction.isManual) watchExpiry(this, transaction, () => void abandon(this));
@@ -77,31 +89,32 @@ function trackBegin(original: Method<Session>): Method<Session> {
 }
 
 function bind(session: Session, transaction: Transaction): void {
-  if (attempts.get(session)?.transaction === transaction) return;
+  if (states.get(session)?.transaction === transaction) return;
   void abandon(session);
-  attempts.set(session, { transaction, isInDoubt: false });
+  states.set(session, { transaction, isInDoubt: false });
+  registerTransactionObject(session, transaction);
   transaction.mayHaveStaleSnapshot = () => hasBegunOnServer(session);
 }
 
 /** The driver asks this before each operation, in the caller's async context. */
 function trackOperation(original: Method<Session>): Method<Session> {
   return function (...args) {
-    attempts.get(this)?.transaction.noteStatement();
+    states.get(this)?.transaction.noteStatement();
     return original.apply(this, args);
   };
 }
 
 function trackCommit(original: Method<Session>): Method<Session> {
   return function (...args) {
-    const attempt = attempts.get(this);
-    if (!attempt) return original.apply(this, args);
-    attempt.isInDoubt = true;
+    const state = states.get(this);
+    if (!state) return original.apply(this, args);
+    state.isInDoubt = true;
     return onSettled(
       () => original.apply(this, args),
       (failure) => {
         // The driver and applications repeat such a commit, so the locks must stay.
         if (hasLabel(failure, 'UnknownTransactionCommitResult')) return undefined;
-        return attempt.transaction.end(outcomeOfCommit(failure));
+        return state.transaction.end(outcomeOfCommit(failure));
       },
     );
   };
@@ -119,20 +132,20 @@ function hasLabel(failure: Failure | undefined, label: string): boolean {
 
 function trackAbort(original: Method<Session>): Method<Session> {
   return function (...args) {
-    const attempt = attempts.get(this);
-    if (!attempt) return original.apply(this, args);
+    const state = states.get(this);
+    if (!state) return original.apply(this, args);
     return onSettled(
       () => original.apply(this, args),
-      () => endWithoutCommit(attempt),
+      () => endWithoutCommit(state),
     );
   };
 }
 
 function abandon(session: Session): Promise<unknown> | undefined {
-  const attempt = attempts.get(session);
-  return attempt && endWithoutCommit(attempt);
+  const state = states.get(session);
+  return state && endWithoutCommit(state);
 }
 
-function endWithoutCommit({ transaction, isInDoubt }: Attempt): Promise<unknown> | undefined {
+function endWithoutCommit({ transaction, isInDoubt }: SessionState): Promise<unknown> | undefined {
   return transaction.end(isInDoubt ? 'unknown' : 'rolled-back');
 }

@@ -1,5 +1,5 @@
 /** Tracks Mongoose, whose transactions are those of its own copy of the MongoDB driver. */
-import { fieldOf } from '../../../common/reflection.js';
+import { classOf, fieldOf } from '../../../common/reflection.js';
 import { hasRealMethods, type TransactionLibrary } from '../transaction-library.js';
 import { mongodb } from './mongodb.js';
 
@@ -16,4 +16,6 @@ export const mongoose: TransactionLibrary = {
     const { mongo } = (fieldOf(instance, 'base') ?? instance ?? {}) as Mongoose;
     return mongodb.track({ prototype: mongo?.MongoClient?.prototype, instance: undefined });
   },
+  files: /\/mongoose[^/]*\/lib\/index\.js$/,
+  trackExports: (exports) => mongoose.track({ prototype: classOf(exports), instance: exports }),
 };

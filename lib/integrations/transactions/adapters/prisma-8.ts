@@ -1,4 +1,5 @@
 /** Tracks Prisma 8, whose clients are plain objects. */
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
@@ -18,12 +19,20 @@ interface Rows extends AsyncIterable<unknown> {
   readonly constructor: new (rows: AsyncGenerator) => Rows;
 }
 
+let isInUse = false;
+
+/** Whether a client of Prisma 8 has been found. */
+export function hasClasslessClients(): boolean {
+  return isInUse;
+}
+
 export const prisma8: TransactionLibrary = {
   name: 'Prisma',
-  track({ instance: client }) {
+  track({ instance: client, proxy }) {
     const contract = fieldOf(client, 'contract');
     if (!isObject(client) || !contract || !fieldOf(client, 'orm')) return undefined;
     if (!hasRealMethods(client, 'transaction', 'runtime')) return undefined;
+    isInUse = true;
     const dialect = dialectOf(fieldOf(contract, 'target'));
     const trackCallback = (original: Transact): Transact =>
       function (work, options) {
@@ -33,11 +42,12 @@ export const prisma8: TransactionLibrary = {
           return original.call(this, callback, options);
         });
       };
-    return trackingOf(patchMethod(client, 'transaction', trackCallback));
+    return trackingOf(patchMethod(proxy ?? client, 'transaction', trackCallback));
   },
 };
 
 function trackContext(tx: object, transaction: SqlTransaction): object {
+  registerTransactionObject(tx, transaction.tracked);
   // The ORM and the SQL builder run their statements through these.
   patchMethod<Method>(
     tx,

@@ -3,10 +3,13 @@
  * proxies that inherit from the generated class. A batch runs no application code, so it needs no tracking.
  */
 import { isProxy } from 'node:util/types';
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
+import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
-import { classOf, isObject } from '../../../common/reflection.js';
+import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
 import {
   hasRealMethods,
   trackingOf,
@@ -17,6 +20,7 @@ import {
 
 interface Options {
   readonly isolationLevel?: string;
+  readonly timeout?: number;
 }
 
 interface Client {
@@ -38,6 +42,8 @@ type Transact = (
 type CreateClient = (this: Client, transaction: { readonly id: unknown }, ...rest: unknown[]) => object;
 type Execute = (this: Client, request: Request) => unknown;
 
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
 /** Prisma's id of the transaction to which a client is bound. */
 const ids = new WeakMap<object, unknown>();
 const transactions = new Map<unknown, SqlTransaction>();
@@ -54,6 +60,10 @@ export const prisma: TransactionLibrary = {
       patchMethod(prototype, '_transactionWithCallback', trackCallback),
     );
   },
+  // The application chooses the folder of the generated class.
+  files: /\/(?:index|client)\.[cm]?[jt]s$/,
+  trackExports: (exports) =>
+    prisma.track({ prototype: exportedClass(fieldOf(exports, 'PrismaClient')), instance: undefined }),
 };
 
 /** A client is a proxy that hides its class. */
@@ -76,12 +86,14 @@ function trackCallback(original: Transact): Transact {
     }
     const { _engine: connection, _activeProvider: provider, _engineConfig: config } = this;
     const isolation = call.options?.isolationLevel ?? config.transactionOptions?.isolationLevel;
+    const timeoutMs = call.options?.timeout ?? config.transactionOptions?.timeout;
     return runSqlTransaction({ connection, dialect: dialectOf(provider), isolation }, (transaction, run) => {
       const callback: Work = (client) => {
         const id = ids.get(client);
         transactions.set(id, transaction);
+        registerTransactionObject(client, transaction.tracked);
         transaction.tracked.onEnd(() => void transactions.delete(id));
-        return run(client, () => call.callback(client));
+        return endAtTimeout(transaction, timeoutMs, () => run(client, () => call.callback(client)));
       };
       return original.call(this, { ...call, callback }).catch((error: unknown) => {
         if (hasExpired(error)) void transaction.tracked.end('rolled-back');
@@ -89,6 +101,20 @@ function trackCallback(original: Transact): Transact {
       });
     });
   };
+}
+
+/**
+ * Ends the transaction if its callback outlasts the `timeout`. Prisma rolls back at that time, but reports it only when
+ * the callback has settled. This timer is of the same kind as Prisma's and starts later, so it never fires first.
+ */
+function endAtTimeout(
+  transaction: SqlTransaction,
+  timeoutMs: number | undefined,
+  callback: () => unknown,
+): unknown {
+  if (!timeoutMs || timeoutMs > MAX_TIMER_MS) return callback();
+  const timer = setTimeout(() => void transaction.end(), timeoutMs).unref();
+  return onSettled(callback, () => clearTimeout(timer));
 }
 
 /** Prisma rolls a transaction back at its `timeout`, and then refuses the commit. */
@@ -101,6 +127,8 @@ function recordId(original: CreateClient): CreateClient {
   return function (transaction, ...rest) {
     const client = original.call(this, transaction, ...rest);
     ids.set(client, transaction.id);
+    const outer = transactions.get(transaction.id);
+    if (outer) registerTransactionObject(client, outer.tracked);
     return client;
   };
 }

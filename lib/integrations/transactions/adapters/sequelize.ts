@@ -1,13 +1,15 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import { beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
-import { classOf, hasMethods } from '../../../common/reflection.js';
+import { classOf, fieldOf, hasMethods } from '../../../common/reflection.js';
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
 import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
-import { runSqlTransaction, SqlTransaction, type Database } from '../sql/sql-transaction.js';
+import { runSqlTransaction, SqlTransaction } from '../sql/sql-transaction.js';
 import {
   hasRealMethods,
   trackingOf,
@@ -15,6 +17,7 @@ import {
   type TransactionLibrary,
   type Work,
 } from '../transaction-library.js';
+import { isCalledByFindOrCreate, trackModel, trackNewModels } from './sequelize-models.js';
 
 interface Sequelize {
   /** The namespace of `Sequelize.useCLS()`. */
@@ -37,15 +40,24 @@ const transactions = new WeakMap<Tx, SqlTransaction>();
 export const sequelize: TransactionLibrary = {
   name: 'Sequelize',
   hasManualForm: true,
-  track({ prototype }) {
+  track({ prototype, instance }) {
     const methods = ['transaction', 'query', 'getDialect', 'getQueryInterface', 'authenticate'];
     if (!hasRealMethods(prototype, ...methods)) return undefined;
+    const type = prototype.constructor;
     // In the previews of version 7, `transaction()` may join an open one.
     if (hasMethods(prototype, 'startUnmanagedTransaction')) return 'unsupported';
+    trackModel(Reflect.get(type, 'Model'));
+    Object.values(fieldOf(instance, 'models') ?? {}).forEach(trackModel);
+    patchMethod(prototype, 'runHooks', trackNewModels);
     return trackingOf(
       patchMethod(prototype, 'query', trackStatement),
       patchMethod(prototype, 'transaction', trackBegin),
     );
+  },
+  files: /\/sequelize[^/]*\/(?:lib\/sequelize|dist\/model\/model\/model)\.js$/,
+  trackExports(exports) {
+    trackModel(fieldOf(exports, 'Model'));
+    return sequelize.track({ prototype: exportedClass(exports), instance: undefined });
   },
 };
 
@@ -57,9 +69,14 @@ function trackBegin(original: Method<Sequelize, Promise<Tx>>): Method<Sequelize,
     const work = args[index] as Work<Tx>;
     const withCallback = (callback: Work<Tx>): Promise<Tx> =>
       original.apply(this, args.with(index, callback));
-    if (isSavepoint) return index < 0 ? original.apply(this, args) : withCallback(inCallerContext(work));
+    if (isSavepoint && index < 0) return original.apply(this, args).then(registerSavepoint);
+    if (isSavepoint) return withCallback(inCallerContext((tx) => work(registerSavepoint(tx))));
     const database = { connection: targetOf(this), dialect: dialectOf(this.getDialect()) };
-    if (index < 0) return beginManually(database, () => original.apply(this, args));
+    if (index < 0) {
+      const begin = isCalledByFindOrCreate(args[0]) ? beginLibraryTransaction : beginTransaction;
+      const transaction = new SqlTransaction(begin({ connection: database.connection }), database);
+      return beginManually(transaction, () => original.apply(this, args));
+    }
     return runSqlTransaction(database, (transaction, run) =>
       withCallback(inCallerContext((tx) => run(bind(tx, transaction), () => work(tx)))),
     );
@@ -75,8 +92,15 @@ function inCallerContext(work: Work<Tx>): Work<Tx> {
   }, work);
 }
 
-function beginManually(database: Database, begin: () => Promise<Tx>): Promise<Tx> {
-  const transaction = new SqlTransaction(beginTransaction({ connection: database.connection }), database);
+function registerSavepoint(savepoint: Tx): Tx {
+  let root = savepoint;
+  while (root.parent) root = root.parent;
+  const transaction = transactions.get(root);
+  if (transaction) registerTransactionObject(savepoint, transaction.tracked);
+  return savepoint;
+}
+
+function beginManually(transaction: SqlTransaction, begin: () => Promise<Tx>): Promise<Tx> {
   const begun = onSettled(begin, (failure) => failure && transaction.end(failure));
   return begun.then((tx) => {
     for (const name of ['commit', 'rollback']) patchMethod(classOf(tx), name, awaitRelease);
@@ -87,6 +111,7 @@ function beginManually(database: Database, begin: () => Promise<Tx>): Promise<Tx
 
 function bind(tx: Tx, transaction: SqlTransaction): Tx {
   transactions.set(tx, transaction);
+  registerTransactionObject(tx, transaction.tracked);
   transaction.isolation = tx.options.isolationLevel ?? undefined;
   transaction.endWith(tx.connection);
   return tx;

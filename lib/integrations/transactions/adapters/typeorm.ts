@@ -1,21 +1,36 @@
 /** Tracks TypeORM, and with it typeorm-transactional. Every transaction runs on a query runner. */
-import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import {
+  beginLibraryTransaction,
+  beginTransaction,
+  runTransaction,
+} from '../../../core/boundaries/transaction-tracking.js';
+import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
+import { exportedClass } from '../loaded-modules.js';
 import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
-import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
+import { classOf, fieldOf } from '../../../common/reflection.js';
 import {
   hasRealMethods,
   trackingOf,
   type Method,
+  type Tracking,
   type TransactionLibrary,
   type Work,
 } from '../transaction-library.js';
+import {
+  CLASS_NAMES,
+  noteRunner,
+  operationOn,
+  trackOperations,
+  type TypeOrmClasses,
+} from './typeorm-operations.js';
 
 interface DataSource {
   readonly options: { readonly type: string };
   readonly manager?: object;
+  createQueryBuilder(): Record<'insert' | 'update' | 'delete' | 'softDelete', () => object>;
 }
 
 interface Member {
@@ -37,25 +52,60 @@ interface QueryRunner extends Member {
 }
 
 const transactions = new WeakMap<object, SqlTransaction>();
+/** The transactions that the application ends with calls of its own. */
+const manualTransactions = new WeakSet<SqlTransaction>();
 const runnerClasses = new WeakSet<object>();
 
 export const typeOrm: TransactionLibrary = {
   name: 'TypeORM',
   hasManualForm: true,
   track({ prototype, instance }) {
-    // A mock has the same methods, but no driver that refers back to it.
+    if (!isDataSourceClass(prototype)) return undefined;
+    // A mock has the same methods, but no driver that refers back to a data source.
     const driver = fieldOf(instance, 'driver');
-    const isDataSource =
-      hasRealMethods(prototype, 'createQueryRunner', 'createEntityManager', 'transaction') &&
-      isObject(instance) &&
-      (fieldOf(driver, 'dataSource') ?? fieldOf(driver, 'connection')) === instance;
-    if (!isDataSource) return undefined;
-    return trackingOf(
-      patchMethod(prototype, 'createQueryRunner', trackRunners),
-      patchMethod(classOf((instance as DataSource).manager), 'transaction', trackCallback),
+    const source = (fieldOf(driver, 'dataSource') ?? fieldOf(driver, 'connection')) as DataSource | undefined;
+    if (!source || fieldOf(source, 'driver') !== driver) return undefined;
+    return trackClasses({
+      DataSource: prototype,
+      EntityManager: classOf(source.manager),
+      ...builderClassesOf(source),
+    });
+  },
+  files: /\/typeorm[^/]*\/(?:index|query-builder\/SoftDeleteQueryBuilder)\.js$/,
+  trackExports(exports) {
+    const classes: TypeOrmClasses = Object.fromEntries(
+      CLASS_NAMES.map((name) => [name, exportedClass(exports, name)]),
     );
+    if (isDataSourceClass(classes.DataSource)) return trackClasses(classes);
+    // The index does not export the builder of soft deletes.
+    trackOperations({ SoftDeleteQueryBuilder: classes.SoftDeleteQueryBuilder });
+    return undefined;
   },
 };
+
+function isDataSourceClass(prototype: object | undefined): boolean {
+  return hasRealMethods(prototype, 'createQueryRunner', 'createEntityManager', 'transaction');
+}
+
+function trackClasses(classes: TypeOrmClasses): Tracking {
+  trackOperations(classes);
+  return trackingOf(
+    patchMethod(classes.DataSource, 'createQueryRunner', trackRunners),
+    patchMethod(classes.EntityManager, 'transaction', trackCallback),
+  );
+}
+
+function builderClassesOf(source: DataSource): TypeOrmClasses {
+  if (source.options.type === 'mongodb' || !hasRealMethods(source, 'createQueryBuilder')) return {};
+  const select = source.createQueryBuilder();
+  return {
+    SelectQueryBuilder: classOf(select),
+    InsertQueryBuilder: classOf(select.insert()),
+    UpdateQueryBuilder: classOf(select.update()),
+    DeleteQueryBuilder: classOf(select.delete()),
+    SoftDeleteQueryBuilder: classOf(select.softDelete()),
+  };
+}
 
 function trackCallback(original: Method<EntityManager>): Method<EntityManager> {
   return function (...args) {
@@ -75,9 +125,11 @@ function trackCallback(original: Method<EntityManager>): Method<EntityManager> {
 function trackRunners(original: Method<DataSource, QueryRunner>): Method<DataSource, QueryRunner> {
   return function (...args) {
     const runner = original.apply(this, args);
+    noteRunner(runner);
     const prototype = classOf(runner);
     if (!prototype || runnerClasses.has(prototype)) return runner;
     runnerClasses.add(prototype);
+    trackOperations({ QueryRunner: prototype });
     patchMethod(prototype, 'startTransaction', trackBegin);
     for (const name of ['query', 'stream']) patchMethod(prototype, name, trackStatement);
     for (const name of ['commitTransaction', 'rollbackTransaction']) patchMethod(prototype, name, trackEnd);
@@ -93,8 +145,13 @@ function trackBegin(original: Method<QueryRunner>): Method<QueryRunner> {
     if (isSavepoint) return original.apply(this, args);
     const connection = this.dataSource ?? this.connection;
     const database = { connection, dialect: dialectOf(connection.options.type), isolation: args[0] };
-    const transaction = new SqlTransaction(beginTransaction({ connection }), database);
-    transaction.tracked.client = this.manager;
+    const operation = operationOn(this);
+    const tracked = operation ? beginLibraryTransaction({ connection }) : beginTransaction({ connection });
+    const transaction = new SqlTransaction(tracked, database);
+    if (operation) operation.transaction = tracked;
+    else if (tracked.isManual) manualTransactions.add(transaction);
+    tracked.client = this.manager;
+    registerTransactionObject(this, tracked);
     transactions.set(this, transaction);
     return onSettled(
       () => original.apply(this, args),
@@ -124,11 +181,11 @@ function trackHooks(original: Method<{ readonly queryRunner: QueryRunner }>): ty
   };
 }
 
-/** Resolves after the release of the locks. The callback form waits later, when the pool has its connection back. */
+/** Resolves after the release of the locks. The other forms wait later, when the pool has its connection back. */
 function trackEnd(original: Method<QueryRunner>): Method<QueryRunner> {
   return function (...args) {
     const transaction = transactions.get(this);
-    if (!transaction?.tracked.isManual) return original.apply(this, args);
+    if (!transaction || !manualTransactions.has(transaction)) return original.apply(this, args);
     return onSettled(
       () => original.apply(this, args),
       () =>
@@ -143,7 +200,7 @@ function trackEnd(original: Method<QueryRunner>): Method<QueryRunner> {
 function trackRelease(original: Method<QueryRunner>): Method<QueryRunner> {
   return function (...args) {
     const transaction = transactions.get(this);
-    if (!transaction?.tracked.isManual) return original.apply(this, args);
+    if (!transaction || !manualTransactions.has(transaction)) return original.apply(this, args);
     // The SQLite drivers have a single runner, which stays usable.
     return onSettled(
       () => original.apply(this, args),
