@@ -2,6 +2,8 @@
 #
 # `job` is Prometheus's own label, and tells applications apart. Metrics in seconds have the suffix `_seconds` if they
 # arrive through OTLP. `or … unless … offset` covers an event before a process was first scraped.
+#
+# Each `runbook_url` is relative to the package's folder. Put the address of your copy of its docs in front.
 groups:
   - name: nestjs-interlock
     rules:
@@ -12,6 +14,7 @@ groups:
           severity: critical
         annotations:
           summary: 'The lock server {{ $labels.interlock_node }} is down for at least one instance.'
+          runbook_url: 'docs/operations/troubleshooting.md#lockserverdown'
 
       - alert: LocksUnavailable
         expr: >-
@@ -22,6 +25,7 @@ groups:
           severity: critical
         annotations:
           summary: 'Requests for {{ $labels.interlock_pattern }} fail, because the lock server refuses them or does not respond.'
+          runbook_url: 'docs/operations/troubleshooting.md#locksunavailable'
 
       - alert: LockLost
         expr: >-
@@ -33,14 +37,19 @@ groups:
           severity: critical
         annotations:
           summary: 'A holder lost {{ $labels.interlock_pattern }}, so two may have overlapped. Its log names the key.'
+          runbook_url: 'docs/operations/troubleshooting.md#locklost'
 
+      # A hold within its atMost does not count. To exempt another, add a matcher such as interlock_pattern!="export:<id>".
       - alert: LockStuck
-        expr: max by (job, interlock_name) ({__name__=~"interlock_contended_hold_age(_seconds)?"}) > 60
+        expr: >-
+          max by (job, interlock_name, interlock_pattern)
+          ({__name__=~"interlock_contended_hold_age(_seconds)?"}) > 60
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: 'Callers wait for a lock that has had one holder for over a minute. The console and the log name it.'
+          summary: 'Callers of {{ $labels.interlock_pattern }} wait or time out behind a lock that has had one holder for over a minute. The console and the log name it.'
+          runbook_url: 'docs/operations/troubleshooting.md#lockstuck'
 
       - alert: LockContention
         expr: sum by (job, interlock_name, interlock_pattern) (interlock_waiting) > 100
@@ -49,6 +58,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Over 100 callers wait for {{ $labels.interlock_pattern }}.'
+          runbook_url: 'docs/operations/troubleshooting.md#lockcontention'
 
       - alert: EventLoopBlocked
         expr: sum by (job, instance) (increase(interlock_renewals_late_total[10m])) > 1
@@ -56,6 +66,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} renews its locks late, and may lose them.'
+          runbook_url: 'docs/operations/troubleshooting.md#eventloopblocked'
 
       - alert: NoLeader
         expr: max by (job, interlock_name, interlock_group) (interlock_leader) == 0
@@ -64,22 +75,37 @@ groups:
           severity: critical
         annotations:
           summary: 'No instance leads the group {{ $labels.interlock_group }}.'
+          runbook_url: 'docs/operations/troubleshooting.md#noleader'
 
       - alert: JobFailed
         expr: >-
           sum by (job, interlock_name, interlock_job) (
-            increase(interlock_job_failures_total{interlock_outcome!~"missed|timed-out"}[15m]) > 0
-            or interlock_job_failures_total{interlock_outcome!~"missed|timed-out"} > 0
+            increase(interlock_job_failures_total{interlock_outcome=~"failed|died"}[15m]) > 0
+            or interlock_job_failures_total{interlock_outcome=~"failed|died"} > 0
             unless interlock_job_failures_total offset 15m
           )
         labels:
           severity: warning
         annotations:
-          summary: 'A run of {{ $labels.interlock_job }} failed its last attempt.'
+          summary: 'A run of {{ $labels.interlock_job }} failed or crashed in its last attempt.'
+          runbook_url: 'docs/operations/troubleshooting.md#jobfailed'
+
+      - alert: JobSkipped
+        expr: >-
+          sum by (job, interlock_name, interlock_job) (
+            increase(interlock_job_failures_total{interlock_outcome="skipped"}[15m]) > 0
+            or interlock_job_failures_total{interlock_outcome="skipped"} > 0
+            unless interlock_job_failures_total offset 15m
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Runs of {{ $labels.interlock_job }} were skipped or held up. The log gives the reason.'
+          runbook_url: 'docs/operations/troubleshooting.md#jobskipped'
 
       - alert: JobOverdue
         expr: >-
-          sum by (job, interlock_name, interlock_job) (
+          sum by (job, interlock_name, interlock_job, interlock_outcome) (
             increase(interlock_job_failures_total{interlock_outcome=~"missed|timed-out"}[15m]) > 0
             or interlock_job_failures_total{interlock_outcome=~"missed|timed-out"} > 0
             unless interlock_job_failures_total offset 15m
@@ -87,7 +113,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.interlock_job }} did not start when it was due, or is past its time limit.'
+          summary: 'A run of {{ $labels.interlock_job }} {{ if eq $labels.interlock_outcome "missed" }}did not start when it was due{{ else }}has outlasted its atMost{{ end }}.'
+          runbook_url: 'docs/operations/troubleshooting.md#joboverdue'
 
       - alert: DeadLetters
         expr: max by (job, interlock_name, interlock_queue) (interlock_queue_depth{interlock_state="dead"}) > 0
@@ -96,6 +123,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The queue {{ $labels.interlock_queue }} has dead letters. Retry or delete them.'
+          runbook_url: 'docs/operations/troubleshooting.md#deadletters'
 
       - alert: QueueBacklog
         expr: >-
@@ -106,3 +134,4 @@ groups:
           severity: warning
         annotations:
           summary: 'The oldest message of {{ $labels.interlock_queue }} has waited for over five minutes.'
+          runbook_url: 'docs/operations/troubleshooting.md#queuebacklog'

@@ -3,6 +3,12 @@ import { BurstLogger } from '../nest/logging/burst-logger.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 
+interface LoggedJob {
+  readonly job: string;
+  /** Set for a stored job. */
+  readonly handler?: string | undefined;
+}
+
 /** Logs the errors and delays of runs. Thousands of jobs may have the same problem at once, so bursts are summarized. */
 export class RunLogger {
   private readonly logger = nestLogSink('JobService');
@@ -10,24 +16,28 @@ export class RunLogger {
   private readonly warnings: BurstLogger;
 
   constructor(private readonly context: Pick<RuntimeContext, 'clock' | 'log'>) {
-    this.errors = new BurstLogger(context.clock, (count) =>
-      this.logger.error(`${count} more job runs failed; their records have the errors.`),
+    this.errors = new BurstLogger(context.clock, (count, names) =>
+      this.logger.error(
+        `${count} more job runs failed; their records have the errors. Their jobs are ${names}.`,
+      ),
     );
-    this.warnings = new BurstLogger(context.clock, (count) =>
-      context.log.warn(`${count} more job runs have outlasted their atMost, or ten minutes without one.`),
+    this.warnings = new BurstLogger(context.clock, (count, names) =>
+      context.log.warn(
+        `${count} more job runs have outlasted their atMost, or ten minutes without one. Their jobs are ${names}.`,
+      ),
     );
   }
 
   /** @param subject such as `The run a@2026-06-01T03:00:00Z` */
-  failed(subject: string, thrown: unknown): void {
-    this.errors.add('', () => {
+  failed({ job, handler = job }: LoggedJob, subject: string, thrown: unknown): void {
+    this.errors.add({ source: handler, name: job }, () => {
       const { error, stack } = describeError(thrown);
       this.logger.error(`${subject} failed: ${error}`, stack);
     });
   }
 
-  tookLong(message: string): void {
-    this.warnings.add('', () => this.context.log.warn(message));
+  tookLong({ job, handler = job }: LoggedJob, message: string): void {
+    this.warnings.add({ source: handler, name: job }, () => this.context.log.warn(message));
   }
 
   flush(): void {

@@ -6,6 +6,7 @@ import type { MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { Clock } from '../common/clock.js';
 import { errorMessage, LockError, quote } from '../common/errors.js';
 import type { Consumer } from './consumes.decorator.js';
+import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
 import type { Message } from './message.js';
 import { DEFAULT_BACKOFF_MS, redeliveryDelayMs } from './redelivery-backoff.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
@@ -17,6 +18,7 @@ class HandlerTimeout extends LockError {}
 /** Runs `@Consumes` handlers and settles each message according to the result. */
 export class HandlerRunner {
   private readonly running = new Map<Message, Promise<Outcome>>();
+  private readonly timeouts: HandlerTimeouts;
   private isInterrupted = false;
   /** The number of messages whose handler is running or whose settlement is unconfirmed. */
   private unfinished = 0;
@@ -26,7 +28,9 @@ export class HandlerRunner {
     private readonly lockContext: RuntimeContext,
     private readonly telemetry: QueueTelemetry,
     private readonly clock: Clock,
-  ) {}
+  ) {
+    this.timeouts = new HandlerTimeouts(lockContext.server, clock);
+  }
 
   get isIdle(): boolean {
     return this.running.size === 0;
@@ -125,7 +129,11 @@ export class HandlerRunner {
     // Not the message's signal: an Observable cut short by a loss or by shutdown would count as completed.
     const timeout = new AbortController();
     const result = callUntil(timeout.signal, message);
-    return settledWithin(this.clock, timeoutMs, result).then((hasSettled) => {
+    const handling = settledWithin(this.clock, timeoutMs, result);
+    // A handler within its timeout is healthy, however long that is.
+    message.hold.isKnownToLast = true;
+    if (timeoutMs > STUCK_HANDLER_MS) void this.timeouts.watch(message.queue, timeoutMs, handling);
+    return handling.then((hasSettled) => {
       if (hasSettled) return result;
       const error = new HandlerTimeout(`${site} exceeded its timeout of ${timeoutMs} ms.`);
       message.hold.interrupt(error);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { JobService, LockModule, LockService } from 'nestjs-interlock';
+import { JobService, LockModule, LockService, memory, MemoryServer } from 'nestjs-interlock';
 import type { ConsoleState, ConsoleSummary } from 'nestjs-interlock/console';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { ManualClock } from 'nestjs-interlock/testing';
@@ -24,7 +24,8 @@ const UPDATE_BYTES = 20_000;
 /** A console on a manual clock, with the records that another instance would write. */
 async function start() {
   const clock = new ManualClock();
-  const imports = [LockModule.forRoot({ clock }), QueueModule.forRoot()];
+  const server = new MemoryServer({ clock });
+  const imports = [LockModule.forRoot({ clock, backend: memory({ server }) }), QueueModule.forRoot()];
   const { app, ask } = await consoleApp('Express', { open: true }, { imports });
   const locks = app.get(LockService);
   const logs = new JobLogClient(runtimeOf(locks).context.server);
@@ -34,6 +35,7 @@ async function start() {
   const heartbeat = () => logs.addReplicaEntry({ type: 'alive', replica: REPLICA, jobs: [...live] }, []);
   return {
     clock,
+    server,
     locks,
     logs,
     live,
@@ -184,6 +186,18 @@ describe('the console summary', () => {
     await lease.release();
   });
 
+  it('has no alerts while a deployment passes the leadership through five instances', async () => {
+    const { server, clock, summary } = await start();
+    for (let nth = 0; nth < 6; nth++) {
+      const leader = new LockService(memory({ server }), { clock });
+      const lease = await leader.acquire('leader:prices');
+      expect((await clock.advance(4_000).then(summary)).alerts).toEqual([]);
+      await lease.release();
+      await leader.stop();
+      expect((await clock.advance(4_000).then(summary)).alerts).toEqual([]);
+    }
+  });
+
   it('warns of the shards that an instance has given up, until another owns them', async () => {
     const { locks, clock, summary } = await start();
     const settings = shardSettings({ group: 'mailboxes', shards: 5 });
@@ -193,7 +207,9 @@ describe('the console summary', () => {
     await second.publish([2, 3, 4]);
     expect((await summary()).alerts).toEqual([]);
     await second.publish([]);
-    await clock.advance(4_000);
+    await clock.advance(8_000);
+    expect((await summary()).alerts).toEqual([]);
+    await clock.advance(6_000);
     expect((await summary()).alerts).toEqual([
       { kind: 'unowned-shards', count: 3, items: [{ name: 'mailboxes', count: 3 }], hasMore: false },
     ]);

@@ -1,21 +1,24 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockModule } from 'nestjs-interlock';
+import type { Type } from '@nestjs/common';
+import { LockModule, LockService } from 'nestjs-interlock';
 import type { ConsoleSummary } from 'nestjs-interlock/console';
-import { QueueModule, QueueService } from 'nestjs-interlock/queues';
+import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { MessageList, QueueListRow } from '../../lib/console/state.js';
 import { consoleApp } from '../support/apps/console-app.js';
+import { Gate } from '../support/gate.js';
 
-async function start() {
+async function start(providers: Type[] = []) {
   const clock = new ManualClock();
   const imports = [LockModule.forRoot({ clock }), QueueModule.forRoot({ maxDeliveries: 100 })];
-  const { app, ask } = await consoleApp('Express', { open: true }, { imports });
+  const { app, ask } = await consoleApp('Express', { open: true }, { imports, providers });
   const read = async <T>(path: string): Promise<T> => (await ask(path)).json() as Promise<T>;
   const alerts = async () => (await read<ConsoleSummary>('/state?summary')).alerts;
   return {
     clock,
     read,
     alerts,
+    locks: app.get(LockService),
     queues: app.get(QueueService),
     stuck: async () => (await read<QueueListRow>('/queue?name=mail')).stuck,
     /** Lets time pass with the console open. */
@@ -53,7 +56,7 @@ describe('a queue that looks busy', () => {
     expect(await alerts()).toEqual([]);
   });
 
-  it('reports a handler that is always slow only once', async () => {
+  it('applies the same limit after a slow handler has returned', async () => {
     const { queues, watch, stuck } = await start();
     for (const data of [1, 2, 3]) await queues.push('mail', data);
     const reasons = [];
@@ -63,7 +66,28 @@ describe('a queue that looks busy', () => {
       reasons.push((await stuck())?.reason);
       await message?.ack();
     }
-    expect(reasons).toEqual(['running', undefined]);
+    expect(reasons).toEqual(['running', 'running']);
+  });
+
+  it('raises nothing for a handler within its timeout, and still names one of another queue', async () => {
+    const gate = new Gate();
+    class Mailer {
+      @Consumes('mail', { timeout: '30m' })
+      async send(): Promise<void> {
+        await gate.opened;
+      }
+    }
+    const { queues, watch, alerts, clock, locks } = await start([Mailer]);
+    const heldLong: string[] = [];
+    locks.events$.subscribe((event) => event.type === 'message-held-long' && heldLong.push(event.queue));
+    for (const queue of ['mail', 'mail', 'sms', 'sms']) await queues.push(queue, 1, { key: 'k' });
+    await queues.take('sms');
+    await clock.advance(620_000);
+    await watch(15);
+    const found = await alerts();
+    gate.open();
+    expect(found).toMatchObject([{ kind: 'stuck-messages', items: [{ name: 'sms' }] }]);
+    expect(heldLong).toEqual(['sms']);
   });
 
   it('names a message that blocks its key while other messages flow', async () => {
@@ -75,14 +99,13 @@ describe('a queue that looks busy', () => {
     expect(await stuck()).toMatchObject({ id, key: 'customer:17', reason: 'running', state: 'in-flight' });
   });
 
-  it('names a message that holds up nothing only after ten minutes', async () => {
+  it('does not name a message that holds up nothing', async () => {
     const { queues, watch, clock, stuck } = await start();
-    const { id } = await queues.push('mail', 1);
+    await queues.push('mail', 1);
     await queues.take('mail');
     await clock.advance(590_000);
-    expect(await stuck()).toBeUndefined();
     await watch(25);
-    expect(await stuck()).toMatchObject({ id, reason: 'running' });
+    expect(await stuck()).toBeUndefined();
   });
 
   it('names a message in flight whose consumer has gone', async () => {

@@ -11,6 +11,7 @@ import type {
   ServerRow,
 } from '../state.js';
 import type { LockProblems } from './contention-reader.js';
+import type { Vacancies } from './group-reader.js';
 import type { Cluster } from './instance-lists.js';
 import type { AssessedJob } from './job-health.js';
 import { bytesOf } from './list-page.js';
@@ -22,6 +23,7 @@ const DETAIL_BYTES = 160;
 
 interface Readings extends Cluster {
   readonly servers: readonly ServerRow[];
+  readonly vacancies: Vacancies;
   readonly locks: LockProblems;
   readonly jobs: readonly AssessedJob[];
   readonly queues: readonly QueueListRow[];
@@ -44,7 +46,7 @@ export function alertsOf(readings: Readings): readonly Alert[] {
 }
 
 function candidatesOf(readings: Readings): Omit<Alert, 'hasMore'>[] {
-  const { servers, locks, replicas = [], leaders = [], shards = [] } = readings;
+  const { servers, locks, vacancies, replicas = [], leaders = [] } = readings;
   const jobs = (condition: JobCondition): AssessedJob[] =>
     readings.jobs.filter(({ conditions }) => conditions.includes(condition));
   const queues = (condition: QueueCondition): QueueListRow[] =>
@@ -72,15 +74,9 @@ function candidatesOf(readings: Readings): Omit<Alert, 'hasMore'>[] {
     counted('blocked-jobs', jobs('blocked').flatMap(blockedItem)),
     counted(
       'no-leader',
-      leaders.filter(({ leader }) => leader === undefined).map(({ group }) => ({ name: group })),
+      vacancies.elections.map((name) => ({ name })),
     ),
-    summed(
-      'unowned-shards',
-      shards.map(({ group, replicas: owners }) => ({
-        name: group,
-        count: owners.filter((owner) => owner === null).length,
-      })),
-    ),
+    summed('unowned-shards', vacancies.shards),
     counted('no-consumer', queues('no-consumer').map(queueItem)),
     counted('stuck-messages', queues('stuck').flatMap(stuckMessageItem)),
     counted(

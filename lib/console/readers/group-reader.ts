@@ -14,21 +14,35 @@ const MAX_GROUPS = 50;
 const BATCH = 100;
 /** A leaderless group has no lock, but stays listed for this long. */
 const RETENTION_MS = 600_000;
-/** A deployment changes the leader a few times; a leader that keeps failing, more often. */
+/** Also requires that a process has led twice: a deployment changes the leader as often, but never brings one back. */
 const UNSTABLE = { terms: 4, withinMs: 300_000 };
+/** A leadership or shard has no holder for a moment during every handoff. */
+const VACANCY_MS = 10_000;
 const LEADERS = leaderKey('-').slice(0, -1);
+
+interface SeenTerm {
+  readonly fence: bigint;
+  readonly process: string;
+  /** When its successor was first seen. */
+  endedMs: number;
+}
+
+/** The elections and shards that have had no holder for longer than a handoff takes. */
+export interface Vacancies {
+  readonly elections: readonly string[];
+  readonly shards: readonly { readonly name: string; readonly count: number }[];
+}
 
 /** Derives elections and shard groups from their locks in the key index. */
 export class GroupReader {
+  vacancies: Vacancies = { elections: [], shards: [] };
+  private vacantSinceMs = new Map<string, number>();
   private readonly leaders = new Map<string, number>();
   private readonly sharded = new Map<string, number>();
   /** The highest shard count seen for each group. */
   private readonly sizes = new Map<string, number>();
-  /** For each election: the last term seen, and when each recent change of term was seen. */
-  private readonly terms = new Map<
-    string,
-    { readonly fence: bigint; readonly changesMs: readonly number[] }
-  >();
+  /** The recent terms of each election, oldest first. */
+  private readonly terms = new Map<string, readonly SeenTerm[]>();
   private found: ReadonlyMap<string, LockSnapshot> = new Map();
   /** The identities of shard group members, by process token. */
   private members: ReadonlyMap<string, string> = new Map();
@@ -62,6 +76,7 @@ export class GroupReader {
     this.countTerms();
     const members = [...this.sharded.keys()].flatMap((group) => found.get(membersKey(group))?.holders ?? []);
     this.members = new Map(members.map(({ owner }) => [processTokenOf(owner), identityOf(owner)]));
+    this.findVacancies();
     return this.locks.looksAtOnce ? Math.ceil(keys.length / BATCH) : keys.length;
   }
 
@@ -102,12 +117,35 @@ export class GroupReader {
     const nowMs = this.clock.now();
     for (const group of this.terms.keys()) if (!this.leaders.has(group)) this.terms.delete(group);
     for (const group of this.leaders.keys()) {
-      const before = this.terms.get(group);
-      const fence = this.termOf(group)?.fence ?? before?.fence;
-      const changesMs = before?.changesMs.filter((atMs) => nowMs - atMs < UNSTABLE.withinMs) ?? [];
-      if (before && before.fence !== fence) changesMs.push(nowMs);
-      if (fence !== undefined) this.terms.set(group, { fence, changesMs });
+      const terms = this.terms.get(group)?.filter(({ endedMs }) => nowMs - endedMs < UNSTABLE.withinMs) ?? [];
+      const [last, current] = [terms.at(-1), this.termOf(group)];
+      if (current && current.fence !== last?.fence) {
+        if (last) last.endedMs = nowMs;
+        terms.push({ fence: current.fence, process: processTokenOf(current.owner), endedMs: Infinity });
+      }
+      this.terms.set(group, terms);
     }
+  }
+
+  private findVacancies(): void {
+    const nowMs = this.clock.now();
+    const before = this.vacantSinceMs;
+    this.vacantSinceMs = new Map();
+    const hasLasted = (id: string): boolean => {
+      const sinceMs = before.get(id) ?? nowMs;
+      this.vacantSinceMs.set(id, sinceMs);
+      return nowMs - sinceMs >= VACANCY_MS;
+    };
+    const unownedOf = (group: string): unknown[] =>
+      this.shardsOf(group).replicas.filter(
+        (owner, index) => owner === null && hasLasted(`${index} ${group}`),
+      );
+    this.vacancies = {
+      elections: [...this.leaders.keys()].filter(
+        (group) => !this.termOf(group) && hasLasted(LEADERS + group),
+      ),
+      shards: [...this.sharded.keys()].map((name) => ({ name, count: unownedOf(name).length })),
+    };
   }
 
   private termOf(group: string): HolderSnapshot | undefined {
@@ -118,8 +156,10 @@ export class GroupReader {
     const lock = this.found.get(LEADERS + group);
     const leader = this.termOf(group);
     const candidates = (lock?.waiting ?? 0) + (leader ? 1 : 0);
-    const recentTerms = this.terms.get(group)?.changesMs.length ?? 0;
-    const row = { group, candidates, ...(recentTerms >= UNSTABLE.terms && { recentTerms }) };
+    const terms = this.terms.get(group) ?? [];
+    const recentTerms = terms.length - 1;
+    const hasLedTwice = new Set(terms.map(({ process }) => process)).size < terms.length;
+    const row = { group, candidates, ...(hasLedTwice && recentTerms >= UNSTABLE.terms && { recentTerms }) };
     if (!leader) return row;
     const { owner, fence } = leader;
     const sinceMs = grantTimeOf(fence, nowMs);

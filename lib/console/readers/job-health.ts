@@ -1,8 +1,8 @@
 /** Decides which conditions a job is in. Declared and stored jobs follow the same rules. */
 import { intervalOf } from '../../jobs/definitions/job-plan.js';
 import { isPostponed, runId, type JobState, type StoredRun } from '../../jobs/records/state/job-state.js';
-import { reasonOf } from '../../jobs/records/state/run-reasons.js';
 import { GRACE_MS } from '../../jobs/records/supervision/missed-ticks.js';
+import { refusedTicksOf } from '../../jobs/rules/blocking-rule.js';
 import type { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';
 import type { JobCondition, JobTotals, RunRow } from '../state.js';
@@ -29,8 +29,8 @@ const OVERDUE_MS = 60_000;
 /** A lock that is briefly busy refuses fewer ticks in a row. */
 const BLOCKED = { ticks: 3, minMs: 10_000 };
 /**
- * A run is hung once it has lasted `factor` times the job's longest success, and also either `factor` periods or
- * `usualMs`. Without a success to compare with, `unknownMs` replaces `usualMs`.
+ * A run without an `atMost` is hung once it has lasted `factor` times the job's longest success, and also either
+ * `factor` periods or `usualMs`. Without a success to compare with, `unknownMs` replaces `usualMs`.
  */
 const HUNG = { factor: 3, minMs: 5_000, usualMs: 300_000, unknownMs: 3_600_000 };
 
@@ -56,7 +56,12 @@ export interface JobFacts {
   /** Unresolved, oldest first. */
   readonly missed: readonly RunRow[];
   readonly lastSuccessMs: number;
-  readonly running: readonly { readonly replica: string; readonly beganMs: number }[];
+  readonly running: readonly {
+    readonly replica: string;
+    readonly beganMs: number;
+    readonly isOverrun: boolean;
+  }[];
+  /** Infinite for a job with an `atMost`, whose instance marks a run that outlasts it. */
   readonly hungAfterMs: number;
   /** When the next tick of a stored job, or the first pending run of any, is due. */
   readonly dueMs: number;
@@ -80,6 +85,7 @@ export function factsOf({ name, state, stored }: JobSource, liveness: Liveness, 
   const rows = runRowsOf(state, liveness);
   const successes = rows.filter(({ outcome }) => outcome === 'done');
   const running = runs.filter(({ outcome }) => outcome === undefined);
+  const hasTimeLimit = (stored?.definition.policy ?? plan?.rules)?.atMostMs !== undefined;
   return {
     name,
     handler: stored?.definition.handler,
@@ -95,12 +101,11 @@ export function factsOf({ name, state, stored }: JobSource, liveness: Liveness, 
       (row) => row.outcome === 'missed' && row.resolvedBy === undefined && !isPostponed(row),
     ),
     lastSuccessMs: Math.max(0, ...successes.map(({ tickMs }) => tickMs)),
-    running: running.map(({ replica, beganMs }) => ({ replica, beganMs })),
-    hungAfterMs: Math.min(
-      running[0] ? hungAfterMs(successes, periodOf(state, running[0].beganMs, times)) : Infinity,
-      // a run that has outlasted its `atMost` needs no estimate
-      running.some(({ isOverrun }) => isOverrun) ? 0 : Infinity,
-    ),
+    running: running.map(({ replica, beganMs, isOverrun = false }) => ({ replica, beganMs, isOverrun })),
+    hungAfterMs:
+      running[0] && !hasTimeLimit
+        ? hungAfterMs(successes, periodOf(state, running[0].beganMs, times))
+        : Infinity,
     // a run may wait for its dependency for as long as that takes
     dueMs: Math.min(
       stored?.nextMs ?? Infinity,
@@ -115,7 +120,9 @@ export function assess(facts: JobFacts, liveness: Liveness, atMs: number): Asses
   const { hasInstance } = liveness;
   const { isPaused, isFinished, dueMs, lastSuccessMs } = facts;
   const running = facts.running.filter(({ replica }) => liveness.isLive(replica));
-  const hung = running.map(({ beganMs }) => beganMs).filter((beganMs) => atMs - beganMs > facts.hungAfterMs);
+  const hung = running
+    .filter(({ beganMs, isOverrun }) => isOverrun || atMs - beganMs > facts.hungAfterMs)
+    .map(({ beganMs }) => beganMs);
   const missed = [
     // an old one that a success has followed is history
     ...facts.missed.filter(({ tickMs }) => tickMs > lastSuccessMs || tickMs > atMs - DAY_MS),
@@ -163,7 +170,7 @@ function failureOf(rows: readonly RunRow[], isSharded: boolean): RunRow | undefi
 }
 
 function blockedTicksOf(runs: readonly StoredRun[]): JobFacts['blocked'] {
-  const refused = runs.slice(runs.findLastIndex((run) => reasonOf(run) !== 'guard') + 1);
+  const refused = refusedTicksOf(runs);
   const [first, last] = [refused[0], refused.at(-1)];
   if (!first || !last || refused.length < BLOCKED.ticks || last.tickMs - first.tickMs < BLOCKED.minMs)
     return undefined;

@@ -1,5 +1,6 @@
 /** Reads queue statistics for the console. */
 import type { ServerAccess } from '../../core/server/server-access.js';
+import { HandlerTimeouts } from '../../queues/handler-timeouts.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { KINDS } from '../../queues/queue-runtime.js';
 import { chunksOf } from '../../common/chunks.js';
@@ -26,6 +27,7 @@ export class QueueReader {
   private scannedAtMs = -Infinity;
   private readonly histories = new Map<string, QueueHistory>();
   private readonly throttle: ScanThrottle;
+  private readonly timeouts: HandlerTimeouts;
 
   constructor(
     private readonly access: ServerAccess,
@@ -33,6 +35,7 @@ export class QueueReader {
     private readonly clock: Clock,
   ) {
     this.throttle = new ScanThrottle(clock);
+    this.timeouts = new HandlerTimeouts(access, clock);
   }
 
   get problem(): string | undefined {
@@ -130,7 +133,9 @@ export class QueueReader {
       .filter(([, { detector }]) => detector.isDue)
       .sort(([, a], [, b]) => a.detector.rank - b.detector.rank)
       .slice(0, INSPECTIONS_PER_POLL);
-    const reads = await Promise.all(due.map(([queue, { detector }]) => detector.inspect(this.queues, queue)));
+    const reads = await Promise.all(
+      due.map(([queue, { detector }]) => detector.inspect(this.queues, this.timeouts, queue)),
+    );
     return reads.reduce((sum, count) => sum + count, 0);
   }
 

@@ -253,6 +253,7 @@ export class SnapshotPoller {
         alerts: alertsOf({
           servers,
           ...cluster,
+          vacancies: groups.vacancies,
           locks: this.contention.problems,
           jobs: assessed,
           queues: queues.rows(nowMs),

@@ -1,4 +1,5 @@
 /** Finds the message behind a queue that looks busy but makes no progress. */
+import { STUCK_HANDLER_MS, type HandlerTimeouts } from '../../queues/handler-timeouts.js';
 import type { QueuedMessage, QueuedMessagePage } from '../../queues/message-list.js';
 import type { QueueCounts } from '../../queues/queue-store.js';
 import type { QueueService } from '../../queues/queue.service.js';
@@ -9,10 +10,10 @@ const INSPECTION_INTERVAL_MS = 10_000;
 const MESSAGES_PER_READ = 20;
 const MAX_KEY_BYTES = 200;
 /** A message is stuck after this time if others wait because of it, or if no consumer takes it. */
-const BLOCKING_MS = 30_000;
-/** It is stuck after this time in any case. */
-const HELD_MS = 600_000;
-/** The same two limits for its failed deliveries. */
+const BLOCKING_MS = STUCK_HANDLER_MS;
+/** A queue with messages in flight is inspected before one that has waited this much longer. */
+const IN_FLIGHT_PRIORITY_MS = 600_000;
+/** The failed deliveries after which a message is stuck if its key waits, and in any case. */
 const DELIVERIES = { blocking: 3, any: 10 };
 
 type Counts = QueueCounts & { readonly atMs: number };
@@ -24,16 +25,12 @@ export class StuckMessageDetector {
   private counts: Counts = { waiting: 0, delayed: 0, inFlight: 0, dead: 0, paused: false, atMs: 0 };
   private advancedAtMs = -Infinity;
   private inspectedAtMs = -Infinity;
-  private longestHeld: Pick<QueuedMessage, 'id' | 'heldMs'> | undefined;
-  /** The longest delivery that was seen to end, so that a slow but sound handler is reported only once. */
-  private slowestMs = 0;
 
   /** @param hasAdvanced whether messages have left the queue since the last counts */
   observe(counts: Counts, hasAdvanced: boolean): void {
     this.counts = counts;
     if (this.inspectedAtMs === -Infinity) this.inspectedAtMs = counts.atMs - 2 * INSPECTION_INTERVAL_MS;
     if (hasAdvanced) this.advancedAtMs = counts.atMs;
-    if (counts.inFlight === 0) this.follow([]);
     if (counts[this.finding?.state === 'delayed' ? 'delayed' : 'inFlight'] === 0) this.finding = undefined;
   }
 
@@ -44,11 +41,11 @@ export class StuckMessageDetector {
 
   /** Lowest first. Queues with only delayed messages are common, and must not keep the others waiting. */
   get rank(): number {
-    return this.inspectedAtMs - (this.counts.inFlight > 0 ? HELD_MS : 0);
+    return this.inspectedAtMs - (this.counts.inFlight > 0 ? IN_FLIGHT_PRIORITY_MS : 0);
   }
 
   /** @returns the number of server commands used */
-  async inspect(queues: Lister, queue: string): Promise<number> {
+  async inspect(queues: Lister, timeouts: HandlerTimeouts, queue: string): Promise<number> {
     const { counts } = this;
     const options = { limit: MESSAGES_PER_READ };
     let reads = 0;
@@ -70,22 +67,16 @@ export class StuckMessageDetector {
       queues.listWaiting(queue, options),
     );
     const blockedKeys = new Set(waiting.filter(({ blocked }) => blocked).map(({ key }) => key));
-    this.follow(held);
+    const hasSlowHandler = counts.waiting > 0 && held.some(({ heldMs = 0 }) => heldMs > BLOCKING_MS);
+    const limitMs = Math.max(BLOCKING_MS, hasSlowHandler ? await timeouts.longestMs(queue) : 0);
     [this.finding] = [
-      ...held.flatMap((message) => this.judgeHeld(message, blockedKeys.has(message.key)) ?? []),
+      ...held.flatMap((message) => this.judgeHeld(message, blockedKeys.has(message.key), limitMs) ?? []),
       ...delayed.flatMap((message) => this.judgeDelayed(message, blockedKeys.has(message.key)) ?? []),
     ];
-    return reads;
+    return reads + Number(hasSlowHandler);
   }
 
-  private follow(held: readonly QueuedMessage[]): void {
-    const { id, heldMs = 0 } = this.longestHeld ?? {};
-    if (!held.some((message) => message.id === id)) this.slowestMs = Math.max(this.slowestMs, heldMs);
-    const [first] = held;
-    this.longestHeld = first && { id: first.id, heldMs: first.heldMs ?? 0 };
-  }
-
-  private judgeHeld(message: QueuedMessage, blocksKey: boolean): StuckMessage | undefined {
+  private judgeHeld(message: QueuedMessage, blocksKey: boolean, limitMs: number): StuckMessage | undefined {
     const { atMs, paused, oldestAgeMs = 0 } = this.counts;
     const { id, heldMs = 0, dueInMs = 0 } = message;
     const held = { ...identityOf(message), state: 'in-flight' } as const;
@@ -94,14 +85,10 @@ export class StuckMessageDetector {
       return paused ? undefined : { ...held, reason: 'abandoned', says, sinceMs: atMs + dueInMs };
     }
     const blocksQueue = !paused && oldestAgeMs > BLOCKING_MS && atMs - this.advancedAtMs > BLOCKING_MS;
-    const limitMs = Math.max(2 * this.slowestMs, blocksKey || blocksQueue ? BLOCKING_MS : HELD_MS);
-    if (heldMs <= limitMs) return judgeFailures(message, blocksKey, 'in-flight');
-    const effect = blocksKey
-      ? ', and others with its key wait'
-      : blocksQueue
-        ? ', and the queue does not move'
-        : '';
-    const says = `The handler of the message ${id} has not returned${effect}.`;
+    if (heldMs <= limitMs || !(blocksKey || blocksQueue))
+      return judgeFailures(message, blocksKey, 'in-flight');
+    const effect = blocksKey ? 'others with its key wait' : 'the queue does not move';
+    const says = `The handler of the message ${id} has not returned, and ${effect}.`;
     return { ...held, reason: 'running', says, sinceMs: atMs - heldMs };
   }
 

@@ -14,7 +14,7 @@ const MAX_REPORTS = 1_000;
 /** Fewer refusals in a row may be part of a failover. */
 const REFUSALS_BEFORE_WARNING = 3;
 
-export type TopicName = 'holders' | 'wanted' | 'contention' | 'evictions';
+export type TopicName = 'holders' | 'wanted' | 'contention' | 'evictions' | 'timeouts';
 
 export interface Received<T> {
   readonly body: T;
@@ -31,11 +31,11 @@ export class ReportExchange {
   private hasWarned = false;
 
   constructor(
-    private readonly backend: LockBackend,
+    private readonly backend: Pick<LockBackend, 'link' | 'reports'>,
     readonly clock: Clock,
     private readonly prefix: string,
-    private readonly isRunning: () => boolean,
-    private readonly warn: (message: string) => void,
+    private readonly isRunning: () => boolean = () => true,
+    private readonly warn?: (message: string) => void,
   ) {}
 
   get isAvailable(): boolean {
@@ -85,7 +85,7 @@ export class ReportExchange {
       return;
     if (++this.refusals < REFUSALS_BEFORE_WARNING && code !== 'SQL_TABLES_MISSING') return;
     this.hasWarned = true;
-    this.warn(
+    this.warn?.(
       `Other instances cannot see who holds and awaits this instance's locks, because its reports are refused. Locks are unaffected. ${error.message}`,
     );
   }

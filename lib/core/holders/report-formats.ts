@@ -119,6 +119,11 @@ export function parseEvictions(body: unknown): readonly ReportedEviction[] {
   return entries(body, { key: 'string', owner: 'string?', by: 'string', ageMs: 'number' });
 }
 
+/** The topic `timeouts`: the longest `timeout` among the writer's handlers of each queue. */
+export function parseTimeouts(body: unknown): readonly { queue: string; timeoutMs: number }[] {
+  return entries(body, { queue: 'string', timeoutMs: 'number' });
+}
+
 function entries<T>(list: unknown, shape: Shape): T[] {
   const fields = Object.entries(shape);
   const fits = (entry: Record<string, unknown>): boolean =>

@@ -58,6 +58,8 @@ export interface JobDefinition {
   /** The labels that its guards use, such as `Reports.nightly`. An inherited guard uses the base class name. */
   readonly sites: ReadonlySet<string>;
   readonly policy: JobPolicy;
+  /** The `atMost` of its `@Locked`, which also limits its runs. */
+  readonly lockAtMostMs?: number | undefined;
   /** Whether its ticks are claimed with a lock. */
   readonly isOncePerTick: boolean;
   /** False for short intervals, whose records would cost too much. */

@@ -20,7 +20,7 @@ export interface PlanSchedule {
   readonly isStored?: true;
 }
 
-/** A job's options, for display only. */
+/** A job's options, for the console only. */
 export interface JobRules {
   /** `crash`: only a run whose instance died is repeated. */
   readonly retry?: { readonly times: number; readonly backoffMs: number } | 'crash';

@@ -31,7 +31,7 @@ export class FailureNotifier {
       LONG_CALLBACK_MS,
       'The failure that it handles may not have reached anyone.',
     );
-    this.listenerErrors = new BurstLogger(context.clock, (count, site) =>
+    this.listenerErrors = new BurstLogger(context.clock, (count, _, site) =>
       this.logger.warn(`${site} threw while handling ${count} more failed jobs.`),
     );
   }
@@ -58,7 +58,7 @@ export class FailureNotifier {
       const notifying = shutdown
         .track(notify)
         .catch((failure: unknown) => {
-          this.listenerErrors.add(site, () =>
+          this.listenerErrors.add({ source: site, kind: site }, () =>
             this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`),
           );
         })

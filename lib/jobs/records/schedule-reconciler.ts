@@ -155,8 +155,9 @@ export class ScheduleReconciler {
   }
 }
 
-function localRulesOf({ policy, skipsWhileBusy }: JobDefinition): JobRules {
-  return rulesOf(policy, skipsWhileBusy ? 'skip' : 'allow');
+function localRulesOf({ policy, skipsWhileBusy, lockAtMostMs }: JobDefinition): JobRules {
+  const rules = rulesOf(policy, skipsWhileBusy ? 'skip' : 'allow');
+  return lockAtMostMs === undefined ? rules : { ...rules, atMostMs: rules.atMostMs ?? lockAtMostMs };
 }
 
 /** Whether all instances agree on the ticks of a plan. */

@@ -30,14 +30,19 @@ export function hasManyTicks(times: CronTicks, plan: JobPlan, afterMs: number, u
   return tickMs !== undefined && tickMs <= untilMs;
 }
 
-/** Whether the record with this id is the one at which the latest ticks, all refused by a guard, become too many. */
-export function completesSkipStreak(runs: readonly StoredRun[], id: string): boolean {
+/** The latest ticks that a guard has refused in a row, without those that fell into a run of the same job. */
+export function refusedTicksOf(runs: readonly StoredRun[]): StoredRun[] {
   const started = runs.filter(({ outcome }) => outcome !== 'skipped' && outcome !== 'missed');
   const isBehindOwnRun = ({ tickMs }: StoredRun): boolean =>
     started.some(({ beganMs, endedMs = Infinity }) => beganMs < tickMs && tickMs < endedMs);
-  const streak = runs
+  return runs
     .slice(runs.findLastIndex((run) => reasonOf(run) !== 'guard') + 1)
     .filter((run) => !isBehindOwnRun(run));
+}
+
+/** Whether the record with this id is the one at which the latest ticks, all refused by a guard, become too many. */
+export function completesSkipStreak(runs: readonly StoredRun[], id: string): boolean {
+  const streak = refusedTicksOf(runs);
   const firstMs = streak[0]?.tickMs ?? 0;
   const last = streak.find(
     ({ tickMs }, index) =>

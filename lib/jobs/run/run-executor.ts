@@ -66,7 +66,7 @@ class Execution {
       isBlocking: () => this.blocksTicks && journal.isBlocking(job, started),
       abort: (reason) => this.scope.cancelling.abort(reason),
       alert: (alert) => journal.alert(job, started, alert),
-      warn: (message) => log.tookLong(message),
+      warn: (message) => log.tookLong({ job: job.name, handler: grant.handler }, message),
     });
   }
 

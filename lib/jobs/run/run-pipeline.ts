@@ -14,6 +14,7 @@
  * handler, and claimed and recorded in one write.
  */
 import { createHash, randomBytes } from 'node:crypto';
+import { errorMessage } from '../../common/errors.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import {
   CLOSING,
@@ -137,13 +138,13 @@ export class RunPipeline {
     job: Job,
     started: StartedRun,
     sink: RunSink<Job>,
-    grant: CallGrant,
+    grant: RunGrant,
   ): Promise<void> {
     try {
       await this.parts.executor.execute(job, started, sink, grant);
     } catch (thrown) {
       // no scheduler is around this call to log it
-      this.parts.log.failed(`The run ${started.order.id}`, thrown);
+      this.parts.log.failed({ job: job.name, handler: grant.handler }, `The run ${started.order.id}`, thrown);
     }
   }
 
@@ -193,7 +194,14 @@ export class RunPipeline {
     const started = await journal.begin({ job, tickMs, source, shards: grant.shards, ...claim });
     if ('why' in started) return started;
     tick.onStarted?.();
-    return { result: await executor.execute(job, started, journal, grant), isNoted: started.isNoted };
+    try {
+      return { result: await executor.execute(job, started, journal, grant), isNoted: started.isNoted };
+    } catch (thrown) {
+      // Nest's scheduler logs the error too, but without the job's name
+      if (tick.origin === 'scheduler')
+        this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, errorMessage(thrown));
+      throw thrown;
+    }
   }
 
   private resultOf(run: Run, subject: Subject, outcome: RunOutcome): unknown {

@@ -117,7 +117,7 @@ export class JobScheduler {
     try {
       await withTrigger({ job: name, tick, onStarted }, () => job.call());
     } catch (thrown) {
-      this.log.failed(`The job ${name}`, thrown);
+      this.log.failed({ job: name }, `The job ${name}`, thrown);
     }
   }
 

@@ -93,6 +93,7 @@ function jobOf(
     },
     sites: new Set([site, ...inheritedLabels(type.prototype, property)]),
     policy: perTick?.policy ?? { misfire: 'skip' },
+    lockAtMostMs: guards.find(({ kind, atMostMs }) => kind === 'locked' && atMostMs !== undefined)?.atMostMs,
     isOncePerTick: perTick !== undefined,
     isRecorded,
     ...(groupKey !== undefined && { groupKey }),

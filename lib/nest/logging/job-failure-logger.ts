@@ -18,19 +18,21 @@ export class JobFailureLogger {
   ) {}
 
   add(failure: JobFailure): void {
-    const { outcome, cause, reason = outcome } = failure;
+    const { job, handler = job, outcome, cause, reason = outcome } = failure;
     // the error has been logged where it was thrown
     if (cause === 'cron' && outcome === 'failed' && reason !== 'interrupted' && reason !== 'shards-lost')
       return;
     const burst =
       this.bursts.get(reason) ??
-      new BurstLogger(this.clock, (count, kind) =>
+      new BurstLogger(this.clock, (count, names, kind) =>
         this.logger.warn(
-          `${count} more job runs were reported as ${textOf(kind)}; each has a job-failed event and an @OnJobFailed call with the reason.`,
+          `${count} more job runs were reported as ${textOf(kind)}; each has a job-failed event and an @OnJobFailed call with the reason. Their jobs are ${names}.`,
         ),
       );
     this.bursts.set(reason, burst);
-    burst.add(outcome, () => this.logger.warn(`The job ${describe(failure)}: ${failure.error}`));
+    burst.add({ source: handler, name: job, kind: outcome }, () =>
+      this.logger.warn(`The job ${describe(failure)}: ${failure.error}`),
+    );
   }
 
   close(): void {

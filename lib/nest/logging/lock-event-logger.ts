@@ -4,6 +4,7 @@ import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/clock.js';
 import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
 import type { EventLog, LockEvent } from '../../core/telemetry/events.js';
+import { BurstLogger } from './burst-logger.js';
 import { ContentionLogger } from './contention-logger.js';
 import { JobFailureLogger } from './job-failure-logger.js';
 import { nestLogSink, type LogSink } from './log-sink.js';
@@ -24,6 +25,7 @@ export class LockEventLogger implements EventLog {
   private readonly contention: ContentionLogger;
   private readonly messages: MessageLogger;
   private readonly jobs: JobFailureLogger;
+  private readonly longHolds: BurstLogger;
   /** Keys whose pending cleanup has been logged. */
   private readonly pendingCleanups = new Set<string>();
   /** When each warning was last logged, oldest first. */
@@ -39,6 +41,9 @@ export class LockEventLogger implements EventLog {
     this.contention = new ContentionLogger(clock, this.logger);
     this.messages = new MessageLogger(clock, this.logger);
     this.jobs = new JobFailureLogger(clock, this.logger);
+    this.longHolds = new BurstLogger(clock, (count, keys) =>
+      this.warn(`${count} more locks have been held for many times their ttl: ${keys}.`),
+    );
   }
 
   write(event: LockEvent): void {
@@ -68,9 +73,10 @@ export class LockEventLogger implements EventLog {
           `The event loop was blocked for ${Math.round(event.lagMs)} ms, so the lock ${quote(event.key)} was renewed late; after its ttl of ${event.ttlMs} ms it would be lost. Move long computations into a worker thread, or increase ttl.${unitHint(event.ttlMs)}`,
         );
       case 'held-long':
-        return this.warnOnce(
-          'held-long',
-          `The lock ${quote(event.key)} (fence ${event.fence}) has been held for ${Math.round(event.heldMs)} ms, many times its ttl of ${event.ttlMs} ms. If its release was forgotten, use @Locked or using; if the work is hanging, set atMost on @Locked and stop when currentLease().signal aborts.`,
+        return this.longHolds.add({ source: event.pattern ?? '', name: quote(event.key) }, () =>
+          this.warn(
+            `The lock ${quote(event.key)} (fence ${event.fence}) has been held for ${Math.round(event.heldMs)} ms, many times its ttl of ${event.ttlMs} ms. If its release was forgotten, use @Locked or using; if the work is hanging, set atMost on @Locked and stop when currentLease().signal aborts.`,
+          ),
         );
       case 'crowded':
       case 'congested':
@@ -120,6 +126,7 @@ export class LockEventLogger implements EventLog {
     this.contention.close();
     this.messages.close();
     this.jobs.close();
+    this.longHolds.flush();
   }
 
   listenerThrew(error: unknown): void {

@@ -14,9 +14,9 @@ const SUMMARIES = {
 
 type LoggedEvent = Extract<LockEvent, { type: keyof typeof SUMMARIES }>;
 
-/** Logs problems with queue messages. Of a burst, it logs the first few and counts the rest. */
+/** Logs problems with queue messages. Of a burst in one queue, it logs the first few and counts the rest. */
 export class MessageLogger {
-  private readonly counts = new Map<LoggedEvent['type'], number>();
+  private readonly counts = new Map<string, { readonly first: LoggedEvent; count: number }>();
   private readonly window: LogThrottle;
 
   constructor(
@@ -27,9 +27,10 @@ export class MessageLogger {
   }
 
   add(event: LoggedEvent): void {
-    const count = (this.counts.get(event.type) ?? 0) + 1;
-    this.counts.set(event.type, count);
-    if (count <= MAX_LINES) this.logger.warn(describe(event));
+    const id = `${event.type} ${event.queue}`;
+    const burst = this.counts.get(id) ?? { first: event, count: 0 };
+    this.counts.set(id, burst);
+    if (++burst.count <= MAX_LINES) this.logger.warn(describe(event));
     this.window.schedule();
   }
 
@@ -38,9 +39,11 @@ export class MessageLogger {
   }
 
   private summarize(): void {
-    for (const [type, count] of this.counts)
+    for (const { first, count } of this.counts.values())
       if (count > MAX_LINES)
-        this.logger.warn(`${count - MAX_LINES} more messages ${SUMMARIES[type]}; each has a ${type} event.`);
+        this.logger.warn(
+          `${count - MAX_LINES} more messages ${SUMMARIES[first.type]} in queue ${first.queue}; each has a ${first.type} event.`,
+        );
     this.counts.clear();
   }
 }

@@ -1,0 +1,54 @@
+/** Shares the `timeout` of `@Consumes` handlers with the console, which does not call a handler stuck within it. */
+import type { Clock, Timer } from '../common/clock.js';
+import { ReportExchange } from '../core/holders/report-exchange.js';
+import { parseTimeouts } from '../core/holders/report-formats.js';
+import type { ServerAccess } from '../core/server/server-access.js';
+
+/** A handler is stuck after this time if other messages wait for it, so a shorter timeout needs no report. */
+export const STUCK_HANDLER_MS = 30_000;
+const REPORT_DELAY_MS = 10_000;
+
+/** No method rejects: queues work without these reports. */
+export class HandlerTimeouts {
+  /** The longest timeout of each queue that this process has consumed. */
+  private readonly own = new Map<string, number>();
+  private running = 0;
+  private timer: Timer | undefined;
+  private exchange: ReportExchange | undefined;
+
+  constructor(
+    private readonly server: ServerAccess,
+    private readonly clock: Clock,
+  ) {}
+
+  /** Reports the timeout if handlers are still running in a while. */
+  async watch(queue: string, timeoutMs: number, handling: Promise<boolean>): Promise<void> {
+    this.own.set(queue, Math.max(timeoutMs, this.own.get(queue) ?? 0));
+    this.running++;
+    this.timer ??= this.clock.setTimer(() => void this.publish(), REPORT_DELAY_MS, true);
+    await handling;
+    if (--this.running > 0) return;
+    this.timer?.clear();
+    this.timer = undefined;
+  }
+
+  /** The longest timeout that a consumer of the queue has reported, or 0. */
+  async longestMs(queue: string): Promise<number> {
+    const reports = (await (await this.open())?.read('timeouts', parseTimeouts)) ?? [];
+    const entries = reports.flatMap(({ body }) => body).filter((entry) => entry.queue === queue);
+    return Math.max(0, ...entries.map(({ timeoutMs }) => timeoutMs));
+  }
+
+  private async publish(): Promise<void> {
+    this.timer = undefined;
+    const entries = [...this.own].map(([queue, timeoutMs]) => ({ queue, timeoutMs }));
+    await (await this.open())?.write('timeouts', entries, Math.ceil(Math.max(...this.own.values())));
+  }
+
+  private async open(): Promise<ReportExchange | undefined> {
+    const { server, clock } = this;
+    const link = await server.link('Queues', ['memory', 'redis', 'postgres', 'mysql']).catch(() => undefined);
+    return (this.exchange ??=
+      link && new ReportExchange({ link: () => link }, clock, server.settings.prefix));
+  }
+}
