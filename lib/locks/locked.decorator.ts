@@ -16,6 +16,7 @@ import { lateObservable, returnsObservable } from '../nest/invocation/late-obser
 import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
 import { scheduleOfMethod, type ScheduledCall } from '../nest/internals/schedule.js';
+import { currentHandlerCall } from '../nest/requests/handler-call.js';
 import { HandlerResponse } from '../nest/requests/handler-response.js';
 import { injectLockService, serviceOf } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
@@ -118,6 +119,7 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
         atMostMs,
         jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
         body,
+        request: currentHandlerCall(site, property),
         response: () => HandlerResponse.ofMethod(target, property, args),
         whenBusy: (error) => applyOnBusy(busy, error, args, self),
         outage: outageHandlerOf(onUnavailable, args, self),

@@ -20,6 +20,7 @@ import { currentLease, LockInterceptor, LockModule, LockService } from 'nestjs-i
 import { closeLater } from '../support/apps/http-app.js';
 import { expectedOf, hostOf, Rival, SHAPES } from '../support/apps/lock-shapes.js';
 import { variants } from '../support/variants.js';
+import { SchemaOnly } from './graphql-driver.js';
 
 const typeDefs = `
   scalar Any
@@ -27,17 +28,6 @@ const typeDefs = `
   type Query { item: Item, run(id: Any, user: Any, tenant: Any, input: Any, query: Any, headers: Any, args: Any): String }
   type Mutation { run: String }
   type Subscription { run: String }`;
-
-/** Builds the schema and serves nothing, because Jest cannot load Mercurius. */
-class SchemaOnly extends AbstractGraphQLDriver {
-  schema!: GraphQLSchema;
-
-  async start({ schema }: GqlModuleOptions): Promise<void> {
-    this.schema = schema as GraphQLSchema;
-  }
-
-  async stop(): Promise<void> {}
-}
 
 type Resolvers = Record<string, Record<string, (...args: object[]) => unknown>>;
 const resolvers = new WeakMap<GraphQLSchema, Resolvers[]>();

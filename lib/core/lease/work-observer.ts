@@ -1,3 +1,10 @@
+/** The value that work has returned, or the last one of its Observable. */
+export interface WorkResult {
+  readonly value: unknown;
+  /** Whether it was an Observable that completed without a value. */
+  readonly isEmpty: boolean;
+}
+
 /**
  * Learns whether the work under a lease was really done, for callers to which a return without an error is not enough:
  * another guard may have skipped the method, or a subscriber may have left early.
@@ -5,6 +12,8 @@
 export interface WorkObserver {
   /** The work has ended, or will end, before it is complete. */
   onIncomplete(): void;
+  /** The work has produced its result. The observers of older releases lack this method. */
+  onResult?(result: WorkResult): void;
   /** A guard inside the lease did not run the method with this label. */
   onDeclined(site: string): void;
   /** The handler behind an interceptor has started. Called in its async context. */

@@ -1,13 +1,14 @@
 /** Keeps a lock held after a method has returned a stream or an undeclared Observable. */
 import { AsyncResource } from 'node:async_hooks';
-import { isObservable, Observable } from 'rxjs';
+import { isObservable, Observable, type Subscriber } from 'rxjs';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/clock.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
 import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall } from './guarded-call.js';
-import { forwardObservable, type AwaitRead } from './forward-observable.js';
+import { forwardObservable, type RunningCall } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
+import { isStreamingCall } from '../../nest/requests/handler-call.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
@@ -27,12 +28,12 @@ export function runWithDeferredRelease(
     const body = async (lease: Lease): Promise<unknown> => {
       const result = await call.body(lease);
       if (!isObservable(result)) {
+        if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result, isEmpty: false });
         const read = awaitStreamRead(result, context, lease, call);
         if (read) resolve(result);
         return read ?? result;
       }
-      const awaitRead: AwaitRead = (last) => awaitStreamRead(last, context, lease, call);
-      const offer = new SubscriptionOffer(result, context.clock, lease, awaitRead);
+      const offer = new SubscriptionOffer(result, { context, lease, call });
       resolve(offer.stream(ended, () => calls.observe(call)));
       return offer.done;
     };
@@ -54,14 +55,13 @@ class SubscriptionOffer {
 
   constructor(
     private readonly source: Observable<unknown>,
-    clock: Clock,
-    private readonly lease: Lease,
-    private readonly awaitRead: AwaitRead,
+    private readonly running: RunningCall,
   ) {
+    const { context, lease } = running;
     this.done = new Promise((resolve) => {
       this.end = resolve;
     });
-    this.timer = clock.setTimer(this.withdraw, OFFER_MS, true);
+    this.timer = context.clock.setTimer(this.expire, OFFER_MS, true);
     onceAborted(lease.signal, this.withdraw);
   }
 
@@ -69,28 +69,40 @@ class SubscriptionOffer {
   stream(ended: Promise<unknown>, callAgain: () => Observable<unknown>): Observable<unknown> {
     return new Observable((subscriber) => {
       // the lock was lost before the offer, or the abort listener has not run yet
-      if (this.isOffered && this.lease.signal.aborted) this.withdraw();
+      if (this.isOffered && this.running.lease.signal.aborted) this.withdraw();
       if (!this.isOffered) return callAgain().subscribe(subscriber);
-      this.close();
       ended.then(
         () => subscriber.complete(),
         (error: unknown) => subscriber.error(error),
       );
-      const unsubscribed = new AbortController();
-      // added first, because the subscriber may unsubscribe on a synchronous first value
-      subscriber.add(() => unsubscribed.abort());
-      const { source, awaitRead } = this;
-      this.end(
-        this.inScope.runInAsyncScope(() =>
-          forwardObservable(source, subscriber, unsubscribed.signal, { awaitRead }),
-        ),
-      );
-      return undefined;
+      return this.take(subscriber);
     });
   }
 
+  private take(subscriber: Subscriber<unknown>): void {
+    const { source, running } = this;
+    this.close();
+    const unsubscribed = new AbortController();
+    // added first, because the subscriber may unsubscribe on a synchronous first value
+    subscriber.add(() => unsubscribed.abort());
+    this.end(
+      this.inScope.runInAsyncScope(() => forwardObservable(source, subscriber, unsubscribed.signal, running)),
+    );
+  }
+
+  /**
+   * Nest does not subscribe if the request was abandoned while the handler ran. A once-per-key handler has then done a
+   * part of its work, which a retry would repeat, so the rest runs as abandoned work.
+   */
+  private readonly expire = (): void => {
+    const { once, request } = this.running.call;
+    if (!once || !request || isStreamingCall(request)) return this.withdraw();
+    new Observable((subscriber) => this.take(subscriber)).subscribe().unsubscribe();
+  };
+
   private readonly withdraw = (): void => {
-    if (this.lease instanceof HeldLease) this.lease.observer?.onIncomplete();
+    const { lease } = this.running;
+    if (lease instanceof HeldLease) lease.observer?.onIncomplete();
     this.close();
     this.end();
   };
@@ -98,6 +110,6 @@ class SubscriptionOffer {
   private close(): void {
     this.isOffered = false;
     this.timer.clear();
-    forgetAbort(this.lease.signal, this.withdraw);
+    forgetAbort(this.running.lease.signal, this.withdraw);
   }
 }

@@ -2,32 +2,41 @@
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
 import { currentScope, runAsSubscriber } from '../../core/context/context.js';
+import type { Lease } from '../../core/lease/lease.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { AbandonedWork } from './abandoned-work.js';
+import type { GuardedCall } from './guarded-call.js';
+import { awaitStreamRead } from './returned-stream.js';
 
-/** If the last value is a stream, resolves when it has been read. */
-export type AwaitRead = (last: unknown) => Promise<void> | undefined;
+/** A call that holds its lock. */
+export interface RunningCall {
+  readonly context: Pick<RuntimeContext, 'clock' | 'log'>;
+  readonly lease: Lease;
+  readonly call: GuardedCall;
+}
 
 /**
  * Resolves when the source has completed or been unsubscribed, and the Promises that it emitted have settled: a
  * transaction interceptor that returns `of(promise)` completes before its work has started.
  *
+ * @param running absent for the result of a fallback, which has no lock
  * @param untilFirstValue stays subscribed at least until the first value
  */
 export function forwardObservable(
   source: Observable<unknown>,
   subscriber: Subscriber<unknown>,
   unsubscribed: AbortSignal,
-  {
-    untilFirstValue = false,
-    awaitRead,
-  }: { readonly untilFirstValue?: boolean; readonly awaitRead?: AwaitRead | undefined },
+  running?: RunningCall,
+  untilFirstValue = false,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const ended = new Subject<void>();
-    // only a source that runs under a lock has `awaitRead`
-    const scope = awaitRead && currentScope();
+    const abandoned = running && new AbandonedWork(running.context, running.lease, running.call);
+    const scope = running && currentScope();
     const observer = scope?.lease.observer;
     let hasEnded = false;
-    let awaitsFirstValue = untilFirstValue;
+    let isCutShort = false;
+    let isEmpty = true;
     let last: unknown;
     const unsettled = new Set<Promise<unknown>>();
     const watch = (work: Promise<unknown>): void => {
@@ -43,23 +52,32 @@ export function forwardObservable(
     };
     const afterWork = (finish: () => void): void => {
       hasEnded = true;
+      abandoned?.onEnd(isCutShort);
       if (unsettled.size === 0) finish();
       else Promise.all(unsettled).then(finish).catch(reject);
     };
-    const end = (): void => {
-      if (!unsubscribed.aborted || awaitsFirstValue) return;
-      if (!observer) return ended.next();
-      // `firstValueFrom` leaves just before a source with one value completes
-      void Promise.resolve().then(() => {
-        if (!hasEnded) observer.onIncomplete();
-        ended.next();
-      });
+    const cutShort = (): void => {
+      if (hasEnded) return;
+      isCutShort = true;
+      observer?.onIncomplete();
+      ended.next();
     };
-    unsubscribed.addEventListener('abort', end);
+    const end = (): void => {
+      if (!unsubscribed.aborted || (untilFirstValue && isEmpty) || abandoned?.isAwaited) return;
+      // `firstValueFrom` leaves just before a source with one value completes
+      if (observer) void Promise.resolve().then(cutShort);
+      else cutShort();
+    };
+    unsubscribed.addEventListener('abort', () => {
+      if (hasEnded) return;
+      abandoned?.onUnsubscribe(end);
+      end();
+    });
     // `takeUntil`, because the subscriber may leave on a synchronous value, before a Subscription exists
     source.pipe(takeUntil(ended)).subscribe({
       next: (value) => {
-        awaitsFirstValue = false;
+        isEmpty = false;
+        abandoned?.onValue();
         last = value;
         if (isPromise(value)) watch(value);
         runAsSubscriber(scope, () => subscriber.next(value));
@@ -68,7 +86,8 @@ export function forwardObservable(
       error: (error: Error) => afterWork(() => reject(error)),
       complete: () =>
         afterWork(() => {
-          const read = awaitRead?.(last);
+          observer?.onResult?.({ value: last, isEmpty });
+          const read = running && awaitStreamRead(last, running.context, running.lease, running.call);
           // the stream's reader starts only after completion
           if (read) runAsSubscriber(scope, () => subscriber.complete());
           resolve(read);

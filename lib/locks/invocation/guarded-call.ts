@@ -20,6 +20,7 @@ import {
 } from '../../core/input/options.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import type { JobTracker } from '../../nest/invocation/job-tracker.js';
+import type { HandlerCall } from '../../nest/requests/handler-call.js';
 import type { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { applyFallback, checkFallback, type OnUnavailable } from './fallback.js';
 
@@ -79,6 +80,8 @@ export interface GuardedCall {
   readonly once?: OnceTerms | undefined;
   /** The handler behind an interceptor. The lock is held until its Promise has settled. */
   readonly handler?: unknown;
+  /** Set if a transport has called the method. `@Locked` is certain to learn that only on RabbitMQ. */
+  readonly request?: HandlerCall | undefined;
   /** Finds the response of a handler that takes it with `@Res()`. */
   readonly response?: () => HandlerResponse | undefined;
   /** The job runtime that was injected into the instance of a scheduled method. */
@@ -100,6 +103,8 @@ export interface OnceTerms {
   readonly sites: readonly string[];
   /** Whether a duplicate resolves with undefined. */
   readonly skips: boolean;
+  /** Whether it does so because `onDuplicate` was left out. */
+  readonly skipsByDefault: boolean;
   /** Returns the result of a duplicate, or throws. */
   readonly whenDuplicate: (error: LockDuplicateError) => unknown;
 }

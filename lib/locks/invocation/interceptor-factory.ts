@@ -23,6 +23,7 @@ import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.j
 import { isObserved } from '../../nest/internals/handler-hook.js';
 import { isSseHandler } from '../../nest/internals/handler-metadata.js';
 import { disconnectSignal } from '../../nest/requests/client-disconnect.js';
+import { handlerCallOf } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { requestFields } from '../../nest/requests/request-fields.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
@@ -74,13 +75,15 @@ export function createInterceptor(
       if (!this.service) throw missingServiceError(locks);
       const handler = handlerName(context);
       if (!isObserved(context)) this.warnOnce(unobservedWarning(handler));
+      const request = handlerCallOf(context);
       const call: GuardedCall = {
         ...describe(context),
         site: handler,
         keys: () => keyFactory(context, (message) => this.warnOnce(message)),
         handler: context.getHandler(),
-        response: () => HandlerResponse.ofRequest(context),
-        disconnected: disconnectSignal(context),
+        request,
+        response: () => HandlerResponse.ofCall(request),
+        disconnected: disconnectSignal(request),
         body: () => next.handle().pipe(mergeMap(spanningInnerWork)),
       };
       return runnerOf(this.service).observe(call, !isStream(context));

@@ -18,16 +18,18 @@ import {
   type AdmissionSteps,
   type JobTracker,
 } from '../../nest/invocation/job-tracker.js';
+import { rabbitMqDeliveryOf } from '../../nest/requests/rabbitmq-delivery.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { isOutage } from './fallback.js';
-import { forwardObservable, type AwaitRead } from './forward-observable.js';
+import { forwardObservable } from './forward-observable.js';
 import type { GuardedCall } from './guarded-call.js';
-import { awaitStreamRead } from './returned-stream.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 
 const UNAVAILABLE = 'the lock server is unavailable';
+/** How long interceptors and exception filters have to settle the message of a handler that did not run. */
+const ACKNOWLEDGE_MS = 1_000;
 
 /** The steps of `LockService.using`. */
 export interface LockSteps {
@@ -84,7 +86,7 @@ export class LockedCallRunner {
 
   /**
    * Guards a body that returns an Observable. Each subscription acquires the lock and releases it on completion, error
-   * or unsubscription. Unsubscribing also cancels the wait.
+   * or unsubscription, unless `AbandonedWork` keeps it. Unsubscribing also cancels the wait.
    *
    * @param isUncancellable whether the work continues after unsubscription, like a Promise; the lock is then held until
    *   the first value
@@ -92,30 +94,26 @@ export class LockedCallRunner {
   observe(call: GuardedCall, isUncancellable = false): Observable<unknown> {
     return new Observable((subscriber) => {
       const unsubscribed = new AbortController();
-      const relay = (
-        result: unknown,
-        untilFirstValue: boolean,
-        awaitRead?: AwaitRead,
-      ): Promise<void> | undefined =>
+      const relay = (result: unknown, lease?: Lease): Promise<void> | undefined =>
         unsubscribed.signal.aborted
           ? undefined
           : forwardObservable(
               isObservable(result) ? result : from([result]),
               subscriber,
               unsubscribed.signal,
-              { untilFirstValue, awaitRead },
+              lease && { context: this.context, lease, call },
+              lease && isUncancellable,
             );
       const body = async (lease: Lease): Promise<void> => {
         const observer = lease instanceof HeldLease ? lease.observer : undefined;
         if (subscriber.closed) return observer?.onIncomplete();
-        const awaitRead: AwaitRead = (last) => awaitStreamRead(last, this.context, lease, call);
         const running = new Set<Promise<unknown>>();
         const scope = currentScope();
         if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
         try {
           const source = await call.body(lease);
           if (unsubscribed.signal.aborted) observer?.onIncomplete();
-          await relay(source, isUncancellable, awaitRead);
+          await relay(source, lease);
           if (running.size > 0) subscriber.complete();
         } catch (error) {
           if (running.size === 0) throw error;
@@ -127,7 +125,7 @@ export class LockedCallRunner {
           if (late.status === 'fulfilled' && needsSubscriber(late.value)) observer?.onIncomplete();
       };
       // emits undefined too, because Nest treats an empty Observable as an error
-      const answers = mapAnswers(call, async (answer) => relay(await answer, false));
+      const answers = mapAnswers(call, async (answer) => relay(await answer));
       this.runUntil(unsubscribed.signal, { ...call, ...answers, body }).then(
         () => subscriber.complete(),
         (error: unknown) => subscriber.error(error),
@@ -162,19 +160,34 @@ export class LockedCallRunner {
       // not answered here like the other skips, because an existing application may respond in an outer interceptor
       if (call.skips && call.response?.()?.awaitsHandler)
         this.warnOnce(`unanswered ${site}`, () => unansweredWarning(site));
-      return this.watched('onBusy', site, call.whenBusy(error));
+      return this.answer('onBusy', call, () => call.whenBusy(error));
     }
-    if (!outage || !isOutage(failure) || !(error instanceof LockUnavailableError)) throw error;
+    if (!outage || !isOutage(failure) || !(error instanceof LockUnavailableError))
+      return this.reject(call, error);
     this.context.log.warn(`${site} did not run, because ${UNAVAILABLE}: ${errorMessage(error.cause)}`, error);
     if (outage.skips) this.skip(call, key, UNAVAILABLE);
     else markDeclined(site);
     if (outage.skips) call.response?.()?.sendEmpty();
-    return this.watched('onUnavailable', site, outage.answer(error));
+    return this.answer('onUnavailable', call, () => outage.answer(error));
   }
 
-  /** Passes the result of a fallback through, and reports it if it hangs. */
-  protected watched(option: string, site: string, result: unknown): unknown {
-    return result instanceof Promise ? this.hangs.watch(`${option} of ${site}`, () => result) : result;
+  /** Returns the result of a fallback, and reports it if it hangs or leaves a broker waiting. */
+  protected answer(option: string, call: GuardedCall, fallback: () => unknown): unknown {
+    const check = (): void => this.expectAcknowledgement(call, `an ${option} function`);
+    let result: unknown;
+    try {
+      result = fallback();
+      return result instanceof Promise ? this.hangs.watch(`${option} of ${call.site}`, () => result) : result;
+    } finally {
+      if (result instanceof Promise) result.then(check, check);
+      else check();
+    }
+  }
+
+  /** Fails a call that did not run and has no fallback. */
+  protected reject(call: GuardedCall, error: unknown): never {
+    this.expectAcknowledgement(call, 'an exception filter');
+    throw error;
   }
 
   /** @param id not derived from a call's values */
@@ -182,6 +195,17 @@ export class LockedCallRunner {
     if (this.warned.has(id)) return;
     this.warned.add(id);
     this.context.log.warn(message());
+  }
+
+  /** @param place where the application should settle the message */
+  private expectAcknowledgement({ site, request }: GuardedCall, place: string): void {
+    const delivery = request && rabbitMqDeliveryOf(request);
+    if (!delivery?.isUnsettled) return;
+    const check = (): void => {
+      if (delivery.isUnsettled && !this.context.shutdown.closing.aborted)
+        this.warnOnce(`unacknowledged ${site} ${place}`, () => unacknowledgedWarning(site, place));
+    };
+    this.context.clock.setTimer(check, ACKNOWLEDGE_MS, true);
   }
 
   /** A claimed run may still start during shutdown, but no longer waits for its lock. */
@@ -262,6 +286,10 @@ function mapAnswers(
 
 function unansweredWarning(site: string): string {
   return `${site} was skipped, but sends its own response with @Res(), so the client gets none. Send it from an onBusy function, or use onBusy: 'throw'.`;
+}
+
+function unacknowledgedWarning(site: string, place: string): string {
+  return `${site} did not run, and nothing acknowledged its RabbitMQ message. The consumer stops when such messages reach its prefetchCount. Call ack() or nack() in ${place}.`;
 }
 
 function firstKeyOf({ keys }: GuardedCall): string {

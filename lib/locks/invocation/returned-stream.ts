@@ -148,7 +148,7 @@ class StreamWatcher {
   }
 }
 
-function ttlOf(lease: Lease): number {
+export function ttlOf(lease: Lease): number {
   if (!(lease instanceof HeldLease)) return Infinity;
   return Math.max(...[...lease.holdsByKey.values()].map(({ grant }) => grant.claim.ttlMs));
 }

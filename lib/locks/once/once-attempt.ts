@@ -1,11 +1,12 @@
 /** Decides whether one execution of once-per-key work has succeeded. */
 import type { TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
-import type { WorkObserver } from '../../core/lease/work-observer.js';
+import type { WorkObserver, WorkResult } from '../../core/lease/work-observer.js';
+import type { ReplyFailure, ReplyWatcher } from '../../nest/requests/reply-watcher.js';
 import { contextTransactions, watchUsedTransactions, type OpenTransaction } from './caller-transactions.js';
 
 /** `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed. */
-export type AttemptOutcome = 'done' | 'failed' | 'interrupted' | 'unknown';
+export type AttemptOutcome = 'done' | ReplyFailure | 'interrupted' | 'unknown';
 
 export interface AttemptListener {
   /** The work has returned, or one more of its transactions has committed, and others are still open. */
@@ -23,6 +24,7 @@ export class OnceAttempt implements WorkObserver {
   readonly uncommitted = new Set<OpenTransaction>();
   /** Whether the work has returned, and only commits are outstanding. */
   awaitsCommit = false;
+  result: WorkResult | undefined;
   /** Keeps the lock after the work's own lease has ended. */
   private readonly share: HeldLease;
   private usedTransactions: () => OpenTransaction[];
@@ -56,6 +58,10 @@ export class OnceAttempt implements WorkObserver {
     this.failure ??= 'failed';
   }
 
+  onResult(result: WorkResult): void {
+    this.result = result;
+  }
+
   onDeclined(site: string): void {
     if (this.method.sites.includes(site)) this.onIncomplete();
   }
@@ -73,12 +79,22 @@ export class OnceAttempt implements WorkObserver {
     );
   }
 
-  /** Call once, when the work has settled. Resolves when the key is marked or free, or at once if a commit is due. */
-  async finish(hasReturned: boolean): Promise<void> {
+  /**
+   * Call once, when the work has settled. Resolves when the key is marked or free, or at once if a commit or a reply is
+   * due, because the caller may be the one to give it.
+   */
+  async finish(hasReturned: boolean, reply?: ReplyWatcher): Promise<void> {
     const { lease } = this;
     if (!hasReturned || lease.leftWorkOut || this.handler?.hasSucceeded === false) this.onIncomplete();
     if (lease.mayHaveStoppedWork) this.failure ??= 'interrupted';
     this.join(this.usedTransactions());
+    const failure = this.hasFailed ? undefined : reply?.failure(this.result?.value);
+    if (failure instanceof Promise) void failure.then((late) => this.onWorkEnd(late));
+    else await this.onWorkEnd(failure);
+  }
+
+  private async onWorkEnd(failure: ReplyFailure | undefined): Promise<void> {
+    this.failure ??= failure;
     this.awaitsCommit = true;
     await this.endIfDecided();
   }

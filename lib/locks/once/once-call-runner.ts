@@ -8,15 +8,18 @@ import {
   show,
 } from '../../common/errors.js';
 import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
+import { isInScopeOf } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import type { OnceMarkers } from '../../core/server/once-markers.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import { identityOf } from '../../core/lease/owner.js';
 import { detached } from '../../core/context/scope-storage.js';
 import { markDeclined, type JobTracker } from '../../nest/invocation/job-tracker.js';
+import { isErrorResult, watchReply } from '../../nest/requests/handler-failure.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { GuardedCall, OnceTerms } from '../invocation/guarded-call.js';
 import { LockedCallRunner, type LockSteps } from '../invocation/locked-call-runner.js';
+import { EmptyAnswers } from './empty-answers.js';
 import { OnceAttempt, type AttemptOutcome } from './once-attempt.js';
 import { OnceGate } from './once-gate.js';
 
@@ -25,6 +28,7 @@ const MARK_RETRY_MS = 300_000;
 
 const WHY_UNMARKED = {
   interrupted: 'it returned after its signal had aborted',
+  unanswered: 'it returned, but did not finish its response or acknowledge its message within ttl',
   unknown: 'the commit of its transaction was not confirmed',
 } as const;
 
@@ -38,6 +42,7 @@ interface Marker {
 /** Inherits the handling of Observables and outages, and replaces the acquisition and the release. */
 export class OnceCallRunner extends LockedCallRunner {
   private readonly gate: OnceGate;
+  private readonly emptyAnswers = new EmptyAnswers((id, message) => this.warnOnce(id, message));
 
   constructor(context: RuntimeContext, steps: LockSteps, jobs: JobTracker, markers: OnceMarkers) {
     super(context, steps, jobs);
@@ -53,7 +58,8 @@ export class OnceCallRunner extends LockedCallRunner {
     if (entry === 'duplicate') return this.answerDuplicate(call, key, once);
     if (entry instanceof HeldLease)
       return this.attempt(call, once, entry, { key, withinMs: once.withinMs, terms });
-    if (entry.verdict.kind === 'busy') throw unfinishedError(entry, entry.verdict.busy.holder);
+    if (entry.verdict.kind === 'busy')
+      return this.reject(call, unfinishedError(entry, entry.verdict.busy.holder));
     return this.refuse(call, entry);
   }
 
@@ -74,29 +80,44 @@ export class OnceCallRunner extends LockedCallRunner {
       onEnd: async (outcome, held) => gate.onEnd(key, attempt, await this.conclude(outcome, held, marker)),
     });
     gate.onStart(key, attempt);
+    const reply =
+      call.request &&
+      watchReply(call.request, {
+        isInHandler: () => isInScopeOf(lease),
+        startLimit: (onEnd) => this.context.clock.setTimer(onEnd, terms.ttlMs, true),
+      });
     let hasReturned = false;
     try {
       const result = await this.steps.guard(lease, terms, call.body);
       hasReturned = true;
-      if (call.response?.()?.hasFailed) attempt.onIncomplete();
+      this.checkResult(call, attempt);
       return result;
     } finally {
-      await attempt.finish(hasReturned);
+      await attempt.finish(hasReturned, reply);
       // Another once-per-key guard of this method must not record the call either.
       if (hasReturned && attempt.hasFailed) markDeclined(call.site);
     }
   }
 
+  private checkResult({ site, request, response }: GuardedCall, attempt: OnceAttempt): void {
+    const { result } = attempt;
+    // A handler that is called directly, as in a unit test, has only its `@Res()` argument.
+    if (request ? result && isErrorResult(request, result) : response?.()?.hasFailed) attempt.onIncomplete();
+    if (request && result && !attempt.hasFailed) this.emptyAnswers.onResult(site, request, result.value);
+  }
+
   /** Not reported like other skipped calls: the work is done, so a message or job that repeats it has succeeded. */
   private answerDuplicate(
-    { site, response }: GuardedCall,
+    call: GuardedCall,
     key: string,
-    { skips, whenDuplicate }: OnceTerms,
+    { skips, skipsByDefault, whenDuplicate }: OnceTerms,
   ): unknown {
+    const { site, request, response } = call;
     this.context.events.alert({ type: 'skipped', key, site, why: 'it is a duplicate' });
     if (skips) response?.()?.sendEmpty();
+    if (skipsByDefault && request) this.emptyAnswers.onSkip(site, request);
     const message = `The work for ${quote(key)} has already been done, so ${site} did not run.`;
-    return this.watched('onDuplicate', site, whenDuplicate(new LockDuplicateError(message, { key })));
+    return this.answer('onDuplicate', call, () => whenDuplicate(new LockDuplicateError(message, { key })));
   }
 
   /** Marks or frees the key, and resolves with whether the marker is confirmed. Never rejects. */

@@ -27,7 +27,7 @@ export interface OnceOptions {
   readonly within: Duration;
   /**
    * The behaviour of a duplicate. `skip` (default) resolves with undefined. `throw` rejects with `LockDuplicateError`.
-   * A function supplies the result or error.
+   * A function supplies the result or error. The default logs a warning if a handler's client expects a result.
    */
   readonly onDuplicate?: OnDuplicate;
   /**
@@ -70,7 +70,7 @@ export class OncePolicy {
   readonly lock: GuardOptions;
   readonly locks: string | undefined;
   readonly withinMs: number;
-  private readonly onDuplicate: OnDuplicate;
+  private readonly onDuplicate: OnDuplicate | undefined;
   private readonly onUnavailable: OnUnavailable | undefined;
 
   /**
@@ -91,7 +91,7 @@ export class OncePolicy {
       throw new LockConfigurationError(
         `${site} has no option within; say how long a successful call is remembered, as in { within: '3d' }.`,
       );
-    const { within, onDuplicate = 'skip', ...others } = readOptions(`option of ${site}`, options, names);
+    const { within, onDuplicate, ...others } = readOptions(`option of ${site}`, options, names);
     checkFallback(`onDuplicate of ${site}`, onDuplicate);
     const { options: lock, locks, onUnavailable } = splitOptions(site, others, key);
     // No request or transaction retains this lock, and no other call shares it.
@@ -121,7 +121,7 @@ export class OncePolicy {
     sites: readonly string[],
     self?: unknown,
   ): Omit<GuardedCall, 'site' | 'keys' | 'body'> {
-    const { lock, withinMs, onDuplicate, onUnavailable } = this;
+    const { lock, withinMs, onDuplicate = 'skip', onUnavailable } = this;
     return {
       options: lock,
       skips: false,
@@ -131,6 +131,7 @@ export class OncePolicy {
         withinMs,
         sites,
         skips: onDuplicate === 'skip',
+        skipsByDefault: this.onDuplicate === undefined,
         whenDuplicate: (error) => applyFallback(onDuplicate, { error, args }, self),
       },
     };

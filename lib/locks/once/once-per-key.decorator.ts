@@ -8,6 +8,7 @@ import { guardedMethod } from '../../nest/invocation/guarded-method.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import { lateObservable, returnsObservable } from '../../nest/invocation/late-observable.js';
 import { wrapMethod } from '../../nest/invocation/method-wrapper.js';
+import { currentHandlerCall } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { injectLockService } from '../../nest/tokens/service-property.js';
 import { runWithDeferredRelease } from '../invocation/deferred-release.js';
@@ -68,11 +69,14 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
     recordDeclaration(target, { property, options, key, lock });
 
     const wrapper = wrapMethod(method, (self, args) => {
+      const request = currentHandlerCall(site, property);
       const call: GuardedCall = {
         ...policy.describe(args, [site], self),
         site,
         keys: () => keysOf(keyFactory, args, self, site),
-        response: () => HandlerResponse.ofMethod(target, property, args),
+        request,
+        response: () =>
+          request ? HandlerResponse.ofCall(request) : HandlerResponse.ofMethod(target, property, args),
         body: () => invoke(invocation, method, self, args),
       };
       const runtime = (): ReturnType<typeof onceRuntimeOf> =>

@@ -11,6 +11,7 @@ import { methodLabel } from '../../nest/discovery/method-label.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { declaringPrototypes, routeParametersByInterceptor } from './declaring-classes.js';
+import { rivalListenerWarnings } from './rival-listeners.js';
 
 /** Only warns, because an application with such a mistake has always started. */
 export class DeclarationChecks implements OnModuleInit {
@@ -31,6 +32,7 @@ export class DeclarationChecks implements OnModuleInit {
     const found = [...this.declarations()];
     // some limits of a backend are known only once it runs
     if (found.length === 0 || !(await context.server.hasBooted())) return;
+    for (const warning of rivalListenerWarnings(this.providers, this.name)) context.log.warn(warning);
     const input = inputWarningsOf(context);
     const routes = routeParametersByInterceptor(this.providers);
     for (const [declaration, prototype] of found) {

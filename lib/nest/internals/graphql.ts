@@ -28,3 +28,9 @@ export function resolverCallOf(execution: ExecutionContext): Record<'parent' | '
     ? { parent, args: {}, context: second }
     : { parent, args: second, context: third };
 }
+
+/** Whether the schema forbids null for a resolver's field, given the arguments that GraphQL calls it with. */
+export function isNonNullField(args: readonly unknown[]): boolean {
+  const info = args[3] as { readonly returnType?: { toString(): string } } | undefined;
+  return info?.returnType?.toString().endsWith('!') === true;
+}

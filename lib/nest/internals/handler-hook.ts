@@ -3,13 +3,18 @@ import { type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { confine } from '../../core/context/scope-storage.js';
+import { guardsOf } from '../discovery/guard-record.js';
 import { hasLockInterceptors } from '../discovery/interceptor-record.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
+import { reportAbandonment } from '../requests/abandoned-call.js';
 import { prototypesReaching } from '../requests/boundary-demand.js';
 import { adoptCarriedTransactions } from '../requests/carried-transactions.js';
+import { runAsHandler, type HandlerCall } from '../requests/handler-call.js';
+import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
 import { trackHandler } from '../requests/handler-tracking.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
 import { nestLogSink } from '../logging/log-sink.js';
+import { watchRpcServers } from './rpc-servers.js';
 
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');
 const OBSERVED = Symbol.for('nestjs-interlock.observed-context');
@@ -29,7 +34,7 @@ interface Consumer {
     interceptors: readonly NestInterceptor[] | undefined,
     args: unknown[],
     instance: object,
-    method: unknown,
+    method: { readonly name: string },
     next: () => Promise<unknown>,
     ...rest: unknown[]
   ) => Promise<unknown>;
@@ -39,10 +44,14 @@ interface Consumer {
 const selective = new WeakSet<ModulesContainer>();
 /** The prototypes whose requests can reach any lock. They need a scope to find the transactions that helpers begin. */
 const lockUsers = new WeakSet<object>();
+/** The prototypes for which `lockUsers` has been determined. Any other may reach a lock. */
+const analysed = new WeakSet<object>();
+/** By prototype: whether it has a method with `@OncePerKey`. */
+const onceUsers = new WeakMap<object, boolean>();
 
 /**
  * Observes the requests of an application by wrapping Nest's InterceptorsConsumer, once per process, and only if request
- * scopes or a lock interceptor need it.
+ * scopes, a lock interceptor or `@OncePerKey` need it.
  *
  * A global interceptor cannot do this. It misses the microservices of a hybrid application, and it turns every result
  * into a cold Observable: event handlers are no longer awaited, a custom transport that does not subscribe never runs
@@ -57,6 +66,7 @@ export class HandlerHook {
     private readonly scoped: ScopedRequests,
   ) {
     if (scoped === 'reachable') selective.add(providers.modules);
+    watchRpcServers(providers.modules);
     this.install();
     // The microservices of a hybrid application can listen before onModuleInit, and dependencies are not resolved yet.
     this.register(() => selective.has(providers.modules));
@@ -69,7 +79,9 @@ export class HandlerHook {
     const { modules } = this.providers;
     const needing = selective.has(modules) ? prototypesReaching('request-locks', modules) : undefined;
     this.register((prototype) => needing?.has(prototype) === true);
-    if (needing) for (const one of prototypesReaching('any-lock', modules)) if (one) lockUsers.add(one);
+    if (!needing) return;
+    for (const { prototype } of this.providers) if (prototype) analysed.add(prototype);
+    for (const one of prototypesReaching('any-lock', modules)) if (one) lockUsers.add(one);
   }
 
   /** A library with manual transactions may have been found after `onModuleInit`. */
@@ -78,7 +90,8 @@ export class HandlerHook {
   }
 
   private get isNeeded(): boolean {
-    return this.scoped !== 'none' || hasLockInterceptors() || tracksManualTransactions();
+    if (this.scoped !== 'none' || hasLockInterceptors() || tracksManualTransactions()) return true;
+    return [...this.providers].some(({ prototype }) => prototype && usesOncePerKey(prototype));
   }
 
   private install(): void {
@@ -113,22 +126,39 @@ export function isObserved(context: ExecutionContext): boolean {
 const UNSUPPORTED_NEST =
   "Could not observe request handlers on this version of Nest: holdUntil: 'request' needs locks.scope(), and a timeout interceptor must come before LockInterceptor. Upgrade nestjs-interlock.";
 
+function usesOncePerKey(prototype: object): boolean {
+  if (!onceUsers.has(prototype))
+    onceUsers.set(
+      prototype,
+      guardsOf(prototype).some(({ kind }) => kind === 'once-per-key'),
+    );
+  return onceUsers.get(prototype) === true;
+}
+
 function patch(consumer: Consumer): Hosts {
   const { intercept } = consumer;
   const hosts: Hosts = new WeakMap();
   consumer[HOSTS] = hosts;
   consumer.intercept = function (interceptors, args, instance, method, next, ...rest) {
-    const handler = interceptors?.length ? () => trackHandler(method, next) : next;
-    const prototype = Object.getPrototypeOf(instance ?? {}) as object;
-    const isScoped = hosts.get(instance) ?? hosts.get(prototype);
-    if (!isScoped && !(tracksManualTransactions() && lockUsers.has(prototype)))
-      // A transport may start the handlers of several messages from one async context.
-      return confine(() => intercept.call(this, interceptors, args, instance, method, handler, ...rest));
-    return new ScopedRequest(interceptors ?? []).run(handler, (chain, scoped) => {
-      const [type] = rest;
-      if (type === 'http') adoptCarriedTransactions(args);
-      return intercept.call(this, chain, args, instance, method, scoped, ...rest);
-    });
+    const [type] = rest;
+    const prototype = (Object.getPrototypeOf(instance ?? {}) ?? Object.prototype) as object;
+    const call: HandlerCall = { type, args, prototype, method, property: method?.name };
+    // An async context has a cost, so only the decorators that use the call get one.
+    const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || usesOncePerKey(prototype);
+    const run = isCallNeeded ? () => runAsHandler(call, next) : next;
+    const handler = interceptors?.length ? () => trackHandler(method, run) : run;
+    const isScoped =
+      (hosts.get(instance) ?? hosts.get(prototype)) ||
+      (tracksManualTransactions() && lockUsers.has(prototype));
+    const result = isScoped
+      ? new ScopedRequest(interceptors ?? []).run(handler, (chain, scoped) => {
+          if (type === 'http') adoptCarriedTransactions(args);
+          return intercept.call(this, chain, args, instance, method, scoped, ...rest);
+        })
+      : // A transport may start the handlers of several messages from one async context.
+        confine(() => intercept.call(this, interceptors, args, instance, method, handler, ...rest));
+    const isLockFree = !isScoped && analysed.has(prototype) && !lockUsers.has(prototype);
+    return isLockFree ? result : result.then((value) => reportAbandonment(call, value));
   };
   return hosts;
 }

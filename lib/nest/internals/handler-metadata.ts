@@ -1,5 +1,7 @@
 /** Recognizes HTTP, microservice, WebSocket and GraphQL handlers by Nest's private metadata keys. */
 const HANDLER_KEYS: readonly string[] = ['path', 'microservices:pattern', 'message', 'graphql:resolver_type'];
+const RESPONSE_PARAMETER = 1;
+const NEXT_PARAMETER = 2;
 
 export function isHandlerMethod(method: unknown): boolean {
   return typeof method === 'function' && HANDLER_KEYS.some((key) => Reflect.hasMetadata(key, method));
@@ -9,14 +11,30 @@ export function isSseHandler(method: object): boolean {
   return Reflect.getMetadata('__sse__', method) === true;
 }
 
-/** Finds the `@Res()` parameter of a method. Nest keys parameters by `type:index`, and the type of a response is 1. */
-export function responseParameterOf(
-  type: object,
-  property: string | symbol,
-): { readonly index: number; readonly isPassthrough: boolean } | undefined {
+/** Whether the method has `@MessagePattern` or `@GrpcMethod`. */
+export function isMessageHandler(method: object): boolean {
+  return Reflect.getMetadata('microservices:handler_type', method) === 1;
+}
+
+/** Whether the method has `@EventPattern`. */
+export function isEventHandler(method: object): boolean {
+  return Reflect.getMetadata('microservices:handler_type', method) === 2;
+}
+
+/** The position of the `@Res()` parameter of a method. */
+export function responseParameterOf(type: object, property: string | symbol): number | undefined {
+  return parameterOf(RESPONSE_PARAMETER, type, property);
+}
+
+/** Whether Nest leaves the response to an HTTP handler: it takes `@Res()` or `@Next()`, without passthrough. */
+export function sendsOwnResponse(type: object, property: string | symbol): boolean {
+  if (Reflect.getMetadata('__responsePassthrough__', type, property) === true) return false;
+  return (responseParameterOf(type, property) ?? parameterOf(NEXT_PARAMETER, type, property)) !== undefined;
+}
+
+/** Nest keys parameters by `kind:index`. */
+function parameterOf(kind: number, type: object, property: string | symbol): number | undefined {
   const parameters = (Reflect.getMetadata('__routeArguments__', type, property) ?? {}) as object;
-  const key = Object.keys(parameters).find((one) => one.startsWith('1:'));
-  if (key === undefined) return undefined;
-  const isPassthrough = Reflect.getMetadata('__responsePassthrough__', type, property) === true;
-  return { index: Number(key.slice(2)), isPassthrough };
+  const key = Object.keys(parameters).find((one) => one.startsWith(`${kind}:`));
+  return key === undefined ? undefined : Number(key.split(':')[1]);
 }

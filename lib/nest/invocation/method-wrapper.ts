@@ -38,3 +38,23 @@ export function originalOf(method: Method): Method {
   for (let below = originals.get(original); below; below = originals.get(original)) original = below;
   return original;
 }
+
+/** Reports each call of an object's method, before it or once it has returned. Ignores a method that is missing. */
+export function watchCalls(
+  target: object,
+  when: 'before' | 'after',
+  name: string,
+  listener: (...args: unknown[]) => void,
+): void {
+  const method: unknown = Reflect.get(target, name);
+  if (typeof method !== 'function') return;
+  const value = new Proxy(method, {
+    apply: (original, self, args: unknown[]) => {
+      if (when === 'before') listener(...args);
+      const result: unknown = Reflect.apply(original, self, args);
+      if (when === 'after') listener(...args);
+      return result;
+    },
+  });
+  Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
+}

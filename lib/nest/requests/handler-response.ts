@@ -1,8 +1,17 @@
-/** The HTTP response of a handler that takes it with `@Res()`. */
-import type { ExecutionContext } from '@nestjs/common';
-import { responseParameterOf } from '../internals/handler-metadata.js';
+/** The HTTP response of a handler. */
+import type { ServerResponse } from 'node:http';
+import { responseParameterOf, sendsOwnResponse } from '../internals/handler-metadata.js';
+import type { HandlerCall } from './handler-call.js';
 
-const FIRST_ERROR_STATUS = 400;
+export const FIRST_ERROR_STATUS = 400;
+
+/** The response of Node.js, which Fastify wraps; undefined on other transports. */
+export function rawResponseOf({ type, args }: HandlerCall): ServerResponse | undefined {
+  if (type !== 'http') return undefined;
+  const reply = args[1] as (ServerResponse & { raw?: ServerResponse }) | undefined;
+  const response = reply?.raw ?? reply;
+  return typeof response?.once === 'function' ? response : undefined;
+}
 
 /** What a response of Express and a reply of Fastify have in common. */
 interface PlatformResponse {
@@ -12,7 +21,7 @@ interface PlatformResponse {
   send(): unknown;
 }
 
-/** Such a handler may fail without throwing and, unless it passes the response through, Nest never answers for it. */
+/** A handler that takes the response may fail without throwing and, unless it passes the response through, Nest never answers for it. */
 export class HandlerResponse {
   private constructor(
     private readonly response: PlatformResponse,
@@ -25,14 +34,16 @@ export class HandlerResponse {
     property: string | symbol,
     args: readonly unknown[],
   ): HandlerResponse | undefined {
-    const parameter = responseParameterOf(prototype.constructor, property);
-    return parameter && HandlerResponse.of(args[parameter.index], parameter.isPassthrough);
+    const type = prototype.constructor;
+    const index = responseParameterOf(type, property);
+    return index === undefined
+      ? undefined
+      : HandlerResponse.of(args[index], !sendsOwnResponse(type, property));
   }
 
-  static ofRequest(context: ExecutionContext): HandlerResponse | undefined {
-    const parameter = responseParameterOf(context.getClass(), context.getHandler().name);
-    if (!parameter || context.getType() !== 'http') return undefined;
-    return HandlerResponse.of(context.switchToHttp().getResponse(), parameter.isPassthrough);
+  static ofCall({ type, args, prototype, property }: HandlerCall): HandlerResponse | undefined {
+    if (type !== 'http') return undefined;
+    return HandlerResponse.of(args[1], !sendsOwnResponse(prototype.constructor, property));
   }
 
   /** GraphQL's `@Context()` has the same metadata as `@Res()`, and a test may pass a mock. */

@@ -1,3 +1,6 @@
+import { defer, tap } from 'rxjs';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
+import type { WorkObserver } from '../../core/lease/work-observer.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
 
@@ -25,5 +28,18 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
     lease.observer?.onHandler(result);
     result.then(done, done);
   }
-  return result;
+  const observers = scopes.flatMap(({ lease }) => lease.observer ?? []);
+  return observers.length === 0 ? result : result.then((value) => reportFailure(value, observers));
+}
+
+/** An inner interceptor may replace the error of the handler's Observable, or cancel it and answer by itself. */
+function reportFailure(result: unknown, observers: readonly WorkObserver[]): unknown {
+  if (!needsSubscriber(result)) return result;
+  const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
+  return defer(() => {
+    let hasValue = false;
+    return result.pipe(
+      tap({ next: () => (hasValue = true), error: fail, unsubscribe: () => hasValue || fail() }),
+    );
+  });
 }

@@ -1,0 +1,85 @@
+/** Finds listeners of one event that share a once-per-key key, so that only one of them runs. */
+import { MetadataScanner } from '@nestjs/core';
+import { quote } from '../../common/errors.js';
+import { keyOfClass } from '../../locks/method-key.js';
+import { parametersOf } from '../../locks/parameter-names.js';
+import { declarationsOf } from '../../nest/discovery/declared-options.js';
+import { methodLabel } from '../../nest/discovery/method-label.js';
+import { recordsOf } from '../../nest/discovery/method-records.js';
+import type { NestProviders } from '../../nest/discovery/nest-providers.js';
+import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
+import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
+import { originalOf, type Method } from '../../nest/invocation/method-wrapper.js';
+
+/** The metadata key of `@OnSignal`, whose feature the root entry point must not load. */
+const ON_SIGNAL = Symbol.for('nestjs-interlock.on-signal');
+
+interface SignalMark {
+  readonly property: string | symbol;
+  readonly note: { readonly pattern: string; readonly locks: string | undefined };
+}
+
+interface Listener extends ListenedEvent {
+  readonly site: string;
+  readonly template: string;
+  /** The template with positions in place of parameter names. */
+  readonly keyId: string;
+}
+
+/** @param locks the name of the lock service */
+export function* rivalListenerWarnings(
+  providers: NestProviders,
+  locks: string | undefined,
+): Iterable<string> {
+  const prototypes = new Set([...providers].flatMap(({ prototype }) => prototype ?? []));
+  const listeners = [...prototypes].flatMap((prototype) => [...listenersOf(prototype, locks)]);
+  for (const { site, template, keyId, source, event } of listeners) {
+    const first = listeners.find(
+      (one) =>
+        (one.keyId === keyId || one.template === template) && one.source === source && one.event === event,
+    );
+    if (!first || first.site === site) continue;
+    const name = typeof event === 'function' ? event.name : String(event);
+    yield `${first.site} and ${site} both listen to ${quote(name)} with the once-per-key key ${quote(template)}, so one of them is skipped as a duplicate of the other. Start each listener's key differently.`;
+  }
+}
+
+function* listenersOf(prototype: object, locks: string | undefined): Iterable<Listener> {
+  const type: unknown = prototype.constructor;
+  if (typeof type !== 'function') return;
+  const declared = declarationsOf(prototype);
+  // Interceptors apply only to the listeners of a controller.
+  if (declared.length === 0 && !Reflect.hasMetadata('path', type)) return;
+  for (const property of new MetadataScanner().getAllMethodNames(prototype)) {
+    const method = Reflect.get(prototype, property) as Method;
+    const events = [...eventsOf(type, property, method), ...signalsOf(prototype, property)];
+    if (events.length === 0) continue;
+    const ofInterceptors = [type, method]
+      .flatMap(interceptorsOf)
+      .flatMap((one) => declarationsOf(Object(typeof one === 'function' ? one.prototype : one) as object));
+    const own = declared.filter((one) => one.property === property);
+    for (const { key, options, enhancer } of [...own, ...ofInterceptors]) {
+      if (!('within' in options) || options.locks !== locks) continue;
+      // The value of a function, or of a property of the instance, is not known yet.
+      if (typeof key !== 'string' || key.includes('<this.')) continue;
+      const template = keyOfClass(key, prototype, property)?.(prototype) ?? key;
+      const keyId = withPositions(template, enhancer ? ['data'] : parametersOf(originalOf(method))?.names);
+      for (const event of events)
+        if (!enhancer || event.source.startsWith('transport'))
+          yield { ...event, site: methodLabel(prototype, property), template, keyId };
+    }
+  }
+}
+
+function signalsOf(prototype: object, property: string): ListenedEvent[] {
+  return [...recordsOf<SignalMark>(ON_SIGNAL, prototype)]
+    .filter(([mark]) => mark.property === property)
+    .map(([{ note }]) => ({ source: `signals ${note.locks}`, event: note.pattern }));
+}
+
+/** Two listeners may give the same argument different names. */
+function withPositions(template: string, names: readonly (string | undefined)[] = []): string {
+  return template.replace(/(?<=<)[^.>]+/g, (name) =>
+    names.includes(name) ? String(names.indexOf(name)) : name,
+  );
+}

@@ -1,0 +1,48 @@
+/** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { ExecutionContext } from '@nestjs/common';
+import { classOf, hasMethods } from '../../common/reflection.js';
+import { inheritedLabels } from '../discovery/method-label.js';
+import { isSseHandler } from '../internals/handler-metadata.js';
+
+/** A transport's call of a handler. Shared between loaded copies of this package. */
+export interface HandlerCall {
+  /** Nest's context type: `http`, `graphql`, `rpc`, `ws`, or that of another library. */
+  readonly type: unknown;
+  /** The transport's arguments, such as the request and the response, whichever parameters the handler has. */
+  readonly args: readonly unknown[];
+  readonly prototype: object;
+  readonly method: object;
+  readonly property: string;
+}
+
+const SHARED = Symbol.for('nestjs-interlock.handler-call');
+const shared = globalThis as { [SHARED]?: AsyncLocalStorage<HandlerCall> };
+const storage = (shared[SHARED] ??= new AsyncLocalStorage());
+
+export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
+  return storage.run(call, handler);
+}
+
+/** Returns the current call only if the method with this label is its handler, not for a method that the handler calls. */
+export function currentHandlerCall(site: string, property: string | symbol): HandlerCall | undefined {
+  const call = storage.getStore();
+  if (!call || typeof property !== 'string') return undefined;
+  if (!inheritedLabels(call.prototype, property).includes(site)) return undefined;
+  if (call.property === property) return call;
+  // The wrapper of another decorator may have lost the method's name.
+  return Reflect.get(call.prototype, property) === call.method ? { ...call, property } : undefined;
+}
+
+export function handlerCallOf(context: ExecutionContext): HandlerCall {
+  const method = context.getHandler();
+  const prototype = context.getClass().prototype as object;
+  // The context in a user's unit test may be a partial mock.
+  const args = context.getArgs?.() ?? [];
+  return { type: context.getType(), args, prototype, method, property: method.name };
+}
+
+/** Whether the handler serves server-sent events or a gRPC response stream. */
+export function isStreamingCall({ type, method, args }: HandlerCall): boolean {
+  return type === 'rpc' ? hasMethods(classOf(args[2]), 'write') : isSseHandler(method);
+}

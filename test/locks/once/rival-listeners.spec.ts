@@ -1,0 +1,66 @@
+import { expect, test } from '@jest/globals';
+import { applyDecorators, Controller, Post, UseInterceptors } from '@nestjs/common';
+import { OnEvent } from '@nestjs/event-emitter';
+import { EventPattern, Transport } from '@nestjs/microservices';
+import { Locked, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
+import { OnSignal } from 'nestjs-interlock/signals';
+import { HandlerApps } from '../../support/apps/handler-app.js';
+
+const apps = new HandlerApps();
+const once = (key = 'paid:<0.id>') => OncePerKey(key, { within: '1h' });
+const intercepted = UseInterceptors(OncePerKeyInterceptor.on('paid:<data.id>', { within: '1h' }));
+const pattern = (transport?: Transport) => EventPattern({ event: 'paid' }, transport) as MethodDecorator;
+
+interface Pair {
+  readonly name: string;
+  readonly first: MethodDecorator[];
+  readonly second?: MethodDecorator[];
+}
+
+async function warningsOf({ first, second = first }: Pair): Promise<string[]> {
+  @Controller()
+  class Mails {
+    @applyDecorators(...first) async send(_event: unknown): Promise<void> {}
+  }
+  @Controller()
+  class Stock {
+    @applyDecorators(...second) async reserve(_order: unknown): Promise<void> {}
+  }
+  await apps.start([Mails, Stock]);
+  return apps.warnings;
+}
+
+test.each<Pair>([
+  { name: '@OnEvent', first: [once(), OnEvent('paid')], second: [OnEvent('paid'), once()] },
+  { name: '@EventPattern', first: [once(), pattern()] },
+  { name: '@OnSignal', first: [once(), OnSignal('paid')] },
+  { name: 'interceptors', first: [intercepted, pattern()] },
+  {
+    name: 'other parameter names',
+    first: [once('paid:<_event.id>'), OnEvent('paid')],
+    second: [once('paid:<_order.id>'), OnEvent('paid')],
+  },
+])('two listeners of one event with one key are reported at startup: $name', async (pair) => {
+  expect(await warningsOf(pair)).toEqual([
+    expect.stringMatching(/^Mails.send and Stock.reserve both listen to .*paid.*duplicate/),
+  ]);
+});
+
+test.each<Pair>([
+  {
+    name: 'different keys',
+    first: [once('mail:<0.id>'), OnEvent('paid')],
+    second: [once(), OnEvent('paid')],
+  },
+  { name: 'different events', first: [once(), OnEvent('paid')], second: [once(), OnEvent('settled')] },
+  {
+    name: 'different transports',
+    first: [once(), pattern(Transport.TCP)],
+    second: [once(), pattern(Transport.REDIS)],
+  },
+  { name: 'a key per class', first: [once('<class>:<0.id>'), OnEvent('paid')] },
+  { name: 'a route beside a listener', first: [once(), Post()], second: [once(), OnEvent('paid')] },
+  { name: 'locks', first: [Locked('paid:<0.id>'), OnEvent('paid')] },
+])('nothing is reported for $name', async (pair) => {
+  expect(await warningsOf(pair)).toEqual([]);
+});
