@@ -223,8 +223,7 @@ export class Locks {
     const result = rejecting(() => {
       if (typeof body !== 'function')
         throw new LockConfigurationError('using has nothing to run; pass a function as its last argument.');
-      const terms = { ...this.termsOfCall('using() or wrap()', options), call };
-      return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
+      return this.runLocked(keys, options, call, body);
     });
     this.callSites.record(call.source, keys, ENTRY_POINTS.using);
     return result;
@@ -251,11 +250,14 @@ export class Locks {
   ): (...args: A) => Promise<T> {
     if (typeof fn !== 'function') throw new LockConfigurationError('wrap has no function to wrap.');
     this.termsOfCall('using() or wrap()', options);
+    const { source } = this.recordCall(key, ENTRY_POINTS.wrap);
     return (...args) => {
+      const call = new LockCall();
+      call.source.copySiteOf(source);
       const body = (): Promise<T> | T => fn(...args);
       return Promise.resolve()
         .then(() => (typeof key === 'function' ? key(...args) : key))
-        .then((keys) => this.using(keys, options, body));
+        .then((keys) => this.runLocked(keys, options, call, body));
     };
   }
 
@@ -478,6 +480,16 @@ export class Locks {
     return call;
   }
 
+  private runLocked<T>(
+    keys: Keys,
+    options: GuardOptions | undefined,
+    call: LockCall,
+    body: (lease: Lease) => Promise<T> | T,
+  ): Promise<T> {
+    const terms = { ...this.termsOfCall('using() or wrap()', options), call };
+    return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
+  }
+
   /** The terms of a call of the public API. Decorators have their options checked at startup instead. */
   private termsOfCall(method: string, options: GuardOptions | undefined): ResolvedLockOptions {
     const terms = this.terms(options);
@@ -541,7 +553,7 @@ export class Locks {
 }
 
 /** The methods whose callers are recorded as holders. A subclass or a spy may replace those of an instance. */
-const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'adopt', EntryPoint>> =
+const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'wrap' | 'adopt', EntryPoint>> =
   Locks.prototype;
 
 function refusalOf({ key }: Lease): unknown {

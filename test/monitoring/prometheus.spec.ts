@@ -12,6 +12,7 @@ import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import {
   JobHandler,
   JobService,
+  Locked,
   LockModule,
   LockService,
   memory,
@@ -21,7 +22,7 @@ import {
 import { LockTelemetryModule } from 'nestjs-interlock/opentelemetry';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
-import { PrometheusServer } from '../support/servers/prometheus-server.js';
+import { PrometheusServer, withShorterMinutes } from '../support/servers/prometheus-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -29,10 +30,7 @@ const read = (name: string): string =>
   readFileSync(join(import.meta.dirname, '../../monitoring', name), 'utf8');
 const RULES = read('alerts.yml');
 const ALERTS = [...RULES.matchAll(/- alert: (\w+)/g)].map(([, name]) => name!).sort();
-const SHORTENED_RULES = RULES.replace(/(\d+)m\b/g, '$1s').replace(
-  /(?<=_age.*> )\d+/g,
-  (seconds) => `${Number(seconds) / 60}`,
-);
+const SHORTENED_RULES = withShorterMinutes(RULES, 1);
 const DASHBOARD = JSON.parse(read('dashboard.json')) as {
   panels: { title: string; targets?: { expr: string }[] }[];
 };
@@ -48,6 +46,10 @@ class Work {
   async overruns(): Promise<void> {
     await sleep(1_200);
   }
+
+  @JobHandler('refused')
+  @Locked('seat:1', { wait: 0, onBusy: 'skip' })
+  async refused(): Promise<void> {}
 
   @OnElected()
   elected(): void {}
@@ -102,6 +104,7 @@ async function stageLastingTroubles({ locks, queues }: Application): Promise<() 
 async function stageEvents({ locks, jobs }: Application): Promise<void> {
   await jobs.schedule('invoice', { handler: 'fails', at: Date.now() });
   await jobs.schedule('report', { handler: 'overruns', at: Date.now(), atMost: '1s' });
+  await jobs.schedule('seating', { handler: 'refused', at: Date.now() });
   await using _evicted = await locks.acquire('cart:1', { pattern: 'cart:<id>' });
   await locks.forceRelease('cart:1');
   await using _late = await locks.acquire('import', { pattern: 'import', ttl: 600 });
@@ -109,6 +112,13 @@ async function stageEvents({ locks, jobs }: Application): Promise<void> {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 450);
   await sleep(1_500);
 }
+
+it.each(ALERTS)('links %s to its section of the troubleshooting page', (alert) => {
+  const rule = RULES.split('- alert: ').find((text) => text.startsWith(`${alert}\n`));
+  const page = 'docs/operations/troubleshooting.md';
+  expect(rule).toContain(`runbook_url: '${page}#${alert.toLowerCase()}'`);
+  expect(read(`../${page}`)).toContain(`\n### ${alert}\n`);
+});
 
 it('fires and resolves every alert, and has data for every panel', async () => {
   await using server = await RedisServer.start();
@@ -143,6 +153,11 @@ it('fires and resolves every alert, and has data for every panel', async () => {
     await endTroubles();
     expect(fired).toEqual(ALERTS);
   }
+
+  const jobAlerts = await prometheus.query('max_over_time(ALERTS{alertname=~"Job.*"}[1h])');
+  expect(new Set(jobAlerts.map(({ labels }) => `${labels['alertname']} ${labels['interlock_job']}`))).toEqual(
+    new Set(['JobFailed fails', 'JobOverdue overruns', 'JobSkipped refused']),
+  );
 
   for (const { title, targets = [] } of DASHBOARD.panels)
     for (const { expr } of targets) {

@@ -115,13 +115,13 @@ describe('the other gauges', () => {
     const held = await other.acquire('seat:1');
     await clock.advance(5_000);
     expect(await series('contended.hold.age')).toEqual({ '': 0 });
-    const waiting = locks.using('seat:1', { wait: '5m' }, () => undefined);
+    const waiting = locks.using('seat:1', { wait: '5m', pattern: 'seat' }, () => undefined);
     await clock.advance(90_000);
-    expect((await series('contended.hold.age'))['']).toBeGreaterThan(85);
+    expect((await series('contended.hold.age', 'pattern'))['seat']).toBeGreaterThan(85);
     await held.release();
     await waiting;
     await clock.advance(10_000);
-    expect(await series('contended.hold.age')).toEqual({ '': 0 });
+    expect(await series('contended.hold.age', 'pattern')).toEqual({ none: 0, seat: 0 });
   });
 });
 

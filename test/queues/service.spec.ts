@@ -167,6 +167,15 @@ describe('dead letters', () => {
     expect(apps.log).toContain('20 more messages were dead-lettered');
   });
 
+  it('of one queue do not use up the log lines of another', async () => {
+    const { queues } = await apps.start([]);
+    for (const queue of [...range(12).map(() => 'noisy'), 'quiet']) {
+      await queues.push(queue, 1);
+      await (await queues.take(queue))?.reject();
+    }
+    expect(apps.log).toContain('of queue quiet was dead-lettered');
+  });
+
   it('are logged with their cause in plain words', async () => {
     const { queues } = await apps.start([], { queues: { maxDeliveries: 1 } });
     await queues.pushAll('q', [...range(4).map((data) => ({ data })), { data: 4, ttl: 100 }]);

@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import type { JobRules } from '../../jobs/definitions/job-plan.js';
 import { JobState, runId } from '../../jobs/records/state/job-state.js';
 import { missedText, missedTickCount } from '../../jobs/records/state/run-reasons.js';
 import type { StoredShards } from '../../jobs/records/state/job-entry.js';
@@ -13,13 +14,16 @@ const LIVE = { hasInstance: true, isLive: () => true };
 class Job {
   readonly state = new JobState(undefined);
 
-  constructor(pattern = '0 * * * *') {
-    this.state.apply(0, { type: 'plan', plan: { job: 'a', pattern, timeZone: 'UTC' } });
+  constructor(pattern = '0 * * * *', rules?: JobRules) {
+    this.state.apply(0, {
+      type: 'plan',
+      plan: { job: 'a', pattern, timeZone: 'UTC', ...(rules && { rules }) },
+    });
   }
 
   run(
     tickMs: number,
-    outcome?: 'done' | 'failed',
+    outcome?: 'done' | 'failed' | 'skipped',
     { tookMs = 10, part = '', shards = undefined as StoredShards | undefined } = {},
   ): this {
     const order = { id: runId('a', tickMs, 1, part), tickMs, cause: 'cron', attempt: 1 } as const;
@@ -66,6 +70,21 @@ describe('a run in progress', () => {
     job.run(NOON);
     expect(job.conditionsAt(NOON + limitMs)).toEqual(['running']);
     expect(job.conditionsAt(NOON + limitMs + 1)).toEqual(['hung', 'running']);
+  });
+
+  it('of a job with an atMost is hung only once it has outlasted that', () => {
+    const job = new Job('* * * * * *', { overlap: 'skip', misfire: 'skip', atMostMs: HOUR }).run(NOON);
+    expect(job.conditionsAt(NOON + 59 * MINUTE)).toEqual(['running']);
+    job.state.apply(NOON + HOUR, { type: 'overrun', id: runId('a', NOON), replica: 'r' });
+    expect(job.conditionsAt(NOON + HOUR)).toEqual(['hung', 'running']);
+  });
+
+  it('does not leave its job blocked by the ticks that its own lock has refused', () => {
+    const job = new Job('* * * * *').run(NOON, 'done', { tookMs: 3.5 * MINUTE });
+    for (const minute of [1, 2, 3]) job.run(NOON + minute * MINUTE, 'skipped');
+    expect(job.conditionsAt(NOON + 4 * MINUTE)).toEqual([]);
+    for (const minute of [4, 5, 6]) job.run(NOON + minute * MINUTE, 'skipped');
+    expect(job.conditionsAt(NOON + 7 * MINUTE)).toEqual(['blocked']);
   });
 
   it('has failed once its instance is dead', () => {

@@ -49,6 +49,12 @@ export class LockSource {
     Reflect.set(Error, 'stackTraceLimit', limit);
   }
 
+  /** Takes the site of the `wrap` call that this one comes from. */
+  copySiteOf({ trace, sample }: LockSource): void {
+    this.trace = trace;
+    this.sample = sample;
+  }
+
   /** Takes the site of a similar call, for one whose own is not recorded. */
   guessFrom(sample: LockSource | undefined): void {
     this.sample = sample;

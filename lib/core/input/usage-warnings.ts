@@ -29,8 +29,11 @@ export function withCallSite(options: ResolvedLockOptions, service: object): Res
 }
 
 /** The decorated method, or the stack frame that `withCallSite` recorded. Slow: call it only to report a problem. */
-export function siteOf({ site, traces = [] }: ResolvedLockOptions): string {
+export function siteOf({ site, call, traces = [] }: ResolvedLockOptions): string {
   return (
-    site ?? traces.map(({ stack }) => stack?.split('\n')[1]?.trim()).find(Boolean) ?? 'unknown call site'
+    site ??
+    traces.map(({ stack }) => stack?.split('\n')[1]?.trim()).find(Boolean) ??
+    call?.source.site ??
+    'unknown call site'
   );
 }

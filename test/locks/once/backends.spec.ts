@@ -1,4 +1,5 @@
 /** Once per key, single flight and `onUnavailable` on the server of each backend. */
+import { once } from 'node:events';
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { LockConfigurationError, LockService, LockTimeoutError } from 'nestjs-interlock';
@@ -63,6 +64,17 @@ describe.each(NAMES)('on %s', (name) => {
     expect([listed, await locks.inspect('long')]).toEqual([[], null]);
     expect(await locks.clearOnce('long')).toBe(true);
     expect(await locks.once('long', week, ran)).toBe('ran');
+  });
+
+  test('a call that hangs is listed on another instance, which releases it by that name', async () => {
+    const [web, operator] = [await start(), await start()];
+    const evicted = web.once('hung:é', week, ({ signal }) => once(signal, 'abort'));
+    const isListed = async (): Promise<boolean> =>
+      (await operator.list('~once:').next()).value?.name === '~once:hung:é';
+    await until(isListed, 'the call is listed', undefined, 200);
+    expect(await operator.forceRelease('~once:hung:é')).toBe(true);
+    await evicted;
+    expect(await operator.once('hung:é', week, ran)).toBe('ran');
   });
 
   test('a marker expires without its instance', async () => {

@@ -17,6 +17,13 @@ interface QueryResponse {
   readonly data: { readonly result: readonly { metric: Record<string, string>; value: [number, string] }[] };
 }
 
+/** Scales the durations and age thresholds of alert rules, so that a minute takes that many seconds. */
+export function withShorterMinutes(rules: string, seconds: number): string {
+  return rules
+    .replace(/(\d+)m\b/g, (_, minutes: string) => `${Number(minutes) * seconds}s`)
+    .replace(/(?<=_age.*> )\d+/g, (age) => `${(Number(age) / 60) * seconds}`);
+}
+
 /** Prometheus, scraping and evaluating rules twice a second. */
 export class PrometheusServer implements AsyncDisposable {
   private constructor(
