@@ -182,6 +182,7 @@ export class Message<T = unknown> implements AsyncDisposable {
   ): Promise<boolean> {
     const { origin, hold, id, fence, end } = this;
     if (end) return end.action === action ? end.done : end.done.then(() => false);
+    origin.renewer.checkExpiry(hold);
     origin.renewer.release(hold);
     const settlement = { action, id, fence: String(fence), delayMs, reason };
     const done = origin.receiver.settle(

@@ -669,6 +669,8 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     '[29] a stale owner can neither release nor extend after a take-over; the new one can',
     async (fixture) => {
       const [one, two] = await pair(fixture);
+      const lost: string[] = [];
+      one.events$.subscribe((event) => void (event.type === 'lost' && lost.push(event.key)));
       const stale = await one.acquire('k');
       await two.forceRelease('k');
       const owner = await two.acquire('k');
@@ -677,6 +679,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
       await two.forceRelease('j');
       const next = await two.acquire('j');
       await expect(late.extend('10s')).rejects.toBeInstanceOf(LockLostError);
+      expect(lost).toEqual(['k', 'j']);
       await owner.extend('10s');
       owner.assertHeld();
       next.assertHeld();

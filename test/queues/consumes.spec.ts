@@ -102,6 +102,21 @@ describe('@Consumes', () => {
     return { ...started, gate, message: late[0]!, mails: started.app.get(Mails) };
   }
 
+  it.each([
+    [60_000, 1],
+    [1_000, 0],
+  ])('a handler that blocks the event loop for %i ms causes %i loss reports', async (ms, losses) => {
+    const { app, clock, locks } = await guardedApp({ imports });
+    const types: string[] = [];
+    locks.events$.subscribe(({ type }) => types.push(type));
+    await app.get(QueueService).push('mail', '1');
+    const message = await app.get(QueueService).take('mail');
+    clock.skip(ms);
+    await message?.ack();
+    expect(types.filter((type) => type === 'message-lost')).toHaveLength(losses);
+    await app.close();
+  });
+
   it('does not handle a message that was lost in transit [8]', async () => {
     const { app, clock, gate, message, mails } = await withLateMessage();
     clock.skip(60_000);

@@ -44,17 +44,23 @@ export class EvictionNotices {
     await (this.writing ??= this.write().finally(() => (this.writing = undefined)));
   }
 
-  /** Logs the operator that evicted the holder of a lock that is gone, or else calls `otherwise`. */
-  explain(hold: HeldLock, otherwise?: () => void): void {
+  /**
+   * Logs the operator that evicted the holder of a lock that is gone, or else calls `otherwise`.
+   *
+   * @returns a Promise if it must read the notices first
+   */
+  explain(hold: HeldLock, otherwise: () => void): Promise<void> | undefined {
     const log = (): void => {
       const by = this.operatorOf(hold);
-      if (by === undefined) return otherwise?.();
+      if (by === undefined) return otherwise();
       this.warn(
         `The lock ${quote(hold.name)} (fence ${hold.grant.fence}) was lost: an operator (${printable(by)}) released it. Its work may overlap with that of the next holder.`,
       );
     };
-    if (!this.exchange.isAvailable || this.operatorOf(hold) !== undefined) log();
-    else void this.received.refresh(0).then(log);
+    if (this.exchange.isAvailable && this.operatorOf(hold) === undefined)
+      return this.received.refresh(0).then(log);
+    log();
+    return undefined;
   }
 
   private operatorOf({ grant: { claim }, sinceMs }: HeldLock): string | undefined {

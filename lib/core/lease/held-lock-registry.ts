@@ -1,6 +1,6 @@
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import type { Duration } from '../../common/duration.js';
-import { asError, LockError, LockUnavailableError, quote } from '../../common/errors.js';
+import { asError, LockError, LockUnavailableError, quote, type LossReason } from '../../common/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { EvictionNotices } from '../holders/eviction-notices.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
@@ -29,6 +29,8 @@ export class HeldLockRegistry implements LeaseHost {
   private readonly handoff: LocalHandoff;
   /** A holder whose lease expired locally may still be running, so a cleanup must not cut `lockDelay` short. */
   private readonly hasLockDelay: boolean;
+  /** The latest log line that had to wait for the eviction notices. A shutdown awaits it. */
+  private lossLogged: Promise<void> | undefined;
 
   constructor(
     backend: LockBackend,
@@ -48,7 +50,7 @@ export class HeldLockRegistry implements LeaseHost {
       backend,
       calls,
       callTimeoutMs,
-      (hold) => this.onLost(hold),
+      (hold, reason) => this.onLost(hold, reason),
       (event) => events.alert(event),
       requests,
     );
@@ -63,7 +65,7 @@ export class HeldLockRegistry implements LeaseHost {
       cleanups,
       events,
       handoff,
-      (hold) => evictions.explain(hold),
+      (hold, reason) => this.reportLoss(hold, reason),
     );
   }
 
@@ -179,7 +181,9 @@ export class HeldLockRegistry implements LeaseHost {
     const { clock } = this.settings;
     await Promise.all(this.renewer.all.map((hold) => this.releaser.revoke(hold)));
     this.renewer.stop();
-    await outcomeOf(clock, Math.max(0, endMs - clock.now()), () => this.releaser.settled());
+    await outcomeOf(clock, Math.max(0, endMs - clock.now()), () =>
+      this.releaser.settled().then(() => this.lossLogged),
+    );
     await this.cleanups.drain(Math.max(0, endMs - clock.now()));
   }
 
@@ -198,22 +202,24 @@ export class HeldLockRegistry implements LeaseHost {
     );
   }
 
-  private onLost(hold: HeldLock): void {
+  private onLost(hold: HeldLock, reason: LossReason): void {
     hold.end();
-    const { loss } = hold;
-    if (loss) {
-      const heldMs = this.settings.clock.now() - hold.sinceMs;
-      const blocked = hold.blockedMs === undefined ? {} : { blockedMs: hold.blockedMs };
-      const event = { type: 'lost', ...subjectOf(hold), reason: loss.reason, heldMs, ...blocked } as const;
-      if (loss.reason !== 'gone') this.events.alert(event);
-      else {
-        // Only the log line waits for the name of an operator.
-        this.evictions.explain(hold, () => this.events.log?.write(event));
-        this.events.emit(event);
-      }
-    }
-    // After a local expiry the server may still hold the lock. Clean it up, unless an adopter needs it.
-    const mayStillBeHeld = loss?.reason === 'silent' || (loss?.reason === 'gone' && hold.uncertain);
-    if (mayStillBeHeld && !hold.handedOver && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
+    // A lock that was transferred with its handle is meant to end here. Its adopter reports any loss.
+    if (hold.handedOver) return this.releaser.emitReleased(hold, undefined);
+    this.reportLoss(hold, reason);
+    // After a local expiry the server may still hold the lock.
+    const mayStillBeHeld = reason === 'silent' || (reason === 'gone' && hold.uncertain);
+    if (mayStillBeHeld && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
+  }
+
+  /** Emits and logs a loss. Called once per lost lock, whether a renewal, the deadline or the release revealed it. */
+  private reportLoss(hold: HeldLock, reason: LossReason): void {
+    const heldMs = this.settings.clock.now() - hold.sinceMs;
+    const blocked = hold.blockedMs === undefined ? {} : { blockedMs: hold.blockedMs };
+    const event = { type: 'lost', ...subjectOf(hold), reason, heldMs, ...blocked } as const;
+    if (reason !== 'gone') return this.events.alert(event);
+    // Only the log line waits for the name of an operator.
+    this.lossLogged = this.evictions.explain(hold, () => this.events.log?.write(event)) ?? this.lossLogged;
+    this.events.emit(event);
   }
 }

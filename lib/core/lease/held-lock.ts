@@ -214,16 +214,26 @@ export class HeldLock implements Link<HeldLock> {
   lose(reason: LossReason, lagMs = 0): boolean {
     if (this.state !== 'held') return false;
     this.state = 'lost';
-    // A renewal is due with two thirds of the TTL left, so a shorter lag leaves time for retries.
-    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
-    this.loss = this.lossBy(reason);
+    this.loss = this.diagnose(reason, lagMs);
     detached(() => this.notifyLoss());
     return true;
   }
 
-  /** Records a loss discovered on release. The signal does not abort, because the work has finished. */
-  noteGone(): void {
-    if (!this.handedOver) this.lateLoss = this.lossBy('gone');
+  /**
+   * Records a loss that the release has revealed. The signal does not abort, because the work has finished.
+   *
+   * @returns false if a loss is already known, or if the lock belongs to an adopter, which may have released it
+   */
+  loseAtRelease(reason: LossReason, lagMs = 0): boolean {
+    if (this.loss || this.lateLoss || this.handedOver) return false;
+    this.lateLoss = this.diagnose(reason, lagMs);
+    return true;
+  }
+
+  private diagnose(reason: LossReason, lagMs: number): LockLostError {
+    // A renewal is due with two thirds of the TTL left, so a shorter lag leaves time for retries.
+    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
+    return this.lossBy(reason);
   }
 
   /** Creates the error for a loss. */

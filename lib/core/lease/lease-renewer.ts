@@ -74,9 +74,12 @@ export class LeaseRenewer {
   /** Marks a hold as lost, once. */
   lose(hold: HeldLock, reason: LossReason): void {
     this.remove(hold);
-    // A caller may detect the expiry before the timer fires.
-    const lagMs = Math.max(this.lagMs, this.clock.now() - this.timerAtMs);
-    if (hold.lose(reason, lagMs)) this.onLost(hold, reason);
+    if (hold.lose(reason, this.eventLoopLagMs)) this.onLost(hold, reason);
+  }
+
+  /** How late the renewal timer is. A caller may detect an expiry before the timer fires. */
+  get eventLoopLagMs(): number {
+    return Math.max(this.lagMs, this.clock.now() - this.timerAtMs);
   }
 
   /** Checks immediately whether the matching locks are still held. */

@@ -299,6 +299,7 @@ export class HeldLease implements Lease {
 
   /** @internal Makes disposal send nothing, so that the keys stay busy until the TTL expires. */
   leaveBehind(): void {
+    this.checkExpiry();
     for (const hold of this.holds) hold.handedOver = true;
   }
 

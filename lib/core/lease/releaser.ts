@@ -6,7 +6,7 @@ import type { ContendedResult } from '../../spi/contended-batch.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
-import { LockUnavailableError, quote } from '../../common/errors.js';
+import { LockUnavailableError, quote, type LossReason } from '../../common/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { QueuedRequest, RequestLimiter } from '../requests/request-limiter.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
@@ -109,7 +109,7 @@ export class Releaser implements ReleaseHost {
     private readonly cleanups: CleanupQueue,
     private readonly events: LockEvents,
     private readonly handoff: LocalHandoff,
-    private readonly onLateLoss: (hold: HeldLock) => void,
+    private readonly onLateLoss: (hold: HeldLock, reason: LossReason) => void,
   ) {}
 
   /**
@@ -201,7 +201,9 @@ export class Releaser implements ReleaseHost {
     if (hold.state !== 'held') return done(false);
     hold.state = 'released';
     this.pending++;
-    if (hold.handoffWindow) return this.handOff(hold, done);
+    // After a blocked event loop, the work can end before the renewal timer has noticed the expiry.
+    if (hold.expired) this.reportLoss(hold, 'silent');
+    else if (hold.handoffWindow) return this.handOff(hold, done);
     this.sendAfterRenewal(hold, done);
     this.renewer.remove(hold);
   }
@@ -237,16 +239,22 @@ export class Releaser implements ReleaseHost {
     else void this.retryAndSettle(request, outcome);
   }
 
-  private settle({ hold, done }: ReleaseRequest, release: ReleaseResult): void {
+  private settle({ hold, done }: ReleaseRequest, response: ReleaseResult): void {
     if (hold.uncertain) this.scheduleAbandon(hold);
-    if (release === false && hold.state === 'released') hold.noteGone();
-    if (hold.lateLoss) this.onLateLoss(hold);
-    if (hold.state === 'released') this.emitReleased(hold, release instanceof Error ? undefined : release);
+    if (response === false) this.reportLoss(hold, 'gone');
+    const release = hold.lateLoss ? false : response;
+    // Each hold ends with one event: `lost` or `released`.
+    if (!hold.loss && !hold.lateLoss) this.emitReleased(hold, release instanceof Error ? undefined : release);
     this.noteSettled();
     done(release);
   }
 
-  private emitReleased(hold: HeldLock, wasHeld: boolean | undefined): void {
+  private reportLoss(hold: HeldLock, reason: LossReason): void {
+    if (hold.loseAtRelease(reason, this.renewer.eventLoopLagMs)) this.onLateLoss(hold, reason);
+  }
+
+  /** @param wasHeld undefined if the server has not confirmed a release */
+  emitReleased(hold: HeldLock, wasHeld: boolean | undefined): void {
     if (!this.events.observed) return;
     const heldMs = this.clock.now() - hold.sinceMs;
     this.events.emit({ type: 'released', ...subjectOf(hold), heldMs, wasHeld });

@@ -70,7 +70,7 @@ export type LockEvent =
   | ({
       readonly type: 'released';
       readonly heldMs: number;
-      /** False if the server no longer had this owner as a holder; undefined if it did not confirm. */
+      /** Undefined if the server did not confirm. False if the lock had been transferred with its handle and was gone. */
       readonly wasHeld: boolean | undefined;
     } & Granted)
   | { readonly type: 'release-failed'; readonly key: string; readonly error: Error }

@@ -35,8 +35,8 @@ export type Command =
       readonly turnsMs?: number;
     }
   | { readonly do: 'abort' | 'check' | 'read' | 'commit' | 'write' | 'release'; readonly id: string }
-  /** Blocks the event loop, then checks the lock before anything else can run. */
-  | { readonly do: 'block'; readonly id: string; readonly ms: number }
+  /** Blocks the event loop, then checks one lock and releases another before anything else can run. */
+  | { readonly do: 'block'; readonly id: string; readonly releasedId: string; readonly ms: number }
   /** Works under a lock for `ms`, and responds with the result. */
   | { readonly do: 'guard'; readonly key: string; readonly ttlMs: number; readonly ms: number }
   /** Makes concurrent calls on distinct keys, and responds with a `Burst`. */
@@ -90,6 +90,7 @@ export type ActorEvent =
       readonly ttlMs: number;
     }
   | { readonly log: 'lost'; readonly id: string; readonly atMs: number; readonly reason: string }
+  | { readonly log: 'loss-event'; readonly key: string; readonly fence: string }
   | { readonly log: 'checked'; readonly id: string; readonly atMs: number; readonly held: boolean }
   | {
       readonly log: 'wrote';
@@ -151,7 +152,7 @@ async function open(): Promise<LibraryAdapter> {
     return openPeer(plan);
   }
   const { Interlock } = await import('./interlock.js');
-  return Interlock.start(
+  const interlock = await Interlock.start(
     plan,
     (text) => emit({ log: 'warning', text: String(text) }),
     ({ key, fence, sentAtMs, heardAtMs, ttlMs }) => {
@@ -167,6 +168,10 @@ async function open(): Promise<LibraryAdapter> {
       });
     },
   );
+  interlock.onLossEvent((key, fence) =>
+    emit({ log: 'loss-event', key: key.replace(leaderKeyOf(''), ''), fence: String(fence) }),
+  );
+  return interlock;
 }
 
 async function acquire(command: Extract<Command, { do: 'acquire' }>): Promise<boolean> {
@@ -272,10 +277,12 @@ async function burst({ key, calls, waitMs }: Extract<Command, { do: 'burst' }>):
   return { outcomes, renewals: before.length, mostBefore: Math.max(0, ...before) };
 }
 
-function block(id: string, ms: number): boolean {
+async function block(id: string, releasedId: string, ms: number): Promise<boolean> {
   const endMs = nowMs() + ms;
   while (nowMs() < endMs);
-  return check(id);
+  const isHeld = check(id);
+  await release(releasedId);
+  return isHeld;
 }
 
 function count(): Readonly<Record<string, number>> {
@@ -301,7 +308,7 @@ async function execute(command: Command): Promise<unknown> {
     case 'release':
       return release(command.id);
     case 'block':
-      return block(command.id, command.ms);
+      return block(command.id, command.releasedId, command.ms);
     case 'guard':
       return guard(command);
     case 'burst':

@@ -119,11 +119,11 @@ export class Actor {
     await this.send({ do: 'abort', id });
   }
 
-  /** Whether the lock was held right after. */
-  async block({ id }: Attempt, ms: number): Promise<boolean> {
+  /** Returns whether the first lock was held right after. The second one is released then, without a check. */
+  async block({ id }: Attempt, released: Attempt, ms: number): Promise<boolean> {
     const pause = { actor: this.name, fromMs: nowMs(), toMs: Infinity };
     this.history?.pauses.push(pause);
-    const held = await this.send({ do: 'block', id, ms });
+    const held = await this.send({ do: 'block', id, releasedId: released.id, ms });
     pause.toMs = nowMs();
     return held === true;
   }

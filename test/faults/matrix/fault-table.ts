@@ -9,6 +9,7 @@ export const INVARIANTS = {
   I7: 'no unhandled rejection',
   I8: 'every call settles by its deadline + 250 ms, tells the truth, masks nothing',
   I9: 'health is not up while acquisitions keep failing, and returns to up afterwards',
+  I10: 'when two holders overlapped, the earlier one reported a loss, once',
 } as const;
 
 export type Invariant = keyof typeof INVARIANTS;

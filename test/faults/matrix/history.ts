@@ -13,6 +13,8 @@ export interface Holding {
   readonly proofs: Proof[];
   readonly checks: { readonly atMs: number; readonly held: boolean }[];
   lost?: { readonly atMs: number; readonly reason: string };
+  /** The number of `lost` events for it. */
+  lossReports: number;
   releasingMs?: number;
   released?: { readonly retMs: number; readonly answer: boolean | string };
   /** When the actor was killed. */
@@ -72,6 +74,7 @@ export class History {
     if ('key' in line && !line.key.replace(`${this.prefix}:`, '').startsWith(this.stem)) return;
     if (line.log === 'granted') return this.grant(actor, line);
     if (line.log === 'proof') return this.prove(line);
+    if (line.log === 'loss-event') return this.countLoss(actor, line.key, BigInt(line.fence));
     // An event may arrive after its actor was killed.
     if (line.log === 'calling') return void (this.dead.has(actor) || this.calling.set(line.id, actor));
     if (line.log === 'refused') {
@@ -104,12 +107,26 @@ export class History {
     this.calling.delete(line.id);
     const fence = line.fence === undefined ? undefined : BigInt(line.fence);
     const name = `${line.key}#${fence}`;
-    const holding: Holding = { ...line, actor, fence, proofs: this.early.get(name) ?? [], checks: [] };
+    const holding: Holding = {
+      ...line,
+      actor,
+      fence,
+      proofs: this.early.get(name) ?? [],
+      checks: [],
+      lossReports: 0,
+    };
     const diedMs = this.dead.get(actor);
     if (diedMs !== undefined) holding.diedMs = diedMs;
     this.early.delete(name);
     this.holdings.set(line.id, holding);
     this.byFence.set(name, holding);
+  }
+
+  private countLoss(actor: string, key: string, fence: bigint): void {
+    // A server that was wiped may issue a fencing token again.
+    const matches = this.all.filter((one) => one.actor === actor && one.key === key && one.fence === fence);
+    const holding = matches.find(({ lossReports }) => lossReports === 0) ?? matches[0];
+    if (holding) holding.lossReports++;
   }
 
   private prove({ key, fence, sentMs, heardMs, ttlMs }: Extract<ActorEvent, { log: 'proof' }>): void {

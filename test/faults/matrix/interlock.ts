@@ -115,6 +115,13 @@ export class Interlock implements LibraryAdapter {
     return locks.health({ maxAge: 0 });
   }
 
+  onLossEvent(listener: (key: string, fence: bigint) => void): void {
+    for (const { events$ } of this.services)
+      events$.subscribe((event) => {
+        if (event.type === 'lost') listener(event.key, event.fence);
+      });
+  }
+
   gauges(): Readonly<Record<string, number>> {
     const sum = { held: 0, waiting: 0, owed: 0 };
     for (const { gauges } of this.services) {

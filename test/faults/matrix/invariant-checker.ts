@@ -1,3 +1,4 @@
+import { misreportedLosses } from '../checkers/loss-reports.js';
 import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
 import { EXCLUSIVE } from '../checkers/share.js';
 import { CALL_TIMEOUT_MS } from './library-adapter.js';
@@ -18,6 +19,7 @@ export async function checkInvariants(ctx: RunContext, resource: Resource): Prom
   }
   checkSafety(ctx);
   for (const holding of history.all) checkLoss(ctx, holding);
+  if (ctx.isOurs) checkLossReports(ctx);
   checkCalls(ctx);
 }
 
@@ -103,6 +105,28 @@ function checkLoss(ctx: RunContext, holding: Holding): void {
       'I3',
       `${holding.key}: ${actor} was told ${ms(lateMs)} too late (starved for ${ms(stolenMs)})`,
     );
+}
+
+/** I10: the work of a holder lasts until it releases, or else until its signal aborts. */
+function checkLossReports(ctx: RunContext): void {
+  const holds = ctx.history.all.map(
+    ({ key, actor, fence = 0n, retMs, releasingMs, lost, released, diedMs, lossReports }) => {
+      // After a data loss, the holder learns of it only from a response of the server that has lost the lock.
+      const wasNeverTold = ctx.mayOverlap && !lost && released?.answer !== false;
+      const untilMs = releasingMs ?? lost?.atMs ?? retMs;
+      return {
+        key,
+        who: actor,
+        fence,
+        share: EXCLUSIVE,
+        fromMs: retMs,
+        untilMs,
+        lossReports,
+        isExcused: diedMs !== undefined || wasNeverTold,
+      };
+    },
+  );
+  for (const problem of misreportedLosses(holds)) ctx.fail('I10', problem);
 }
 
 function runsAgainMs({ pauses }: History, actor: string, atMs: number): number {

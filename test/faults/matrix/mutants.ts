@@ -24,6 +24,13 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'no loss report at release',
+    cells: ['3R'],
+    patches: [
+      { file: 'core/lease/releaser.ts', find: 'this.onLateLoss(hold, reason);', replace: 'void reason;' },
+    ],
+  },
+  {
     name: 'no validity check',
     cells: ['3R', '2R', '3M'],
     patches: [

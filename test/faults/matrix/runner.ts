@@ -23,7 +23,7 @@ const START_TRIES = 3;
 /** A longer run is considered hung. */
 const RUN_LIMIT_MS = 120_000;
 /** Checked for every fault. */
-const ALWAYS: readonly Invariant[] = ['I7', 'I9'];
+const ALWAYS: readonly Invariant[] = ['I7', 'I9', 'I10'];
 
 const ACTOR = 'test/faults/matrix/actor-app';
 

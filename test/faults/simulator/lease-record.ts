@@ -13,6 +13,8 @@ export class LeaseRecord {
   /** When the release was called. */
   endedAtMs: number | undefined;
   lostAtMs: number | undefined;
+  /** When the work ended, which may be long after a loss. */
+  workEndedAtMs = Infinity;
   /** Set if the loss was reported too late. */
   violation: string | undefined;
   /** Overlap after an eviction is not a violation. */
@@ -56,6 +58,7 @@ export class LeaseRecord {
 
   /** To be called right before the release. */
   end(): void {
+    this.workEndedAtMs = this.host.time.nowMs;
     if (this.isOver) return;
     this.sample();
     this.endedAtMs = this.host.time.nowMs;

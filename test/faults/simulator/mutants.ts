@@ -27,6 +27,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'no loss report at release',
+    patches: [
+      { file: 'core/lease/releaser.ts', find: 'this.onLateLoss(hold, reason);', replace: 'void reason;' },
+    ],
+  },
+  {
     name: 'no validity check',
     patches: [
       {

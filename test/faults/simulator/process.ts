@@ -14,6 +14,8 @@ export class Process {
   readonly locks: Locks;
   /** Every lease that its callers have held. */
   readonly records: LeaseRecord[] = [];
+  /** The key and fencing token of each `lost` event. Empty if the plan observes no events. */
+  readonly losses: string[] = [];
   /** A cleanup was dropped and its entry left to expire. */
   gaveUp = false;
   /** Calls of the library that have not returned. */
@@ -45,6 +47,7 @@ export class Process {
     if (plan.observed) {
       this.locks.events$.subscribe((event) => {
         if (event.type === 'cleanup-expired' || event.type === 'cleanups-left') this.gaveUp = true;
+        if (event.type === 'lost') this.losses.push(`${event.key} ${event.fence}`);
       });
     }
     host.afterEvent = () => this.sample();

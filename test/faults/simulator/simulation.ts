@@ -2,6 +2,7 @@ import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
 import { fencedViolation, type FencedHold } from '../checkers/fenced-holds.js';
+import { misreportedLosses } from '../checkers/loss-reports.js';
 import { applyEntry, sumBatchCounts, type BatchCounts } from './batches.js';
 import { Caller, type CallerObserver } from './caller.js';
 import type { LeaseRecord } from './lease-record.js';
@@ -170,6 +171,7 @@ export class Simulation implements CallerObserver {
     await this.until('all callers have finished', () => this.callersAreDone);
     await this.shutDown();
     this.checkInvariants();
+    if (this.plan.observed) this.checkLossReports();
   }
 
   /** Reviving renewals are tolerated only without faults, when none can be in flight during a release. */
@@ -303,6 +305,26 @@ export class Simulation implements CallerObserver {
         `I1: ${key}: fence ${after.fence} of ${after.owner} cannot come after fence ${before.fence} of ${before.owner}`,
       );
     }
+  }
+
+  private checkLossReports(): void {
+    const evictedOwners = new Set(
+      [...this.evictedAtMs.keys()].map((id) => this.confirmations.get(id)?.owner),
+    );
+    const holds = this.processes.flatMap(({ host, records, losses }) =>
+      records.flatMap(({ lease, share, fromMs, workEndedAtMs: untilMs }) =>
+        [...lease.fences].map(([key, fence]) => {
+          const id = `${key} ${fence}`;
+          // Only the response to a release reveals a recent eviction. A fault can lose it, and a handoff sends no release.
+          const mayLackResponse =
+            untilMs < this.recoveredAtMs || this.plan.turnsMs > 0 || this.handedOver.has(id);
+          const isExcused = host.isDead || (mayLackResponse && evictedOwners.has(this.ownerOf(key, fence)));
+          const lossReports = losses.filter((loss) => loss === id).length;
+          return { key, who: host.name, fence, share, fromMs, untilMs, lossReports, isExcused };
+        }),
+      ),
+    );
+    for (const problem of misreportedLosses(holds)) this.reportViolation(`I10: ${problem}`);
   }
 
   private noteHold(

@@ -66,14 +66,18 @@ export const loopBlocked: FaultScenario = {
   async run(ctx) {
     const [holder, waiter] = ctx.actors as [Actor, Actor];
     const { lock, waiting } = await ctx.contend(holder, waiter);
+    const unchecked = await ctx.contend(holder, waiter, ctx.key('unchecked'));
     await holder.with('read', lock);
     await sleep(ctx.roll() * ctx.ttlMs);
     if (!ctx.topology.isOneProcess) ctx.healed();
-    const held = await holder.block(lock, ctx.ttlMs * (1.1 + ctx.roll() / 2));
+    const held = await holder.block(lock, unchecked.lock, ctx.ttlMs * (1.1 + ctx.roll() / 2));
     if (held) ctx.fail('I3', 'the first check after the work says that it is held');
     if (ctx.topology.isOneProcess) ctx.healed();
     await holder.with('commit', lock);
     await ctx.expectServed(waiting, ctx.takeOverMs);
+    await ctx.expectServed(unchecked.waiting, ctx.takeOverMs);
+    if (ctx.isOurs && ctx.history.holdings.get(unchecked.lock.id)?.lossReports !== 1)
+      ctx.fail('I10', 'a lock that was released after its ttl was not reported as lost');
   },
 };
 
