@@ -258,6 +258,13 @@ describe('a lock that outlives its call', () => {
   });
 });
 
+it('does not let the age of a contended hold grow after its release', async () => {
+  inBackground(web.shop.reserve(1, () => sleep(2_000)));
+  await keepCalling(1, () => other.shop.reserve(1, finish));
+  await clock.advance(8_000);
+  expect(other.locks.oldestContendedHoldMs).toBeLessThan(2_000);
+});
+
 it('shows a holder as renewing only while it renews', async () => {
   const renews = async (): Promise<unknown> => (await listed())[0]?.holders[0]?.details?.renews;
   await web.locks.acquire('k', { ttl: '1m' });

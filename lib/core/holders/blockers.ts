@@ -73,9 +73,11 @@ export class Blockers {
   oldestHoldsMs(nowMs: number): Map<string | undefined, number> {
     const ages = new Map<string | undefined, number>();
     for (const blocker of this.byKey.values()) {
-      const { state, callers, timeouts, sinceMs, lock } = blocker;
+      const { state, callers, timeouts, timedOutAtMs, sinceMs, lock } = blocker;
       if (state === 'released' || callers + timeouts === 0 || blocker.isExempt(nowMs)) continue;
-      ages.set(lock.pattern, Math.max(ages.get(lock.pattern) ?? 0, nowMs - sinceMs));
+      // A holder that nothing has confirmed since the last timeout may have released.
+      const seenAtMs = callers > 0 || state === 'stuck' ? nowMs : timedOutAtMs;
+      ages.set(lock.pattern, Math.max(ages.get(lock.pattern) ?? 0, seenAtMs - sinceMs));
     }
     return ages;
   }
