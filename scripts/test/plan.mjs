@@ -125,7 +125,7 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(snippets|guides))/, 'companions'],
   [/^test\/bench\//, 'bench'],
-  [/connection\/mysql\.spec|orm-table\.spec/, 'mysql'],
+  [/connection\/mysql\.spec|(?:orm-table|sql-oracle)\.spec/, 'mysql'],
   // these start their servers in child processes
   [
     /^test\/(bench\/all-scenarios|sample\/(ticket-shop|nightly-report)|faults\/matrix\/mutants\.spec)/,

@@ -21,7 +21,7 @@ export interface TransactionSource {
 
 export interface Savepoint {
   /** Also ends the savepoints created after this one. Only the first call counts. Never rejects. */
-  end(outcome: 'released' | 'rolled-back'): Promise<unknown> | undefined;
+  end(outcome: 'released' | 'rolled-back' | 'unknown'): Promise<unknown> | undefined;
 }
 
 /** The open transactions of this process. Only `Transaction` changes the set. */

@@ -14,6 +14,11 @@ export interface WorkObserver {
   onIncomplete(): void;
   /** The work has produced its result. The observers of older releases lack this method. */
   onResult?(result: WorkResult): void;
+  /**
+   * A library has reported success for a transaction that the work began, but the database has not, or may not have,
+   * committed it. The observers of older copies of the package lack this method.
+   */
+  onFalseCommit?(outcome: 'rolled-back' | 'unknown'): void;
   /** A guard inside the lease did not run the method with this label. */
   onDeclined(site: string): void;
   /** The handler behind an interceptor has started. Called in its async context. */

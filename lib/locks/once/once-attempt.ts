@@ -5,8 +5,11 @@ import type { WorkObserver, WorkResult } from '../../core/lease/work-observer.js
 import type { ReplyFailure, ReplyWatcher } from '../../nest/requests/reply-watcher.js';
 import { contextTransactions, watchUsedTransactions, type OpenTransaction } from './caller-transactions.js';
 
-/** `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed. */
-export type AttemptOutcome = 'done' | ReplyFailure | 'interrupted' | 'unknown';
+/**
+ * `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed.
+ * `rolled-back`: its own transaction seemed to commit, and did not.
+ */
+export type AttemptOutcome = 'done' | ReplyFailure | 'interrupted' | 'unknown' | 'rolled-back';
 
 export interface AttemptListener {
   /** The work has returned, or one more of its transactions has committed, and others are still open. */
@@ -60,6 +63,10 @@ export class OnceAttempt implements WorkObserver {
 
   onResult(result: WorkResult): void {
     this.result = result;
+  }
+
+  onFalseCommit(outcome: 'rolled-back' | 'unknown'): void {
+    this.failure ??= outcome;
   }
 
   onDeclined(site: string): void {

@@ -30,6 +30,7 @@ const WHY_UNMARKED = {
   interrupted: 'it returned after its signal had aborted',
   unanswered: 'it returned, but did not finish its response or acknowledge its message within ttl',
   unknown: 'the commit of its transaction was not confirmed',
+  'rolled-back': 'the database rolled its transaction back after an error that was caught',
 } as const;
 
 /** The marker that a successful call leaves. */

@@ -15,6 +15,8 @@ export interface Tx {
   /** The library's object, as the `transaction` option takes it. */
   readonly object?: object;
   readonly query?: Query;
+  /** Calls that fail in the library or its driver, or whose error takes an unusual path. */
+  readonly errors?: readonly (() => PromiseLike<unknown>)[];
   readonly savepoint?: (work: Work) => Promise<unknown>;
   /** Registers a hook that the library awaits after the commit or rollback. */
   readonly afterEnd?: (hook: () => Promise<void>) => void;

@@ -22,7 +22,7 @@ const postgresAdmin = isPostgres ? postgresPool() : undefined;
 const mysqlAdmin = kind === 'mysql' ? createPool(url).promise() : undefined;
 export const mongoAdmin = kind === 'mongodb' ? new MongoClient(url) : undefined;
 
-const admin: Query = async (sql) =>
+export const admin: Query = async (sql) =>
   postgresAdmin ? (await postgresAdmin.query<Row>(sql)).rows : ((await mysqlAdmin!.query(sql))[0] as Row[]);
 
 const POSTGRES_SCHEMA = `

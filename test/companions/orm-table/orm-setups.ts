@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { EntityManager as MikroManager, IsolationLevel } from '@mikro-orm/postgresql';
 import type { FindOptions, Model, ModelStatic, Sequelize, Transaction } from 'sequelize';
 import type { DataSource, EntityManager, QueryRunner } from 'typeorm';
-import { load, type Client, type Row, type Setup, type Tx, type Work } from './client.js';
+import { load, type Client, type Query, type Row, type Setup, type Tx, type Work } from './client.js';
 import { isPostgres, sqlTx, url } from './database.js';
 
 type Hook = () => Promise<void>;
@@ -24,6 +24,12 @@ export function typeOrmTx(manager: EntityManager): Tx {
   return {
     ...sqlTx((sql) => manager.query(sql)),
     object: manager,
+    errors: [
+      async () => manager.findOneOrFail('missing', {}),
+      () => manager.query('SELECT $1::int, $2::int', [1]),
+      async () =>
+        isPostgres && ((await manager.queryRunner!.connect()) as { query: Query }).query('SELECT 1/0'),
+    ],
     savepoint: (work) => manager.transaction((nested) => work(typeOrmTx(nested))),
     afterEnd: (hook) => void (manager.queryRunner!.data['hook'] = hook),
   };
@@ -124,6 +130,18 @@ function sequelizeClient(db: Sequelize, visits: ModelStatic<Model>): Client {
   const txOf = (transaction: Transaction): Tx => ({
     ...sqlTx(async (sql) => (await db.query(sql, { transaction }))[0] as Row[]),
     object: transaction,
+    errors: [
+      () => db.query('SELECT :missing', { transaction, replacements: {} }),
+      // As in `findOrCreate`, a function on PostgreSQL catches the violation, and Sequelize throws it.
+      () =>
+        db
+          .define(
+            'payment',
+            { id: { type: 'text', primaryKey: true } },
+            { tableName: 'payment', timestamps: false },
+          )
+          .create({ id: 'taken' }, { transaction, exception: true } as object),
+    ],
     savepoint: async (work) => db.transaction({ transaction }, (nested) => work(txOf(nested))),
     afterEnd: (hook) => transaction.afterCommit(hook),
   });

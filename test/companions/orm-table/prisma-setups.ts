@@ -7,7 +7,7 @@ import { load, type Client, type Isolation, type Row, type Setup, type Tx } from
 import { isPostgres, postgresPool, sqlTx, url } from './database.js';
 
 export interface Prisma {
-  readonly customer: { findFirst(): Promise<unknown> };
+  readonly customer: { findFirst(options?: object): Promise<unknown> };
   $queryRawUnsafe(sql: string): Promise<Row[]>;
   $transaction(work: (tx: Prisma) => Promise<unknown>, options?: object): Promise<unknown>;
   $extends(extension: object): Prisma;
@@ -26,6 +26,7 @@ export function prismaTx(tx: Prisma): Tx {
     ...sqlTx((sql) => tx.$queryRawUnsafe(sql)),
     object: tx,
     readCustomer: () => tx.customer.findFirst(),
+    errors: [{ missing: 1 }, { id: 2 ** 40 }].map((where) => () => tx.customer.findFirst({ where })),
   };
 }
 

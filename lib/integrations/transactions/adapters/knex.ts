@@ -86,6 +86,8 @@ function trackBegin(original: Transact): Transact {
     const source = { connection: this.pool ?? this };
     const open = (tracked: Transaction, callback: Work): KnexTransaction => {
       const transaction = new SqlTransaction(tracked, { ...source, dialect: dialectOf(this.dialect) });
+      // Only `executionPromise` rejects, which MikroORM awaits for its own transactions.
+      transaction.hidesFailedCommit = tracked.isManual && tracked.adapter === source;
       try {
         return follow(original.call(this, registering(callback, tracked), ...rest), transaction);
       } catch (error) {

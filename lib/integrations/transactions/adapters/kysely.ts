@@ -137,7 +137,10 @@ function stateOf(connection: Connection): ConnectionState {
     const original = connection[name];
     connection[name] = (query, ...rest) => {
       const send = (): unknown => original.call(connection, query, ...rest);
-      if (state.transaction?.tracked.isOpen) return state.transaction.observe(query.sql, send);
+      if (state.transaction?.tracked.isOpen)
+        return name === 'streamQuery'
+          ? state.transaction.observeRows(query.sql, send() as AsyncIterable<unknown>)
+          : state.transaction.observe(query.sql, send);
       if (state.driverConnection !== undefined || !isBegin(query.sql)) return send();
       const { result, connection: found } = findConnection(send);
       state.driverConnection = found ?? null;

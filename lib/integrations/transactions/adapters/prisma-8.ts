@@ -54,7 +54,7 @@ function trackContext(tx: object, transaction: SqlTransaction): object {
     'execute',
     (original) =>
       function (...args) {
-        return transaction.observe(undefined, () => original.apply(this, args));
+        return transaction.observe(sqlOf(args[0]), () => original.apply(this, args));
       },
   );
   patchMethod<Method<object, Rows>>(
@@ -63,7 +63,7 @@ function trackContext(tx: object, transaction: SqlTransaction): object {
     (original) =>
       function (...args) {
         const rows = original.apply(this, args);
-        return new rows.constructor(observeRows(rows, transaction));
+        return new rows.constructor(transaction.observeRows(sqlOf(args[0]), rows));
       },
   );
   patchMethod<Transact>(
@@ -78,12 +78,9 @@ function trackContext(tx: object, transaction: SqlTransaction): object {
   return tx;
 }
 
-async function* observeRows(rows: Rows, transaction: SqlTransaction): AsyncGenerator {
-  transaction.noteRead();
-  try {
-    yield* rows;
-  } catch (error) {
-    transaction.noteFailure({ error });
-    throw error;
-  }
+/** The plan of a raw query alternates text and parameters. Other plans have no text yet. */
+function sqlOf(plan: unknown): unknown {
+  const parts = fieldOf(fieldOf(plan, 'ast'), 'parts');
+  if (!Array.isArray(parts)) return fieldOf(plan, 'sql');
+  return parts.map((part) => (typeof part === 'string' ? part : '?')).join('');
 }

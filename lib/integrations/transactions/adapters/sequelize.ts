@@ -134,6 +134,6 @@ function trackStatement(original: Query): Query {
     let tx = given === undefined ? this.constructor._cls?.get('transaction') : given;
     while (tx?.parent) tx = tx.parent;
     const transaction = tx && transactions.get(tx);
-    return transaction ? transaction.observe(sql, send) : send();
+    return transaction ? transaction.observe(fieldOf(sql, 'query') ?? sql, send) : send();
   };
 }

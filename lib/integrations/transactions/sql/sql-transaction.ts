@@ -1,9 +1,19 @@
 import { runTransaction } from '../../../core/boundaries/transaction-tracking.js';
-import type { Savepoint, Transaction } from '../../../core/boundaries/transaction.js';
+import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
+import type { Scope } from '../../../core/context/context.js';
 import { onSettled, type Failure } from '../on-settled.js';
 import { onConnectionEnd } from './connection-end.js';
-import { isMysqlRollback, isRefusal, readsFromSnapshot, type Dialect } from './dialects.js';
-import { parseStatement, type Statement } from './statements.js';
+import {
+  isDriverTimeout,
+  isMysqlRollback,
+  isPostgresError,
+  isRefusal,
+  readsFromSnapshot,
+  type Dialect,
+} from './dialects.js';
+import { onTransactionStatus } from './driver-internals.js';
+import { SavepointStack } from './savepoint-stack.js';
+import { readStatements, type Statement } from './statements.js';
 
 type Ending = Promise<unknown> | undefined;
 
@@ -21,14 +31,24 @@ export interface Database {
  */
 export class SqlTransaction {
   isolation: unknown;
+  /** Whether the library's commit method resolves although the COMMIT has failed. */
+  hidesFailedCommit = false;
   private readonly dialect: Dialect;
   private hasRead = false;
   /** PostgreSQL has refused a statement, so it will roll back instead of committing. */
   private isAborted = false;
-  /** A schema change has made MySQL commit the earlier writes. */
-  private isPartlyCommitted = false;
+  /** The driver reports `isAborted`, so it need not be derived from errors. */
+  private hasServerStatus = false;
+  /** Some writes may have been committed, even if it rolls back. */
+  private mayBePartlyCommitted = false;
+  /** Some writes may have been undone, even if it commits. */
+  private mayBePartlyUndone = false;
   private isCommitting = false;
-  private readonly savepoints = new Map<string, Savepoint>();
+  /** Set from an end without a confirmed commit until the library has finished with the transaction. */
+  private loss:
+    | { readonly outcome: 'rolled-back' | 'unknown'; readonly scope: Scope | undefined }
+    | undefined;
+  private readonly savepoints = new SavepointStack();
 
   constructor(
     readonly tracked: Transaction,
@@ -44,22 +64,23 @@ export class SqlTransaction {
    * waits for locks to be released, because that may need the pooled connection that the library still occupies.
    */
   observe<R>(sql: unknown, send: () => R): R {
-    if (!this.tracked.isOpen) return send();
-    const statement = parseStatement(sql);
-    if (statement.kind === 'commit') this.noteCommit();
-    else if (statement.kind === 'setup') this.isolation = statement.isolation ?? this.isolation;
-    else if (statement.kind === 'data' || statement.kind === 'schema') this.noteRead();
-    return onSettled(send, (failure) => void this.apply(statement, failure));
+    if (!this.tracked.isOpen && !this.loss) return send();
+    const statements = this.beforeSend(sql);
+    return onSettled(send, (failure) => this.afterResponse(statements, failure));
   }
 
-  noteRead(): void {
-    this.hasRead = true;
-    this.tracked.noteStatement();
-  }
-
-  noteFailure(failure: Failure): void {
-    if (this.dialect === 'postgres') this.isAborted ||= isRefusal(failure.error);
-    if (this.dialect === 'mysql' && isMysqlRollback(failure.error)) void this.end(failure);
+  /** Like `observe`, for a statement that runs when its rows are iterated. */
+  async *observeRows(sql: unknown, rows: AsyncIterable<unknown>): AsyncGenerator {
+    const statements = this.beforeSend(sql);
+    let failure: Failure | undefined;
+    try {
+      yield* rows;
+    } catch (error) {
+      failure = { error };
+      throw error;
+    } finally {
+      this.afterResponse(statements, failure);
+    }
   }
 
   /** From now on the transaction may have committed. For libraries that commit without an observed statement. */
@@ -71,18 +92,28 @@ export class SqlTransaction {
   runSavepoint<R>(run: () => R): R {
     if (!this.tracked.isOpen) return run();
     const { isAborted } = this;
+    const { depth } = this.savepoints;
     const savepoint = this.tracked.savepoint();
     return onSettled(run, (failure) => {
-      if (failure) this.isAborted = isAborted;
-      return savepoint.end(failure ? 'rolled-back' : 'released');
+      if (failure && !this.hasServerStatus) this.isAborted = isAborted;
+      this.savepoints.truncate(depth);
+      return savepoint.end(failure ? this.outcomeOfRollback : 'released');
     });
   }
 
-  /** Ends the transaction with the driver's connection, after which nobody can commit it. */
+  /** Follows the driver's connection, and ends the transaction with it, because nobody can commit it afterwards. */
   endWith(connection: unknown): void {
     if (!this.tracked.isOpen) return;
-    const stop = onConnectionEnd(connection, () => void this.end({ error: undefined }));
-    if (stop) this.tracked.onEnd(stop);
+    const stopEnd = onConnectionEnd(connection, () => void this.endTracked({ error: undefined }));
+    if (!stopEnd) return;
+    const stopStatus = onTransactionStatus(connection, (isAborted) => {
+      this.hasServerStatus = true;
+      this.isAborted = isAborted;
+    });
+    this.tracked.onEnd(() => {
+      stopEnd();
+      stopStatus?.();
+    });
   }
 
   /**
@@ -91,29 +122,95 @@ export class SqlTransaction {
    * @returns the release of its locks, also if it has ended before
    */
   end(failure?: Failure): Ending {
-    const isRolledBack = !this.isCommitting || this.isAborted || isRefusal(failure?.error);
-    if (isRolledBack) return this.tracked.end(this.isPartlyCommitted ? 'unknown' : 'rolled-back');
-    return this.tracked.end(failure ? 'unknown' : 'committed');
+    const ending = this.endTracked(failure);
+    const { loss } = this;
+    this.loss = undefined;
+    // An application that receives an error decides for itself: it may retry the transaction.
+    const seemsCommitted = this.isCommitting && (!failure || this.hidesFailedCommit);
+    if (loss && seemsCommitted)
+      for (let { scope } = loss; scope; scope = scope.outer)
+        if (scope.open) scope.lease.observer?.onFalseCommit?.(loss.outcome);
+    return ending;
   }
 
-  private apply(statement: Statement, failure: Failure | undefined): Ending {
-    if (!this.tracked.isOpen) return undefined;
-    if (statement.kind === 'commit' || statement.kind === 'rollback') return this.end(failure);
-    if (failure) this.noteFailure(failure);
-    else if (statement.kind === 'schema') this.isPartlyCommitted = this.dialect === 'mysql';
-    if (failure || !('name' in statement)) return undefined;
+  private endTracked(failure: Failure | undefined): Ending {
+    const outcome = this.outcomeAfter(failure);
+    if (this.tracked.isOpen && outcome !== 'committed') this.loss = { outcome, scope: this.tracked.scope };
+    return this.tracked.end(outcome);
+  }
 
-    const { kind, name } = statement;
-    const previous = this.savepoints.get(name);
-    if (kind === 'release') {
-      this.savepoints.delete(name);
-      return previous?.end('released');
+  private outcomeAfter(failure: Failure | undefined): TransactionOutcome {
+    if (!this.isCommitting || this.isAborted || isRefusal(failure?.error)) return this.outcomeOfRollback;
+    return failure || this.mayBePartlyUndone ? 'unknown' : 'committed';
+  }
+
+  private get outcomeOfRollback(): 'rolled-back' | 'unknown' {
+    return this.mayBePartlyCommitted ? 'unknown' : 'rolled-back';
+  }
+
+  private beforeSend(sql: unknown): readonly Statement[] {
+    const statements = readStatements(sql, this.dialect);
+    for (const statement of statements) {
+      const { kind } = statement;
+      // On MySQL, a second BEGIN commits, and so does a schema change that fails.
+      const isSecondBegin = kind === 'begin' && this.hasRead && this.dialect === 'mysql';
+      if (kind === 'partial-commit' || kind === 'unreadable' || isSecondBegin)
+        this.mayBePartlyCommitted = true;
+      if (kind === 'commit') this.noteCommit();
+      else if ('isolation' in statement) this.isolation = statement.isolation ?? this.isolation;
+      else if (kind === 'data' || kind === 'partial-commit' || kind === 'unreadable') {
+        this.hasRead = true;
+        this.tracked.noteStatement();
+      }
     }
-    if (kind === 'rollback-to') this.isAborted = false;
-    const ending = kind === 'rollback-to' ? previous?.end('rolled-back') : undefined;
+    return statements;
+  }
+
+  private afterResponse(statements: readonly Statement[], failure: Failure | undefined): void {
+    if (!failure) return statements.forEach((statement) => this.apply(statement));
+    const last = statements.at(-1)?.kind;
+    if (statements.length === 1 && (last === 'commit' || last === 'rollback')) return void this.end(failure);
+
+    // The error does not say how many statements ran before the one that failed.
+    const isStillRunning = isDriverTimeout(failure.error);
+    const mayHaveRun = isStillRunning || last === 'unreadable' ? statements : statements.slice(0, -1);
+    for (const statement of mayHaveRun) this.applyUnconfirmed(statement);
+    if (last === 'commit') this.mayBePartlyUndone = true;
+    if (this.hasServerStatus) return;
+    if (isStillRunning) this.mayBePartlyUndone = true;
+    if (this.dialect === 'postgres') this.isAborted ||= isPostgresError(failure.error);
+    if (this.dialect === 'mysql' && isMysqlRollback(failure.error)) void this.endTracked(failure);
+  }
+
+  private apply(statement: Statement): void {
+    const { savepoints, tracked } = this;
+    const { kind } = statement;
+    if (kind === 'rollback') this.isCommitting = false;
+    if (kind === 'commit' || kind === 'rollback') return void this.end();
+    // On PostgreSQL, such a commit rolls back if the transaction is aborted, and then resets that state.
+    if (kind === 'unreadable' || (kind === 'partial-commit' && this.dialect === 'postgres'))
+      this.mayBePartlyUndone = true;
+    if (!('name' in statement) || !tracked.isOpen) return;
+
+    if (kind === 'release') return void savepoints.pop(statement.name)?.end('released');
+    if (kind === 'rollback-to') {
+      this.isAborted = false;
+      const savepoint = savepoints.pop(statement.name);
+      if (savepoint) void savepoint.end(this.outcomeOfRollback);
+      else this.mayBePartlyUndone = true;
+    }
     // A savepoint survives a rollback to it.
-    this.savepoints.set(name, this.tracked.savepoint());
-    return ending;
+    savepoints.push(statement.name, tracked.savepoint());
+  }
+
+  /** Accounts for a statement that may or may not have run. */
+  private applyUnconfirmed(statement: Statement): void {
+    const { kind } = statement;
+    if (kind === 'rollback-to' || kind === 'rollback') this.mayBePartlyUndone = true;
+    // Later uses of a name would be ambiguous. A new name is not: its use succeeds only if the savepoint exists.
+    else if (kind === 'release' || (kind === 'savepoint' && this.savepoints.has(statement.name)))
+      this.savepoints.truncate(0);
+    else if (kind !== 'commit') this.apply(statement);
   }
 }
 
