@@ -14,6 +14,10 @@ export interface FlightCall {
   /** Names the caller in holder reports. */
   readonly origin: LockCall;
   readonly signal: AbortSignal;
+  /** The start of its wait. */
+  readonly sinceMs: number;
+  /** Whether its first read got no response, so that a second one is pointless. */
+  readonly isCacheDown: boolean;
 }
 
 /** The flight, as its callers see it. */
@@ -25,7 +29,6 @@ export interface CallerHost {
 /** Has its own deadline, signal and async context, so that it can leave without affecting the other callers. */
 export class FlightCaller {
   readonly result: Promise<unknown>;
-  readonly sinceMs: number;
   /** Whether its wait is over, and it stays only for the first response of the lock server. */
   isOverdue: boolean;
   private readonly context = new AsyncResource('nestjs-interlock.flight');
@@ -37,14 +40,16 @@ export class FlightCaller {
     private readonly clock: Clock,
     private readonly host: CallerHost,
   ) {
-    const { signal, terms } = call;
-    this.sinceMs = clock.now();
+    const { signal, terms, sinceMs } = call;
     this.result = new Promise((resolve) => {
       this.resolve = resolve;
     });
     this.isOverdue = terms.waitMs === 0;
     if (terms.waitMs > 0 && terms.waitMs < Infinity)
-      this.timer = clock.setTimer(() => host.onDeadline(this), terms.waitMs);
+      this.timer = clock.setTimer(
+        () => host.onDeadline(this),
+        Math.max(0, sinceMs + terms.waitMs - clock.now()),
+      );
     onceAborted(signal, this.onAbort);
   }
 

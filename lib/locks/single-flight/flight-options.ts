@@ -19,7 +19,7 @@ export interface SingleFlightOptions<T> {
   readonly cached: () => PromiseLike<T | null | undefined> | T | null | undefined;
   /**
    * How long to wait for the load of another caller, before rejecting with `LockTimeoutError`. Default '30s', or the
-   * module's `wait` if that is longer.
+   * module's `wait` if that is longer. It includes the reads of `cached`: one that outlasts it counts as an outage.
    */
   readonly wait?: Duration;
   /** How long a killed loader blocks the key. Default '4s', or the module's `ttl` if that is shorter. */

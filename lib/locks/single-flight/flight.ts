@@ -17,8 +17,9 @@ import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import { outsideCaller } from '../../core/context/scope-storage.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import { applyFallback, isOutage } from '../invocation/fallback.js';
+import { applyFallback, isOutage, type OnUnavailable } from '../invocation/fallback.js';
 import type { LockSteps } from '../invocation/locked-call-runner.js';
+import { cacheTimeoutError, NO_RESPONSE, readWithin } from './cache-reads.js';
 import { FlightCaller, type CallerHost, type FlightCall } from './flight-caller.js';
 
 const OUTAGE_BACKOFF = { initialMs: 25, maxMs: 1_000 };
@@ -73,7 +74,7 @@ export class Flight implements CallerHost {
     const { key, obstacle } = this;
     if (!obstacle && !caller.isOverdue) return caller.grantGrace(GRACE_MS);
     if (obstacle !== 'busy') return this.answerOutage(caller, obstacle ?? noResponseError(key));
-    const waitedMs = Math.round(this.context.clock.now() - caller.sinceMs);
+    const waitedMs = Math.round(this.context.clock.now() - caller.call.sinceMs);
     const message = `The load of ${quote(key)} by another caller has not finished within ${waitedMs} ms; increase wait, or give the load a timeout.`;
     const [hold] = this.lease?.holdsByKey.values() ?? [];
     const loader = hold?.state === 'held' ? hold.grant.claim.owner : undefined;
@@ -91,7 +92,7 @@ export class Flight implements CallerHost {
 
   private readonly followers = (): Followers => {
     const waiting = [...this.callers].filter((caller) => caller !== this.loader);
-    return { count: waiting.length, sinceMs: waiting[0]?.sinceMs ?? 0 };
+    return { count: waiting.length, sinceMs: waiting[0]?.call.sinceMs ?? 0 };
   };
 
   /** Never rejects. */
@@ -143,12 +144,7 @@ export class Flight implements CallerHost {
     const { onUnavailable } = caller.call;
     // The next attempt either succeeds or loads for this caller.
     if (onUnavailable === 'run') return;
-    if (onUnavailable !== 'throw')
-      this.context.log.warn(
-        `${quote(this.key)} was not loaded: ${errorMessage(error.cause ?? error)}`,
-        error,
-      );
-    caller.settle(() => applyFallback(onUnavailable, { error, args: [] }));
+    caller.settle(() => answerUnavailable(this.context, this.key, onUnavailable, error));
   }
 
   private block(obstacle: LockUnavailableError | 'busy'): void {
@@ -166,7 +162,7 @@ export class Flight implements CallerHost {
     for (const hold of lease?.holdsByKey.values() ?? []) hold.source = loader.call.origin.source;
     loader.clearDeadline();
     this.block('busy');
-    const fill = (): Promise<unknown> => this.fill(loader.call, lease);
+    const fill = (): Promise<unknown> => this.fill(loader, lease);
     try {
       const terms = { ...loader.call.terms, site: 'singleFlight' };
       const value = await loader.inContext(() => (lease ? this.steps.guard(lease, terms, fill) : fill()));
@@ -180,14 +176,12 @@ export class Flight implements CallerHost {
     }
   }
 
-  private async fill(
-    { cached, load, onUnavailable }: FlightCall,
-    lease: HeldLease | undefined,
-  ): Promise<unknown> {
+  private async fill(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
+    const { load, onUnavailable } = loader.call;
     const losses = lease && onUnavailable !== 'run' ? [lease.signal] : [];
     const ends = new CombinedSignal([this.abandoned.signal, ...losses]);
     try {
-      const value = (await cached()) ?? (await load({ signal: ends.signal }));
+      const value = (await this.readAgain(loader, lease)) ?? (await load({ signal: ends.signal }));
       if (needsSubscriber(value)) throw lazyLoadError(this.key);
       // The release may be slow during an outage, and the value is already known.
       this.close();
@@ -197,6 +191,46 @@ export class Flight implements CallerHost {
       ends.end();
     }
   }
+
+  /** Bounded, because a read that hangs would keep the lock. Under `run`, no response counts as a miss. */
+  private async readAgain(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
+    const { context, key } = this;
+    const { cached, onUnavailable, terms, sinceMs, isCacheDown } = loader.call;
+    const leftMs = readLimitMs(context, terms.waitMs, sinceMs);
+    // The cache may be on the lock server that has just failed.
+    const limitMs = lease ? leftMs : Math.min(leftMs, context.server.settings.callTimeoutMs);
+    const hit = isCacheDown
+      ? NO_RESPONSE
+      : await readWithin(context.clock, limitMs, Promise.resolve(cached()));
+    if (hit !== NO_RESPONSE) return hit;
+    const error = cacheTimeoutError(key);
+    if (onUnavailable === 'run') {
+      context.log.warn(`${quote(key)} is loaded without its cache: ${error.message}`, error);
+      return undefined;
+    }
+    // The loader leaves, so that the next caller reads instead of receiving this error.
+    if (this.callers.has(loader)) this.answerOutage(loader, error);
+    this.abandoned.signal.throwIfAborted();
+    throw error;
+  }
+}
+
+/** The time that a caller has left for a cache read. A single attempt has no deadline other than the call timeout. */
+export function readLimitMs({ clock, server }: RuntimeContext, waitMs: number, sinceMs: number): number {
+  if (waitMs === 0) return server.settings.callTimeoutMs;
+  return Math.max(0, sinceMs + waitMs - clock.now()) + GRACE_MS;
+}
+
+/** Applies `onUnavailable` to a caller whose value is not loaded. */
+export function answerUnavailable(
+  { log }: RuntimeContext,
+  key: string,
+  onUnavailable: OnUnavailable,
+  error: LockUnavailableError,
+): unknown {
+  if (onUnavailable !== 'throw')
+    log.warn(`${quote(key)} was not loaded: ${errorMessage(error.cause ?? error)}`, error);
+  return applyFallback(onUnavailable, { error, args: [] });
 }
 
 function isAbort(error: unknown, ...signals: readonly AbortSignal[]): boolean {

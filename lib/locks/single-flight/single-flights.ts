@@ -13,7 +13,8 @@ import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { LockSteps } from '../invocation/locked-call-runner.js';
-import { Flight } from './flight.js';
+import { CacheReads, cacheTimeoutError, NO_RESPONSE, readWithin } from './cache-reads.js';
+import { answerUnavailable, Flight, readLimitMs } from './flight.js';
 import {
   flightLockOptions,
   type Load,
@@ -24,8 +25,7 @@ import {
 /** The flights of one lock service, at most one per key. */
 export class SingleFlights {
   private readonly flights = new Map<string, Flight>();
-  /** The cache reads that have just started. */
-  private readonly reads = new Map<string, Promise<unknown>>();
+  private readonly reads = new CacheReads();
   private readonly hangs: HangDetector;
 
   constructor(
@@ -50,14 +50,19 @@ export class SingleFlights {
     if (mayBeFlawed(key)) input.checkLockKeys(key, terms.pattern, () => 'singleFlight()');
     const { cached } = options;
     terms.signal?.throwIfAborted();
-    const hit = await unlessAborted(terms.signal, this.read(key, cached));
+    const { context } = this;
+    const startMs = context.clock.now();
+    const hit = await this.read(key, cached, terms.signal, readLimitMs(context, terms.waitMs, startMs));
+    const isCacheDown = hit === NO_RESPONSE;
     if (needsSubscriber(hit)) throw lazyReadError(key);
-    if (hit !== undefined && hit !== null) return hit;
+    if (hit !== undefined && hit !== null && !isCacheDown) return hit;
     origin.source.timeLimit = enclosingTimeLimit(limitedLeases());
     const ends = new CombinedSignal([...(terms.signal ? [terms.signal] : []), ...enclosingLimits()]);
     try {
       ends.signal.throwIfAborted();
       const onUnavailable = this.watched(options.onUnavailable ?? 'throw');
+      if (isCacheDown && onUnavailable !== 'run')
+        return await answerUnavailable(context, key, onUnavailable, cacheTimeoutError(key));
       return await this.flightOf(key).join({
         cached,
         load,
@@ -65,21 +70,27 @@ export class SingleFlights {
         terms,
         origin,
         signal: ends.signal,
+        isCacheDown,
+        // The read has used up the wait of such a caller, which still needs time to share a load.
+        sinceMs: isCacheDown ? context.clock.now() : startMs,
       });
     } finally {
       ends.end();
     }
   }
 
-  /** Only simultaneous calls share a read. A later one could get a value that it has just replaced, or a read that hangs. */
-  private read(key: string, cached: () => unknown): Promise<unknown> {
-    let read = this.reads.get(key);
-    if (!read) {
-      if (this.reads.size === 0) void Promise.resolve().then(() => this.reads.clear());
-      read = this.hangs.watch('cached of singleFlight', cached);
-      this.reads.set(key, read);
-    }
-    return read;
+  private read(
+    key: string,
+    cached: () => unknown,
+    signal: AbortSignal | undefined,
+    limitMs: number,
+  ): Promise<unknown> {
+    const read = readWithin(
+      this.context.clock,
+      limitMs,
+      unlessAborted(signal, this.reads.read(key, cached, signal)),
+    );
+    return limitMs > LONG_CALLBACK_MS ? this.hangs.watch('cached of singleFlight', () => read) : read;
   }
 
   private watched(fallback: OnFlightUnavailable): OnFlightUnavailable {
