@@ -43,8 +43,9 @@ export class LockAdmin {
   async sweep(maxKeys: number): Promise<void> {
     const { session, folder } = this.tree;
     const names = await session.call(getChildren(folder));
-    const first = Math.floor(Math.random() * Math.max(1, names.length - maxKeys + 1));
-    for (const name of names.slice(first, first + maxKeys)) {
+    const first = Math.floor(Math.random() * names.length);
+    // The range wraps around, or it would hardly ever include the first and the last keys.
+    for (const name of [...names.slice(first), ...names.slice(0, first)].slice(0, maxKeys)) {
       const key = keyOfName(name);
       // the server keeps empty key nodes that are persistent or never had a child
       if (key !== undefined && !(await this.inspect(key))) await this.tree.removeKey(key);

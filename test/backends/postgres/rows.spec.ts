@@ -236,10 +236,12 @@ describe('lock rows on PostgreSQL', () => {
         const keys = Array.from({ length: 50 }, (_, n) => `trial:${grants.length + n}`);
         grants.push(...(await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))))));
       }
-      statements = 0;
-      expect(new Set(await backend.renew(grants))).toEqual(new Set(['renewed']));
-      // A sweep may run concurrently.
-      expect(statements).toBeLessThanOrEqual(2);
+      // On a pool of its own, because a sweep may still be running.
+      const { backend: renewer } = await trial.connect(postgres(pools[1]!));
+      let renewals = 0;
+      pools[1]!.on('acquire', () => renewals++);
+      expect(new Set(await renewer.renew(grants))).toEqual(new Set(['renewed']));
+      expect(renewals).toBe(1);
     });
 
     it('[15] cost three statements per contended acquisition', async () => {

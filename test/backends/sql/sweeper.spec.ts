@@ -1,11 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Sweeper } from '../../../lib/backends/shared/sql/sweeper.js';
 import type { SqlSession } from '../../../lib/backends/shared/sql/sql-session.js';
+import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { Random } from '../../faults/simulator/random.js';
 
 const LIVES = 6_000;
 
-describe('sweeping unused keys', () => {
+const refuse = (): Promise<never> => Promise.reject(new Error('permission denied'));
+
+describe('sweeping unused keys without a stored cursor', () => {
   let used: Set<string>;
   let idle: Set<string>;
   let sweeps: number;
@@ -21,11 +24,14 @@ describe('sweeping unused keys', () => {
     return [page.length === limit ? page.at(-1)! : ''];
   };
   const live = async (keys: readonly string[]): Promise<void> => {
-    const sweeper = new Sweeper({ execute } as unknown as SqlSession);
+    const sweeper = new Sweeper({ execute, clock: new ManualClock() } as unknown as SqlSession, {
+      read: refuse,
+      write: refuse,
+    });
     for (const key of keys) {
       idle.add(key);
       sweeper.granted(key);
-      await Promise.resolve();
+      await sweeper.finish();
     }
   };
 
@@ -41,7 +47,7 @@ describe('sweeping unused keys', () => {
 
   it('[48] runs as often for many short-lived processes as for one long-lived', async () => {
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${n}`]);
-    // 24 on average
+    // 24 on average, some of them with two pages
     expect(sweeps).toBeGreaterThan(5);
     expect(sweeps).toBeLessThan(60);
     sweeps = 0;

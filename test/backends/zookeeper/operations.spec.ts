@@ -1,7 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { appendFile } from 'node:fs/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { OPEN_ACL, create, getData, setData } from '../../../lib/backends/zookeeper/client/requests.js';
+import {
+  OPEN_ACL,
+  create,
+  getChildren,
+  getData,
+  setData,
+} from '../../../lib/backends/zookeeper/client/requests.js';
 import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
 import { LockAdmin } from '../../../lib/backends/zookeeper/lock-admin.js';
 import { SessionPool } from '../../../lib/backends/zookeeper/session-pool.js';
@@ -173,6 +179,21 @@ describe('server-side objects', () => {
     const servers = { aheadMs: 0, hasContainers: true };
     await new LockAdmin(new LockTree(visitor.session, fixture.clock, '/swept', OPEN_ACL, servers)).sweep(10);
     expect(await visitor.paths('/swept')).toEqual([]);
+  });
+
+  it('are swept in a range that wraps around, so that the first keys are reached as often as the others', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
+    for (const path of ['', '/app:a', '/app:b', '/app:c'])
+      await visitor.call(create(`/ring${path}`, 'persistent', OPEN_ACL));
+    const [, middle] = await visitor.call(getChildren('/ring'));
+    const tree = new LockTree(visitor.session, fixture.clock, '/ring', OPEN_ACL, {
+      aheadMs: 0,
+      hasContainers: true,
+    });
+    const random = jest.spyOn(Math, 'random').mockReturnValue(0.99);
+    await new LockAdmin(tree).sweep(2).finally(() => random.mockRestore());
+    expect(await visitor.call(getChildren('/ring'))).toEqual([middle]);
   });
 
   it('include few sessions, however many TTLs are used', async () => {

@@ -3,6 +3,7 @@ import { chunksOf } from '../../../common/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { ContendedBatching, ContendedEntry, ContendedResults } from '../../../spi/contended-batch.js';
 import { withLegacyTraits } from '../../../spi/renamed-members.js';
+import { SqlReportStore } from '../../../storage/reports/sql-report-store.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { PendingReleases, type PendingRelease } from '../pending-releases.js';
@@ -96,7 +97,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
     try {
       this.opening ??= this.open(this.users.combinedContext(context));
       this.session = await this.opening;
-      this.sweeper ??= new Sweeper(this.session);
+      this.sweeper ??= new Sweeper(this.session, new SqlReportStore(this.session.link));
       if (this.session.link.creates)
         this.recovery ??= new SchemaRecovery(this.session, this.users.combinedContext(context));
       this.guardedRenewals ??= guardedRenewalsOf(this.session, this.traits.maxConcurrency);
@@ -225,7 +226,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
   async stop(): Promise<void> {
     if (!this.users.remove()) return;
     this.releases.flush();
-    const { session } = this;
+    const { session, sweeper } = this;
     this.opening = undefined;
     this.session = undefined;
     this.sweeper = undefined;
@@ -234,6 +235,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
     this.recovery = undefined;
     this.poller?.close();
     this.poller = undefined;
+    await sweeper?.finish();
     await session?.close();
   }
 
