@@ -33,7 +33,7 @@ import { scanNames } from '../redis/operations/lock-scan.js';
 const TOMBSTONE_TTL_MS = '60000';
 /** Exceeds the clock skew between nodes, so after it any clock-based token is higher anyway. */
 const FENCE_TTL_MS = '600000';
-const PAGE = '250';
+const PAGE = 250;
 
 /** Refuses to vote during the restart quarantine, and withdraws every vote whose outcome is unknown. */
 export class RedisVoter implements Voter {

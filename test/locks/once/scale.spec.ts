@@ -66,6 +66,24 @@ test('Redis keeps each marker in one expiring key', async () => {
   expect([Math.round(Number(keys) / MARKERS), expiring]).toEqual([1, keys]);
 }, 600_000);
 
+test('on Redis, a listing passes markers in large steps', async () => {
+  await using server = await RedisServer.start();
+  await server.call(
+    'EVAL',
+    `for n = 1, ${MARKERS} do redis.call('SET', '{interlock~once:' .. n .. '}', '') end`,
+    0,
+  );
+  const locks = new LockService(BACKENDS.redis(server.url), { callTimeout: '30s' });
+  expect(
+    await locks
+      .list()
+      .next()
+      .finally(() => locks.stop()),
+  ).toMatchObject({ done: true });
+  const scans = /calls=(\d+)/.exec((await server.info('commandstats')).get('cmdstat_scan') ?? '')?.[1];
+  expect(Number(scans)).toBeLessThan(30);
+});
+
 test('PostgreSQL keeps each marker in one row', async () => {
   await using server = await PostgresServer.start();
   const bytes = async (): Promise<number> =>

@@ -4,9 +4,9 @@ import { lockOf, namePattern } from './key-names.js';
 import { keyPrefixOf } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 
-const PAGE = '250';
+const PAGE = 250;
 /** For scans without follow-up requests; takes the server one or two milliseconds. */
-const LARGE_PAGE = '5000';
+const LARGE_PAGE = 5_000;
 
 /** Like SCAN, may yield a key more than once. */
 export async function* scanLocks(connection: RedisConnection, prefix: string): AsyncGenerator<string[]> {
@@ -23,7 +23,10 @@ export async function* scanKeys(connection: RedisConnection, prefix: string): As
     });
 }
 
-/** Yields matching Redis keys without the client's prefix. */
+/**
+ * Yields matching Redis keys without the client's prefix, about `page` at a time. SCAN also visits the keys that do not
+ * match, such as markers, so its steps grow while it finds few.
+ */
 export async function* scanNames(
   connection: RedisConnection,
   prefix: string,
@@ -34,9 +37,11 @@ export async function* scanNames(
   const pattern = namePattern(clientPrefix + prefix, suffix);
   for (const node of connection.servers.primaries()) {
     let cursor = '0';
+    let count = page;
     do {
-      const [next, names] = await connection.scan(node, cursor, pattern, page);
+      const [next, names] = await connection.scan(node, cursor, pattern, String(count));
       cursor = next;
+      if (names.length < page / 2) count = Math.min(LARGE_PAGE, count * 2);
       yield names.map((name) => name.slice(clientPrefix.length));
     } while (cursor !== '0');
   }
