@@ -10,7 +10,7 @@ export interface RedisLockSettings {
    * Does not apply after a release. At most one hour. Default 0.
    */
   readonly lockDelay?: Duration;
-  /** Number of Redis replicas that must acknowledge each grant and renewal. Default 0. */
+  /** Number of Redis replicas that must acknowledge each grant, renewal and once-per-key marker. Default 0. */
   readonly replicas?: number;
   /** Timeout for replica acknowledgements; at most a fifth of the TTL. Default '500ms'. */
   readonly replicaTimeout?: Duration;

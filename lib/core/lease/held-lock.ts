@@ -77,6 +77,8 @@ export class HeldLock implements Link<HeldLock> {
   isShown = false;
   /** True when a claim of this owner may still be on its way to the server. */
   uncertain = false;
+  /** A repeated release found it gone, so it is free, but may never have lingered. */
+  wasGoneOnRetry = false;
   /** The key pattern, for events. */
   pattern: string | undefined;
   /** The code that acquired it; undefined if it is not reported to other instances. */

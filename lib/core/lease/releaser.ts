@@ -286,6 +286,7 @@ export class Releaser implements ReleaseHost {
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
       const outcome = await this.calls.outcome(() => this.resend(hold, wasBatched), leftMs);
+      hold.wasGoneOnRetry = outcome.ok && outcome.value === 'gone';
       // 'gone' after an unknown outcome within the lease means that the earlier attempt released it.
       if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
       failure = outcome;

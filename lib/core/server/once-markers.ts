@@ -3,6 +3,7 @@ import { quote } from '../../common/errors.js';
 import { namespacedKey } from '../../common/key.js';
 import type { LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
+import type { HeldLock } from '../lease/held-lock.js';
 import { identityOf } from '../lease/owner.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 
@@ -43,6 +44,15 @@ export class OnceMarkers {
     return limiters
       .outcome(key, async () => statusOf(await backend.inspect(key)))
       .then((outcome) => outcome.ok && outcome.value?.state === 'done');
+  }
+
+  /** Sends the release that leaves a marker again, for the server to confirm it. Never rejects. */
+  async repeatRelease(hold: HeldLock): Promise<'released' | 'gone' | 'unknown'> {
+    const { grant } = hold;
+    const outcome = await this.limiters.outcome(grant.claim.key, () =>
+      this.backend.release(grant, hold.lingerMs),
+    );
+    return outcome.ok ? outcome.value : 'unknown';
   }
 
   async inspect(name: string): Promise<OnceStatus | null> {

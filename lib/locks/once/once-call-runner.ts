@@ -1,30 +1,19 @@
 /** Executes the calls of `@OncePerKey`, its interceptor and `LockService.once`. */
-import {
-  errorMessage,
-  LockDuplicateError,
-  LockKeyError,
-  LockTimeoutError,
-  quote,
-  show,
-} from '../../common/errors.js';
+import { LockDuplicateError, LockKeyError, LockTimeoutError, quote, show } from '../../common/errors.js';
 import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import type { OnceMarkers } from '../../core/server/once-markers.js';
-import type { ResolvedLockOptions } from '../../core/input/options.js';
 import { identityOf } from '../../core/lease/owner.js';
-import { detached } from '../../core/context/scope-storage.js';
 import { markDeclined, type JobTracker } from '../../nest/invocation/job-tracker.js';
 import { isErrorResult, watchReply } from '../../nest/requests/handler-failure.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { GuardedCall, OnceTerms } from '../invocation/guarded-call.js';
 import { LockedCallRunner, type LockSteps } from '../invocation/locked-call-runner.js';
 import { EmptyAnswers } from './empty-answers.js';
+import { MarkerWriter, type Marker } from './marker-writer.js';
 import { OnceAttempt, type AttemptOutcome } from './once-attempt.js';
 import { OnceGate } from './once-gate.js';
-
-/** How long the marker of finished work is retried in the background, during an outage. */
-const MARK_RETRY_MS = 300_000;
 
 const WHY_UNMARKED = {
   interrupted: 'it returned after its signal had aborted',
@@ -33,19 +22,17 @@ const WHY_UNMARKED = {
   'rolled-back': 'the database rolled its transaction back after an error that was caught',
 } as const;
 
-/** The marker that a successful call leaves. */
-interface Marker {
-  readonly key: string;
-  readonly withinMs: number;
-  readonly terms: ResolvedLockOptions;
-}
-
 /** Inherits the handling of Observables and outages, and replaces the acquisition and the release. */
 export class OnceCallRunner extends LockedCallRunner {
   private readonly gate: OnceGate;
   private readonly emptyAnswers = new EmptyAnswers((id, message) => this.warnOnce(id, message));
 
-  constructor(context: RuntimeContext, steps: LockSteps, jobs: JobTracker, markers: OnceMarkers) {
+  constructor(
+    context: RuntimeContext,
+    steps: LockSteps,
+    jobs: JobTracker,
+    private readonly markers: OnceMarkers,
+  ) {
     super(context, steps, jobs);
     this.gate = new OnceGate(context.clock, markers, steps.request);
   }
@@ -129,29 +116,17 @@ export class OnceCallRunner extends LockedCallRunner {
       return false;
     }
     const endMarking = this.gate.onSuccess(marker.key, marker.withinMs);
+    const writer = new MarkerWriter(marker, this.context, this.gate, this.markers);
     // The work is complete, even if its lock was lost or its release is not confirmed.
-    if ((await releaseAsMarker(lease, marker)) || (await this.markAgain(marker, 0)) === undefined) {
+    if (await writer.write(lease)) {
       endMarking();
       return true;
     }
-    void this.markAgain(marker, Math.min(marker.withinMs, MARK_RETRY_MS)).then((why) => {
+    void writer.retry().then((why) => {
       endMarking();
       if (why !== undefined) this.warnUnmarked(marker, why);
     });
     return false;
-  }
-
-  /** Resolves with the reason if the marker is still not confirmed. Never rejects. */
-  private async markAgain(marker: Marker, waitMs: number): Promise<string | undefined> {
-    const terms = { ...marker.terms, waitMs, signal: undefined, failsFast: false };
-    try {
-      const entry = await detached(() => this.gate.enterToMark(marker.key, terms));
-      if (entry === 'duplicate') return undefined;
-      if (entry instanceof HeldLease && (await releaseAsMarker(entry, marker))) return undefined;
-      return 'the lock server did not confirm its marker';
-    } catch (error) {
-      return errorMessage(error).replace(/\.$/, '');
-    }
   }
 
   private warnUnmarked({ key, terms }: Marker, why: string): void {
@@ -159,11 +134,6 @@ export class OnceCallRunner extends LockedCallRunner {
       `The call of ${terms.site} for ${quote(key)} is not recorded as done, so a duplicate may repeat its work: ${why}.`,
     );
   }
-}
-
-async function releaseAsMarker(lease: HeldLease, { withinMs }: Marker): Promise<boolean> {
-  lease.lingerAtLeast(withinMs);
-  return lease.release().catch(() => false);
 }
 
 function singleKeyOf({ keys, site }: GuardedCall): string {

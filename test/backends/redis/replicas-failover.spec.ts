@@ -62,6 +62,7 @@ it('[46] replicas acknowledge on whichever server of a cluster has the lock', as
     for (const claim of claims) grants.push((await backend.claim(claim)) as Grant);
     expect(grants.map((grant) => grant.claim)).toEqual(claims);
     expect(await backend.renew(grants)).toEqual(claims.map(() => 'renewed'));
-    for (const grant of grants) expect(await backend.release(grant)).toBe('released');
+    for (const [nth, grant] of grants.entries())
+      expect(await backend.release(grant, nth % 2 === 0 ? 0 : 60_000)).toBe('released');
   }
 });

@@ -76,6 +76,29 @@ describe('locks that replicas have to acknowledge', () => {
     );
   });
 
+  it.each(modes)(
+    '[46] linger only once a replica knows, also if another connection repeats the release ($mode)',
+    async (claimOptions) => {
+      const [{ backend }, { backend: reconnected }] = [
+        await fixture.connect(one()),
+        await fixture.connect(one()),
+      ];
+      const grant = await granted(backend, fixture.claim(claimOptions));
+      const changes = async (): Promise<number> =>
+        Number((await fixture.server.info('persistence')).get('rdb_changes_since_last_save'));
+      replica.freeze();
+      for (const sender of [backend, reconnected]) {
+        const before = await changes();
+        expect(await failureOf(sender.release(grant, 600_000))).toMatchObject({ certainty: 'unknown' });
+        // In newer versions, WAIT succeeds at once on a connection that has written nothing.
+        expect(await changes()).toBeGreaterThan(before);
+      }
+      replica.thaw();
+      await until(() => isFollowing(), 'the replica to follow');
+      expect(await reconnected.release(grant, 600_000)).toBe('released');
+    },
+  );
+
   it('[46] are waited for no longer than the ttl allows', async () => {
     const { backend } = await fixture.connect(one({ replicaTimeout: '1m' }));
     replica.freeze();

@@ -440,6 +440,17 @@ describe('with faults', () => {
     },
   );
 
+  test('the marker is written again if a repeated release finds the lock gone', async () => {
+    const { locks, backend } = await world.start();
+    jest.spyOn(backend, 'release').mockImplementationOnce(async ({ claim }) => {
+      await backend.evict(claim.key);
+      throw new Error('the server has restarted');
+    });
+    await world.watch(locks.once('k', hour, ran));
+    await world.clock.advance(1_000);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+
   test('a marker that cannot be written is logged', async () => {
     const { locks, backend } = await world.start();
     await world.watch(locks.once('k', { within: '40s' }, () => void (backend.plan = () => 'before')));

@@ -39,6 +39,15 @@ export class ClaimOperations {
   }
 
   release({ claim }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
+    if (!this.replication || lingerMs === 0) return this.sendRelease(claim, lingerMs);
+    const write = this.replication.prepare(claim.key);
+    return this.sendRelease(claim, lingerMs).then(async (outcome) => {
+      if (outcome === 'released') await write.confirmLinger(claim);
+      return outcome;
+    });
+  }
+
+  private sendRelease(claim: Claim, lingerMs: number): Promise<'released' | 'gone'> {
     const { key, owner, mode } = claim;
     const { connection } = this;
     const { servers } = connection;

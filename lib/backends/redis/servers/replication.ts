@@ -6,7 +6,10 @@ import type { RedisConnection } from '../client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis-settings.js';
 import { ReplicaAcks, type Confirmation } from './replica-acks.js';
 
-/** Confirms that writes reached enough replicas. Releases are exempt: a lost one only leaves the lock to expire. */
+/**
+ * Confirms that writes reached enough replicas. A release is exempt unless the key lingers, because its loss only leaves
+ * the lock to expire.
+ */
 export class Replication {
   private readonly acks: ReplicaAcks;
 
@@ -52,6 +55,14 @@ export class ReplicatedWrite {
   /** @throws BackendError `unknown` when too few replicas have the grant */
   async confirmGrant({ claim }: Grant): Promise<void> {
     await this.acks.confirm(this.confirmation(`granted ${claim.key}`, claim));
+  }
+
+  /** @throws BackendError `unknown` when too few replicas have the marker, or the rest of a `minHold` */
+  async confirmLinger(claim: Claim): Promise<void> {
+    // The scripts store a lingering owner behind a bar.
+    await this.acks.confirm(
+      this.confirmation(`released ${claim.key}`, { ...claim, owner: `|${claim.owner}` }),
+    );
   }
 
   /**

@@ -1,0 +1,88 @@
+/** Writes the marker of one successful call. */
+import { Backoff } from '../../common/backoff.js';
+import { errorMessage } from '../../common/errors.js';
+import { pause } from '../../common/timeouts.js';
+import { detached } from '../../core/context/scope-storage.js';
+import type { ResolvedLockOptions } from '../../core/input/options.js';
+import type { HeldLock } from '../../core/lease/held-lock.js';
+import { HeldLease } from '../../core/lease/lease.js';
+import type { OnceMarkers } from '../../core/server/once-markers.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import type { OnceGate } from './once-gate.js';
+
+/** How long the marker of finished work is retried in the background, during an outage. */
+const RETRY_MS = 300_000;
+const RETRY_BACKOFF = { initialMs: 100, maxMs: 1_000 };
+
+/** The marker that a successful call leaves. */
+export interface Marker {
+  readonly key: string;
+  readonly withinMs: number;
+  readonly terms: ResolvedLockOptions;
+}
+
+/**
+ * Only a confirmed release proves that the marker is durable. A read does not: Redis shows a marker that no replica has
+ * yet, and that a failover would lose.
+ */
+export class MarkerWriter {
+  /** The lock whose release has an unknown outcome. */
+  private unconfirmed: HeldLock | undefined;
+
+  constructor(
+    private readonly marker: Marker,
+    private readonly context: Pick<RuntimeContext, 'clock' | 'shutdown'>,
+    private readonly gate: OnceGate,
+    private readonly markers: OnceMarkers,
+  ) {}
+
+  /** Releases the lease, even a lost one, and resolves with whether the marker is confirmed. Never rejects. */
+  async write(lease: HeldLease): Promise<boolean> {
+    return (await this.release(lease)) || (await this.writeAgain(0).catch(() => undefined)) === 'confirmed';
+  }
+
+  /** Resolves with undefined once the marker is confirmed, or with the reason for giving up. Never rejects. */
+  async retry(): Promise<string | undefined> {
+    const { clock, shutdown } = this.context;
+    const untilMs = clock.now() + Math.min(this.marker.withinMs, RETRY_MS);
+    const backoff = new Backoff(RETRY_BACKOFF);
+    try {
+      do {
+        const result = await this.writeAgain(Math.max(0, Math.ceil(untilMs - clock.now())));
+        if (result === 'confirmed') return undefined;
+        if (result === 'not-granted') break;
+        await pause(clock, backoff.nextMs(), shutdown.drained);
+      } while (clock.now() < untilMs && !shutdown.drained.aborted);
+      return 'the lock server did not confirm its marker';
+    } catch (error) {
+      return errorMessage(error).replace(/\.$/, '');
+    }
+  }
+
+  private async writeAgain(waitMs: number): Promise<'confirmed' | 'unconfirmed' | 'not-granted'> {
+    const terms = { ...this.marker.terms, waitMs, signal: undefined, failsFast: false };
+    const entry = await detached(() => this.gate.enterToMark(this.marker.key, terms));
+    if (entry !== 'duplicate' && !(entry instanceof HeldLease)) return 'not-granted';
+    const isConfirmed = await (entry === 'duplicate' ? this.confirmExisting() : this.release(entry));
+    return isConfirmed ? 'confirmed' : 'unconfirmed';
+  }
+
+  private async release(lease: HeldLease): Promise<boolean> {
+    const [hold] = lease.holdsByKey.values();
+    lease.lingerAtLeast(this.marker.withinMs);
+    try {
+      if ((await lease.release()) && !hold?.wasGoneOnRetry) return true;
+    } catch {
+      // The caller writes the marker again, and warns if that fails too.
+    }
+    this.unconfirmed = hold;
+    return false;
+  }
+
+  private async confirmExisting(): Promise<boolean> {
+    const { unconfirmed, markers } = this;
+    const outcome = unconfirmed && (await markers.repeatRelease(unconfirmed));
+    // The marker is another call's, or has just been lost.
+    return outcome === 'gone' ? markers.isDone(this.marker.key) : outcome === 'released';
+  }
+}
