@@ -39,15 +39,18 @@ const DATABASES: Database[] = [
     setups: IS_SAMPLED ? SAMPLE : [...LIBRARIES, ...ON_POSTGRES],
     mutants: variants(POSTGRES_MUTANTS),
   },
-  ...variants<Database>([
-    {
-      name: 'MySQL',
-      start: () => MysqlServer.start(),
-      setups: variants(LIBRARIES),
-      mutants: IS_SAMPLED ? [] : MYSQL_MUTANTS,
-    },
-    { name: 'MariaDB', start: () => MariadbServer.start(), setups: LIBRARIES, mutants: [] },
-  ]),
+  ...variants<Database>(
+    [
+      {
+        name: 'MySQL',
+        start: () => MysqlServer.start(),
+        setups: LIBRARIES,
+        mutants: MYSQL_MUTANTS,
+      },
+      { name: 'MariaDB', start: () => MariadbServer.start(), setups: variants(LIBRARIES), mutants: [] },
+    ],
+    1,
+  ),
 ];
 
 describe.each(DATABASES)('random transactions on $name', ({ name, start, setups, mutants }) => {

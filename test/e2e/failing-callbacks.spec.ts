@@ -142,7 +142,7 @@ describe('a callback that holds no lock', () => {
     ],
     [
       'cached of singleFlight',
-      async (cached) => (await apps.start({})).locks.singleFlight('k', { cached }, fail),
+      async (cached) => (await apps.start({})).locks.singleFlight('k', { cached, wait: Infinity }, fail),
     ],
     [
       'onUnavailable of singleFlight',

@@ -43,6 +43,12 @@ export default {
       before: '{ reserve: undefined })',
       now: '{ reserve: undefined } as object)',
     },
+    // a read that hangs now ends with the caller's wait, which by default precedes the warning
+    {
+      file: 'e2e/failing-callbacks.spec.ts',
+      before: '{ cached }, fail)',
+      now: '{ cached, wait: Infinity }, fail)',
+    },
     // the metrics carry the current version
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
   ],
