@@ -1,5 +1,6 @@
 /** Parses and validates durations. */
 import { LockConfigurationError, show } from './errors.js';
+import { Memo } from './memo.js';
 
 /**
  * Integer milliseconds, or a string: `'30s'`, `'1.5 hours'`, `'1h30m'`, or an ISO 8601 duration without years
@@ -30,6 +31,9 @@ const ISO_8601 = new RegExp(
   'i',
 );
 
+/** The options of a call are read on every call. */
+const parsed = new Memo(parse);
+
 export interface DurationLimits {
   readonly minMs: number;
   readonly maxMs: number;
@@ -43,7 +47,7 @@ export interface DurationLimits {
  * @throws LockConfigurationError otherwise
  */
 export function durationMs(option: string, value: unknown, limits: DurationLimits): number {
-  const ms = typeof value === 'string' ? parse(value) : value;
+  const ms = typeof value === 'string' ? parsed.of(value) : value;
   if (typeof ms !== 'number' || Number.isNaN(ms)) {
     throw new LockConfigurationError(
       `${option} is ${show(value)}; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`,

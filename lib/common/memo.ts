@@ -1,4 +1,4 @@
-/** A small bounded cache for values computed from lock keys. */
+/** A small bounded cache for values computed from lock keys and durations. */
 
 /** A full cache is cleared, which is cheaper than tracking recency. */
 const MAX_ENTRIES = 256;

@@ -50,8 +50,8 @@ export class PollLoop {
   }
 
   /** Brings the next poll forward, unless it is due sooner. */
-  wakeWithin(delayMs: number): void {
-    const dueAtMs = this.options.clock.now() + delayMs;
+  wakeWithin(delayMs: number, nowMs = this.options.clock.now()): void {
+    const dueAtMs = nowMs + delayMs;
     if (dueAtMs >= this.dueAtMs) return;
     if (this.isRunning) this.dueAtMs = dueAtMs;
     else this.sleep(delayMs);

@@ -65,6 +65,8 @@ export class Locks {
   private readonly usageWarnings: UsageWarnings;
   private readonly input: InputWarnings;
   private readonly callSites: CallSiteSampler;
+  /** The keys of every call since the service was last idle; undefined if they differ. */
+  private onlyKeys: Keys | undefined;
   private readonly acquirer: Acquirer;
   private readonly usualTerms: ResolvedLockOptions;
   private readonly pipeline: AcquirePipeline;
@@ -467,7 +469,7 @@ export class Locks {
   protected request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply> {
     if (typeof keys !== 'string' || mayBeFlawed(keys))
       this.input.checkLockKeys(keys, terms.pattern, () => siteOf(withCallSite(terms, this)));
-    if (!this.acquirer.isIdle) acquireChain.noteOverlap();
+    this.noteOverlap(keys);
     const { site } = terms;
     const needsCall = site !== undefined && !terms.call && !terms.lasting;
     return this.pipeline.obtain(keys, needsCall ? { ...terms, call: new LockCall(site) } : terms);
@@ -488,6 +490,14 @@ export class Locks {
   ): Promise<T> {
     const terms = { ...this.termsOfCall('using() or wrap()', options), call };
     return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
+  }
+
+  /** Callers that all want the same key cannot deadlock, so they leave the chain of `acquire` calls paused. */
+  private noteOverlap(keys: Keys): void {
+    if (this.acquirer.isIdle) this.onlyKeys = keys;
+    if (keys === this.onlyKeys) return;
+    this.onlyKeys = undefined;
+    acquireChain.noteOverlap();
   }
 
   /** The terms of a call of the public API. Decorators have their options checked at startup instead. */

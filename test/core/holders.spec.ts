@@ -335,6 +335,20 @@ describe('a deadlock', () => {
     expect((await a.contention()).deadlocks).toHaveLength(1);
   });
 
+  it('is not looked for among the callers of one hot key, which stop entering an async context', async () => {
+    const a = await instance('a');
+    const contend = (cycles: number): Promise<unknown> =>
+      Promise.all(
+        Array.from({ length: 4 }, async () => {
+          for (let n = 0; n < cycles; n++) await (await a.acquire('hot')).release();
+        }),
+      );
+    await contend(1_001);
+    const enterWith = jest.spyOn(AsyncLocalStorage.prototype, 'enterWith').mockClear();
+    await contend(10);
+    expect(enterWith).not.toHaveBeenCalled();
+  });
+
   it('includes a semaphore only if none of its holders can finish', async () => {
     const [a, b] = [await instance('a'), await instance('b')];
     const options = { permits: 2, wait: '1m' } as const;

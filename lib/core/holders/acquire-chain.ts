@@ -9,8 +9,8 @@ const BACKOFF_FACTOR = 4;
  * that context then shows what the holder waits for.
  *
  * Before Node.js 24, an AsyncLocalStorage in use slows down every promise of the process, by about 2 µs per lock. A hot
- * loop that holds one lock at a time has nothing to link, so the chain pauses until two calls overlap. The holder that
- * the first of them meets is not linked to it. Each such miss delays the next pause.
+ * loop that uses one key at a time has nothing to link, so the chain pauses until calls for different keys overlap. A
+ * lock that was acquired during the pause is not linked to the later calls of its holder. Each such miss delays the next pause.
  */
 export class AcquireChain<Call> {
   private readonly storage = new AsyncLocalStorage<Call>();
@@ -23,7 +23,7 @@ export class AcquireChain<Call> {
     return this.isPaused ? undefined : this.storage.getStore();
   }
 
-  /** Call when any acquisition starts while the service holds or awaits a lock. */
+  /** Call when any acquisition starts while the service holds or awaits another key. */
   noteOverlap(): void {
     if (this.isPaused) this.pauseAfter *= BACKOFF_FACTOR;
     this.isPaused = false;

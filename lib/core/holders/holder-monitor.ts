@@ -120,10 +120,11 @@ export class HolderMonitor {
       // Its callers have left, and those that timed out have been counted.
       if (verdict.kind === 'aborted') return;
     }
-    const waitedMs = this.clock.now() - startMs;
+    const nowMs = this.clock.now();
+    const waitedMs = nowMs - startMs;
     if (waitedMs === 0 && !isTimeout) return;
     const lock = awaitedKey(this.settings.prefix, waitQueue.key, request);
-    this.countWait(lock, waitedMs, isTimeout ? verdict.busy : undefined);
+    this.countWait(lock, waitedMs, isTimeout ? verdict.busy : undefined, nowMs);
   }
 
   /**
@@ -186,10 +187,14 @@ export class HolderMonitor {
   }
 
   /** @param refusal set if the wait has timed out */
-  private countWait(lock: AwaitedKey, waitedMs: number, refusal: Busy | undefined): void {
-    const nowMs = this.clock.now();
+  private countWait(
+    lock: AwaitedKey,
+    waitedMs: number,
+    refusal: Busy | undefined,
+    nowMs = this.clock.now(),
+  ): void {
     this.history.record(lock.key, lock.name, waitedMs, refusal !== undefined, nowMs);
-    this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs));
+    this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs), nowMs);
     if (!refusal) return;
     const blocker = this.blockers.onTimeout(lock, refusal.holder, nowMs);
     this.loop.wakeWithin(blocker?.timeouts === 2 ? MIN_POLL_MS : POLL_MS);

@@ -36,10 +36,7 @@ export class LockCall {
   /** @param site a decorated method */
   constructor(site?: string) {
     this.source = new LockSource(site);
-    const { last } = acquireChain;
-    this.earlier = last
-      ? [...last.earlier, ...last.granted.slice(-MAX_EARLIER)].filter(isHeld).slice(-MAX_EARLIER)
-      : NONE;
+    this.earlier = acquireChain.last?.stillHeld() ?? NONE;
   }
 
   /** Makes the rest of the calling function count as the holder. Call before any `await`. */
@@ -60,6 +57,12 @@ export class LockCall {
   holdsWhileWaitingFor(key: string): CallHold[] {
     const earlier = this.earlier.filter(({ grant }) => grant.claim.key !== key);
     return [...earlier, ...this.granted, ...(this.enclosing?.holds ?? NONE)].filter(isHeld);
+  }
+
+  private stillHeld(): readonly CallHold[] {
+    const { earlier, granted } = this;
+    if (!earlier.some(isHeld) && !granted.some(isHeld)) return NONE;
+    return [...earlier, ...granted.slice(-MAX_EARLIER)].filter(isHeld).slice(-MAX_EARLIER);
   }
 }
 

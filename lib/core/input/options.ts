@@ -173,11 +173,14 @@ export function resolveLockOptions(
       `minHold (${minHoldMs} ms) is longer than ttl (${ttlMs} ms), so it would not hold if this process died; set ttl to at least minHold.`,
     );
   }
+  const { mode, take, of } = sharing(given);
   return {
     ttlMs,
     waitMs: given.wait === undefined ? defaults.waitMs : durationMs('wait', given.wait, WAIT),
     signal: checkSignal(given.signal),
-    ...sharing(given),
+    mode,
+    take,
+    of,
     renew: flag('renew', given.renew, true),
     minHoldMs,
     reentrant: checkReentrant(given.reentrant, defaults.reentrant),

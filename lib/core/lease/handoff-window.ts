@@ -78,11 +78,11 @@ export class HandoffOffer {
   /** Returns the same lease with a new fencing token. */
   take(nowMs: number): Grant {
     const { previous, handoffWindow } = this;
-    return {
-      ...previous.grant,
+    // V8 spreads several times slower into a copy that gains a property.
+    return Object.assign({}, previous.grant, {
       fence: handoffWindow.takeFence(),
       sentAtMs: handoffWindow.confirmedAtMs,
       cameAtMs: nowMs,
-    };
+    });
   }
 }
