@@ -154,7 +154,7 @@ export class SnapshotPoller {
 
   private async runLoop(): Promise<void> {
     const { signal } = this.closing;
-    const first = settledWithin(this.clock, FIRST_SCAN_WAIT_MS, this.scan()).then(() => this.poll());
+    const first = settledWithin(this.clock, FIRST_SCAN_WAIT_MS, this.scan(true)).then(() => this.poll());
     this.first = first;
     let commands = await first;
     while (this.hasViewers) {
@@ -170,7 +170,7 @@ export class SnapshotPoller {
   }
 
   /** Starts the scans that are due, in the background. Never rejects. */
-  private scan(): Promise<unknown> {
+  private scan(isFirst = false): Promise<unknown> {
     const { scans, refreshers, closing } = this;
     const scanners = [
       ['locks', this.index],
@@ -179,7 +179,13 @@ export class SnapshotPoller {
     ] as const;
     for (const [source, scanner] of scanners) {
       if (scans.has(source) || !scanner.isDue) continue;
-      const scan = refreshers[source].refresh(() => scanner.refresh(closing.signal).then(() => 0));
+      // On Redis both scans visit every key, so together they would make the viewer wait twice as long for the locks.
+      const previous = isFirst && source === 'queueNames' ? scans.get('locks') : undefined;
+      const scan = refreshers[source].refresh(async () => {
+        await previous;
+        await scanner.refresh(closing.signal);
+        return 0;
+      });
       scans.set(
         source,
         scan.finally(() => scans.delete(source)),

@@ -140,7 +140,7 @@ function sequelizeClient(db: Sequelize, visits: ModelStatic<Model>): Client {
             { id: { type: 'text', primaryKey: true } },
             { tableName: 'payment', timestamps: false },
           )
-          .create({ id: 'taken' }, { transaction, exception: true } as object),
+          .create({ id: 'taken' }, Object.assign({ transaction }, { exception: true })),
     ],
     savepoint: async (work) => db.transaction({ transaction }, (nested) => work(txOf(nested))),
     afterEnd: (hook) => transaction.afterCommit(hook),

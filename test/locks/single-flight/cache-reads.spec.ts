@@ -7,8 +7,8 @@ import { Gate } from '../../support/gate.js';
 const world = new Instances();
 const failure = new Error('the caller has left');
 const load = (): string => 'loaded';
-const hang = (): Promise<never> => new Promise(() => undefined);
-const missThenHang = () => jest.fn<() => Promise<null>>(hang).mockResolvedValueOnce(null);
+const hang = (): Promise<never> => new Gate<never>().opened;
+const missThenHang = () => jest.fn<() => Promise<string | null>>(hang).mockResolvedValueOnce(null);
 
 describe('a shared read that fails', () => {
   test('after its caller has aborted is repeated for the others', async () => {
@@ -93,7 +93,11 @@ test('a slow read counts towards wait, and logs nothing', async () => {
   const gate = new Gate();
   await world.watch(locks.singleFlight('k', { cached: () => null }, () => gate.opened));
   const call = await world.watch(
-    locks.singleFlight('k', { cached: () => sleep(world.clock, 2_000).then(() => null), wait: '3s' }, load),
+    locks.singleFlight(
+      'k',
+      { cached: () => sleep(world.clock, 2_000).then((): string | null => null), wait: '3s' },
+      load,
+    ),
   );
   await world.clock.advance(3_000);
   expect([call.state, world.warnings]).toEqual([expect.any(LockTimeoutError), []]);
