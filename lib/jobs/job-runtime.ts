@@ -13,7 +13,13 @@ import { runtimeOf } from '../locks/runtime-of.js';
 import type { RuntimeOwner } from '../locks/service-runtime.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
-import type { AdmissionPolicy, ClaimedRun, JobTracker } from '../nest/invocation/job-tracker.js';
+import type {
+  AdmissionPolicy,
+  ClaimedRun,
+  JobTerm,
+  JobTracker,
+  TermTicks,
+} from '../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { implementationFor } from '../runtime/test-doubles.js';
 import type { JobDefinition, RunnableJob } from './definitions/job-definition.js';
@@ -25,6 +31,7 @@ import { hasJobStore } from './records/job-log-store.js';
 import { ListenerNameChecker } from './records/listener-name-checker.js';
 import { Recording, type RecordingParts } from './records/recording.js';
 import { DuplicateRunDetector } from './run/duplicate-run-detector.js';
+import { LeaderHandoff } from './run/leader-handoff.js';
 import { RunExecutor } from './run/run-executor.js';
 import { RunPipeline } from './run/run-pipeline.js';
 import { TickAdmission } from './run/tick-admission.js';
@@ -68,6 +75,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   private hasScheduled = false;
   private readonly scheduler: JobScheduler;
   private readonly claimer: TickClaimer;
+  private readonly handoff: LeaderHandoff;
   private readonly executor: RunExecutor;
   private readonly runLog: RunLogger;
   private readonly pipeline: RunPipeline;
@@ -117,12 +125,14 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     const claimer = new TickClaimer(context, leases, recording);
     const admission = new TickAdmission(context, registry, recording, claimer, executor);
     const grants = new TickGrants(context, leases, claimer, executor);
+    this.handoff = new LeaderHandoff({ context, recording, scheduler }, registry);
     this.pipeline = new RunPipeline({
       context,
       registry,
       scheduler,
       duplicates,
       admission,
+      handoff: this.handoff,
       claimer,
       grants,
       recording,
@@ -177,6 +187,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
 
   markSkipped(site: string, why: string): void {
     this.executor.markSkipped(site, why);
+  }
+
+  beginTerm(term: JobTerm): TermTicks | undefined {
+    return this.handoff.beginTerm(term);
   }
 
   /** Adds a decorated job. Call before `bootstrap`. */

@@ -21,6 +21,8 @@ export interface ElectionCallbacks {
   deposed(leadership: Leadership): Promise<void>;
   /** The lock is about to be released while the term's work is still running. */
   overran(leadership: Leadership): void;
+  /** The last step before the release. Resolves within a bounded time. */
+  releasing(): Promise<void>;
   /** The leader lock has been released. */
   released(): void;
   /** An election attempt failed and will be retried. */
@@ -54,8 +56,9 @@ export class Candidate {
     private readonly election: ResolvedElection,
     name: string,
     private readonly callbacks: ElectionCallbacks,
+    isIdle: () => boolean,
   ) {
-    this.acquirer = new LeaderLockAcquirer(group, host, election, name, () => this.decided.abort());
+    this.acquirer = new LeaderLockAcquirer(group, host, election, name, isIdle, () => this.decided.abort());
   }
 
   /** The current term; undefined on a follower. */
@@ -146,6 +149,7 @@ export class Candidate {
       void term.run(() => this.callbacks.elected(term));
       await term.ended;
       await this.stepDown(term);
+      await this.callbacks.releasing();
     } finally {
       term.end(
         new NotLeaderError(`The term ${term.term} of "${this.group}" is over.`, { group: this.group }),

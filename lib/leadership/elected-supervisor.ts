@@ -41,11 +41,11 @@ export class ElectedSupervisor {
   private recoveryMs: number | undefined;
   private recovery: Timer | undefined;
 
-  /** @param resign ends the current term without waiting for its work */
+  /** @param resign ends the current term without waiting for its work; returns false if that has not helped before */
   constructor(
     private readonly listener: ElectionListener,
     private readonly host: SupervisorHost,
-    private readonly resign: () => void,
+    private readonly resign: () => boolean,
   ) {}
 
   /** Resolves when the method has succeeded or will not be called again in this term. Never rejects. */
@@ -62,15 +62,17 @@ export class ElectedSupervisor {
         this.report(term, failure.thrown, lastedMs, next);
         return void term.ended.then(() => this.recover());
       }
-      if (failures === MAX_FAILURES) {
+      // another method that has failed at the same moment may have ended the term
+      if (failures === MAX_FAILURES && (!term.isActive || this.resign())) {
         const next = `It has failed ${failures} times, so this instance resigns and another one tries.`;
         this.report(term, failure.thrown, lastedMs, next);
         // stays degraded for a while, because an only instance is elected again at once
-        this.scheduleRecovery();
-        return this.resign();
+        return this.scheduleRecovery();
       }
       const delayMs = backoffMs(BACKOFF, failures - 1);
-      this.report(term, failure.thrown, lastedMs, `It is called again in ${delayMs / 1_000} s.`);
+      const stays =
+        failures < MAX_FAILURES ? '' : 'Resigning has not helped, so this instance stays the leader. ';
+      this.report(term, failure.thrown, lastedMs, `${stays}It is called again in ${delayMs / 1_000} s.`);
       await pause(clock, delayMs, term.signal);
       if (!term.isActive) return this.recover();
     }

@@ -5,30 +5,41 @@ import { RootClock } from '../common/root-clock.js';
 import { detached } from '../core/context/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
 import { LeaderWatcher, type Leader } from './leader-watcher.js';
-import { parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
+import { leaderKey, parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { serializable } from '../common/serializable.js';
 import { describeError } from '../common/describe-error.js';
 import { settledWithin } from '../common/timeouts.js';
 import { ElectedSupervisor, type ElectionListener, type SupervisorHost } from './elected-supervisor.js';
+import { StoppedTimerMonitor } from './stopped-timer-monitor.js';
+import type { JobTracker, TermTicks } from '../nest/invocation/job-tracker.js';
+import { GroupWork } from '../runtime/group-work.js';
 
 export type { ElectionListener };
+
+/** If this instance leads and fails again within this time of resigning for a failure, resigning has not helped. */
+const RESIGNATION_INTERVAL_MS = 3_600_000;
 
 export interface GroupHost extends ElectionHost, SupervisorHost {
   /** The prefix of the leader lock's owner id. */
   readonly candidateName: string;
+  readonly jobs: Pick<JobTracker, 'beginTerm'>;
   announce(event: { type: 'elected' | 'deposed'; group: string; term: bigint }): void;
 }
 
 /** Dispatches election results to the leader watcher, waiters and listeners. Has at most one candidate. */
 export class ElectionGroup implements ElectionCallbacks {
   readonly watcher: LeaderWatcher;
+  readonly work = new GroupWork();
   candidate: Candidate | undefined;
   /** Listeners are called concurrently, so one that fails or hangs does not delay the others. */
   private readonly onElected: ElectedSupervisor[] = [];
   private readonly onDeposed: ElectionListener[] = [];
   private readonly termWaiters = new Set<(term: Term) => void>();
+  private readonly timers: StoppedTimerMonitor;
+  private ticks: TermTicks | undefined;
+  private resignedForFailureAtMs = -Infinity;
 
   constructor(
     readonly name: string,
@@ -37,13 +48,19 @@ export class ElectionGroup implements ElectionCallbacks {
   ) {
     const inspect = (key: string): Promise<LockSnapshot | null> => host.inspect(key);
     this.watcher = new LeaderWatcher(name, new RootClock(host.clock), inspect, election.retryMs);
+    this.timers = new StoppedTimerMonitor(
+      host,
+      this.work,
+      election.retryMs,
+      () => void this.candidate?.resign(),
+    );
   }
 
   /** Creates the candidate on first use; undefined for an observer. */
   ensureCandidate(): Candidate | undefined {
     const { name, host, election } = this;
     if (!this.candidate && election.candidate) {
-      this.candidate = new Candidate(name, host, election, host.candidateName, this);
+      this.candidate = new Candidate(name, host, election, host.candidateName, this, () => this.work.isIdle);
     }
     return this.candidate;
   }
@@ -73,10 +90,20 @@ export class ElectionGroup implements ElectionCallbacks {
   /** @param catchesUp whether `@OnElected` is called at once during a term */
   listen(listener: ElectionListener, catchesUp = false): void {
     if (listener.when === 'deposed') return void this.onDeposed.push(listener);
-    const supervisor = new ElectedSupervisor(listener, this.host, () => void this.candidate?.resign());
+    const supervisor = new ElectedSupervisor(listener, this.host, () => this.resignForFailure());
     const term = this.candidate?.term;
+    this.work.hasUnscheduled = true;
     this.onElected.push(supervisor);
     if (term && catchesUp) detached(() => void term.run(() => supervisor.run(term)));
+  }
+
+  /**
+   * Resigns for good when the group's own calls have ended, or the application's `drain` has. A group without guarded
+   * methods refuses no work, and any job may be relying on `isLeader`, so it waits for the drain.
+   */
+  async leave(drain: Promise<void>): Promise<void> {
+    await (this.work.hasMethods ? Promise.race([this.work.callsEnded(), drain]) : drain);
+    await this.candidate?.close();
   }
 
   /** Call after the last term. */
@@ -86,6 +113,15 @@ export class ElectionGroup implements ElectionCallbacks {
   }
 
   async elected(term: Term): Promise<void> {
+    detached(() => {
+      const { signal } = term;
+      this.ticks = this.host.jobs.beginTerm?.({
+        key: leaderKey(this.name),
+        signal,
+        isHeld: () => term.isRenewed,
+      });
+      if (this.work.hasTimers) void this.timers.watch(term);
+    });
     this.watcher.recordLocal(this.describe(term));
     this.host.announce({ type: 'elected', group: this.name, term: term.term });
     for (const notify of this.termWaiters) notify(term);
@@ -103,6 +139,10 @@ export class ElectionGroup implements ElectionCallbacks {
     );
   }
 
+  async releasing(): Promise<void> {
+    await this.ticks?.handOff();
+  }
+
   released(): void {
     this.watcher.recordLocal(null);
   }
@@ -111,6 +151,15 @@ export class ElectionGroup implements ElectionCallbacks {
     this.host.log.warn(
       `The leader election for "${this.name}" failed and will be retried: ${errorMessage(error)}`,
     );
+  }
+
+  /** Each resignation aborts the group's other work, so one that has not helped is not repeated. */
+  private resignForFailure(): boolean {
+    const nowMs = this.host.clock.now();
+    if (nowMs - this.resignedForFailureAtMs < RESIGNATION_INTERVAL_MS) return false;
+    this.resignedForFailureAtMs = nowMs;
+    void this.candidate?.resign();
+    return true;
   }
 
   private describe({ term }: Leadership): Leader {

@@ -24,6 +24,7 @@ export class Elections {
     leases: LeaseSource,
     settings: LeadershipSettings,
     log: GroupHost['log'],
+    jobs: GroupHost['jobs'],
   ) {
     this.config = new ElectionConfig(settings, context.identity, context.server.settings);
     this.host = {
@@ -40,6 +41,7 @@ export class Elections {
       },
       jitter: withJitter,
       log,
+      jobs,
       // the lock service of the first releases has no such report
       problems: context.server.problems ?? new HealthProblems(),
       isStrict: context.server.settings.strict,
@@ -100,13 +102,13 @@ export class Elections {
     });
   }
 
-  /** Drains jobs while still leading, then resigns in every group. */
+  /** Resigns in each group as soon as its own calls have ended, because a closing leader starts no jobs. */
   async close(): Promise<void> {
     this.state = 'closing';
     const groups = [...this.groups.values()];
     for (const { candidate } of groups) candidate?.retire();
-    await this.context.shutdown.drain();
-    await Promise.all(groups.map(async ({ candidate }) => candidate?.close()));
+    const drain = this.context.shutdown.drain();
+    await Promise.all([drain, ...groups.map((group) => group.leave(drain))]);
     this.closing.abort(
       new NotLeaderError('This instance will not become the leader: the application is closing.', {
         group: DEFAULT_GROUP,

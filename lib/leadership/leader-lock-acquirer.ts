@@ -26,11 +26,12 @@ export interface AcquirerHost {
 
 /** Candidates that stay in the wait queue, so that one takes over within milliseconds. */
 const STANDBYS = 3;
-const QUEUE_FULL = new Error('Enough other candidates are already waiting.');
+const NOT_NEEDED = new Error('This candidate is not needed in the wait queue.');
 
 /**
  * Waits indefinitely for the leader lock. Where a queue entry needs frequent heartbeats, only a few candidates queue.
- * The others poll every `retry` interval for a vacancy.
+ * The others poll every `retry` interval for a vacancy. An idle candidate never stays in the queue, and takes the lock
+ * only if no other candidate wants it.
  */
 export class LeaderLockAcquirer {
   private readonly key: string;
@@ -40,6 +41,7 @@ export class LeaderLockAcquirer {
     private readonly host: AcquirerHost,
     private readonly election: ResolvedElection,
     private readonly name: string,
+    private readonly isIdle: () => boolean,
     private readonly onQueued?: () => void,
   ) {
     this.key = leaderKey(group);
@@ -49,6 +51,8 @@ export class LeaderLockAcquirer {
   async acquire(end: AbortSignal): Promise<HeldLease> {
     const { clock } = this.host;
     for (;;) {
+      while (!end.aborted && this.isIdle() && !(await this.isVacant()))
+        await pause(clock, this.election.retryMs, end);
       const lease = await this.waitInQueue(end);
       if (lease) return lease;
       do await pause(clock, this.election.retryMs, end);
@@ -56,17 +60,17 @@ export class LeaderLockAcquirer {
     }
   }
 
-  /** Resolves with undefined if enough other candidates are queued. */
+  /** Resolves with undefined if enough other candidates are queued, or this one has become idle. */
   private async waitInQueue(end: AbortSignal): Promise<HeldLease | undefined> {
     const leaving = new AbortController();
     const { ttlMs, retryMs } = this.election;
     const either = new CombinedSignal([end, leaving.signal]);
-    void this.leaveWhenQueueFull(leaving);
+    void this.leaveWhenNotNeeded(leaving);
     try {
       const options = { ttl: ttlMs, wait: Infinity, signal: either.signal, pattern: this.key };
       return await this.host.acquire(this.key, options, this.name, retryMs, this.onQueued);
     } catch (error) {
-      if (error === QUEUE_FULL) return undefined;
+      if (error === NOT_NEEDED) return undefined;
       throw error;
     } finally {
       either.end();
@@ -75,14 +79,22 @@ export class LeaderLockAcquirer {
   }
 
   /** Checks are staggered, so that later candidates see that others have left. */
-  private async leaveWhenQueueFull(leaving: AbortController): Promise<void> {
+  private async leaveWhenNotNeeded(leaving: AbortController): Promise<void> {
     const { host, election } = this;
     const { signal } = leaving;
     while (!signal.aborted) {
       await pause(host.clock, host.jitter(election.ttlMs), signal);
+      if (this.isIdle()) leaving.abort(NOT_NEEDED);
       if (signal.aborted || !host.isPollingCheaper(election.retryMs)) continue;
-      if (await this.isQueueFull(STANDBYS + 1)) leaving.abort(QUEUE_FULL);
+      if (await this.isQueueFull(STANDBYS + 1)) leaving.abort(NOT_NEEDED);
     }
+  }
+
+  private isVacant(): Promise<boolean> {
+    return this.host.inspect(this.key).then(
+      (snapshot) => !snapshot?.holders.length,
+      () => false,
+    );
   }
 
   /** Undefined if the request fails. A queue without a leader is never full, because its waiters may be dead. */

@@ -38,7 +38,8 @@ export interface LeaderOnlyOptions {
  * decorators. Inside, `currentLease()` is the leadership lease: its signal aborts when the term ends, and its
  * fencing token is the term.
  *
- * No instance runs the method during a failover, so those ticks are reported; use `@OncePerTick` if every tick must run. Runs on the leader
+ * After a shutdown or resignation, the next leader runs the cron ticks that fell between the terms. After a crash,
+ * they are reported as missed; use `@OncePerTick` if every tick must run. Runs on the leader
  * can overlap; add `@Locked` below to serialize them.
  *
  * The decorated method returns a Promise, or an Observable if declared so. Each subscription checks

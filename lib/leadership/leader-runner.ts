@@ -1,5 +1,5 @@
 /** Executes leader-only calls for `@LeaderOnly`, `LeaderGuard` and `LeaderService.wrap`. */
-import { from, switchMap, type Observable } from 'rxjs';
+import { from, Observable, switchMap } from 'rxjs';
 import type { Eligibility } from '../nest/discovery/guard-record.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
@@ -46,7 +46,7 @@ export class LeaderRunner {
   async run(call: LeaderCall): Promise<unknown> {
     const term = this.elections.term(call.group) ?? (await this.grantedTerm(call.group));
     return term
-      ? term.run(() => this.hangs.watch(call.site, call.body, call.hasTimeLimit))
+      ? this.runIn(term, () => this.hangs.watch(call.site, call.body, call.hasTimeLimit))
       : this.handleOnFollower(call);
   }
 
@@ -63,7 +63,15 @@ export class LeaderRunner {
   /** Like {@link run}, for an Observable: it is created synchronously and counts as work of the term until it ends. */
   observe(call: LeaderCall): Observable<unknown> {
     const during = (term: Term): Observable<unknown> =>
-      term.observe(() => call.body() as Observable<unknown>);
+      new Observable((subscriber) => {
+        const done = new Promise<void>((resolve) => {
+          subscriber.add(resolve);
+        });
+        void this.runIn(term, () => {
+          (call.body() as Observable<unknown>).subscribe(subscriber);
+          return done;
+        }).catch((error: unknown) => subscriber.error(error));
+      });
     const term = this.elections.term(call.group);
     if (term) return during(term);
     return from(this.grantedTerm(call.group)).pipe(
@@ -104,13 +112,17 @@ export class LeaderRunner {
     const { site, group, body } = call;
     const term = this.elections.term(group) ?? (await this.grantedTerm(group));
     if (!term) return this.handleOnFollower(call);
-    return term.run(() =>
+    return this.runIn(term, () =>
       steps.enter({
         body: () => this.hangs.watch(site, body, call.hasTimeLimit),
         signals: [term.signal],
         exclusiveKey: leaderKey(group),
       }),
     );
+  }
+
+  private runIn(term: Term, body: () => unknown): Promise<unknown> {
+    return this.elections.group(term.group).work.track(term.run(body));
   }
 
   private async handleOnFollower({ site, group, onFollower }: LeaderCall): Promise<undefined> {
@@ -126,7 +138,8 @@ export class LeaderRunner {
     return skipCall(this.context, this.jobs, {
       site,
       key: leaderKey(group),
-      why: 'this instance does not lead',
+      // a run that this instance took just before it resigned is then passed on to the next leader
+      why: this.elections.isOpen ? 'this instance does not lead' : CLOSING,
     });
   }
 }

@@ -18,6 +18,7 @@ import { leaderServiceToken } from './leader.tokens.js';
 import type { Leadership } from './term.js';
 import { runAsBoundary } from '../nest/invocation/boundary.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
+import type { MethodTimer } from '../runtime/group-work.js';
 import { implementationFor } from '../runtime/test-doubles.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
@@ -71,6 +72,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
       leases,
       settings,
       this.logger,
+      jobs,
     );
     runtime.candidateGroups = () => this.elections.candidateGroups;
     this.runner = new (implementationFor(locks, 'LeaderRunner', LeaderRunner))(this.elections, context, jobs);
@@ -111,7 +113,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const { closed } = this.elections;
     const signals = signal ? [signal, closed] : [closed];
     for (const { aborted, reason } of signals) if (aborted) throw reason;
-    const joined = this.join(group);
+    const joined = this.elections.join(group);
     if (joined.candidate)
       return watchedAtStartup(
         this.context,
@@ -182,9 +184,20 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
       }) as Promise<T | undefined>;
   }
 
-  /** @internal Campaigns in the group from bootstrap on. */
+  /** @internal Campaigns in the group from bootstrap on, for work that has no timer. */
   join(name: string): ElectionGroup {
-    return this.elections.join(name);
+    return this.addMethod(name, undefined, true);
+  }
+
+  /**
+   * @internal Registers a leader-only method.
+   *
+   * @param joins whether this also makes the instance a candidate
+   */
+  addMethod(name: string, timer: MethodTimer | undefined, joins: boolean): ElectionGroup {
+    const group = joins ? this.elections.join(name) : this.elections.group(name);
+    group.work.addMethod(timer);
+    return group;
   }
 
   /**
@@ -193,13 +206,13 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * @param joins whether this also makes the instance a candidate
    */
   listen(listener: ElectionListener, joins = true): void {
-    const group = joins ? this.join(listener.group) : this.elections.group(listener.group);
+    const group = joins ? this.elections.join(listener.group) : this.elections.group(listener.group);
     group.listen(listener);
   }
 
   /** @internal Like `listen`, after startup: the listener is notified of a current term immediately. */
   listenLate(listener: ElectionListener): void {
-    this.join(listener.group).listen(listener, true);
+    this.elections.join(listener.group).listen(listener, true);
   }
 
   /** @internal Calls `listener` with each instance that this service is injected into from now on. */
@@ -217,7 +230,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * Waits for running jobs while still the leader, then resigns so that another instance takes over
+   * Resigns in each group when its leader-only calls have ended, so that another instance takes over
    * immediately.
    */
   onModuleDestroy(): Promise<void> {

@@ -6,7 +6,7 @@ import { electionListener, type ElectionListenerOptions } from './election-liste
  * whole term and should stop when the signal aborts.
  *
  * An error during the term is logged and degrades health. With `strict`, the method is then called again with
- * backoff, and the instance resigns after five consecutive failures.
+ * backoff, and the instance resigns after five consecutive failures, at most once an hour.
  *
  * @example
  * @OnElected('reports')

@@ -1,4 +1,3 @@
-import { Observable } from 'rxjs';
 import type { Clock, Timer } from '../common/clock.js';
 import { isInScopeOf } from '../core/context/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
@@ -99,19 +98,6 @@ export class Term implements Leadership {
     } finally {
       this.work.delete(work);
     }
-  }
-
-  /** Like {@link run}, for an Observable, until it ends or is unsubscribed. */
-  observe<T>(make: () => Observable<T>): Observable<T> {
-    return new Observable((subscriber) => {
-      const done = new Promise<void>((resolve) => {
-        subscriber.add(resolve);
-      });
-      void this.run(() => {
-        make().subscribe(subscriber);
-        return done;
-      }).catch((error: unknown) => subscriber.error(error));
-    });
   }
 
   /** Resolves when the term's work has finished, or after `limitMs`. */

@@ -4,6 +4,7 @@ import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { pause, settledWithin } from '../common/timeouts.js';
+import type { GroupWork } from '../runtime/group-work.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
 import { OwnedShard } from './shard.js';
@@ -22,6 +23,8 @@ interface Share {
   readonly shards: number;
   /** Its rank by join time, from 0 to 1. */
   readonly rank: number;
+  /** The number of instances that share the shards. */
+  readonly members: number;
 }
 
 /**
@@ -30,12 +33,15 @@ interface Share {
  * Every instance holds a shared lock on the group, so its holders are the live instances, and their fencing tokens give
  * the join order. Each instance computes its quota from their number and its rank, releases excess shards and acquires
  * free ones. A shard is an exclusive lock, so it never has two owners, even if instances disagree on the membership.
+ *
+ * Instances whose timers are stopped hold another lock instead, and share the shards only while the group has no member.
  */
 export class ShardGroup {
   private readonly shards = new Map<number, OwnedShard>();
   private readonly closing = new AbortController();
   private readonly map: ShardMap;
   private membership: HeldLease | undefined;
+  private isIdle = false;
   private firstPoll: Promise<void> | undefined;
   private hasPolled = false;
   private loop: Promise<void> | undefined;
@@ -49,6 +55,7 @@ export class ShardGroup {
     private readonly context: RuntimeContext,
     private readonly leases: LeaseSource,
     readonly settings: ShardSettings,
+    private readonly work: GroupWork,
   ) {
     this.map = new ShardMap(leases, settings);
   }
@@ -103,10 +110,12 @@ export class ShardGroup {
   /** Reads the membership, then releases or acquires shards to meet the quota. */
   private async balance(): Promise<void> {
     for (const shard of this.shards.values()) if (!shard.owned) this.release(shard);
+    const stopped = this.work.unreportedStops();
     let hasMore = true;
     while (hasMore) {
       const share = await this.share();
       if (this.closing.signal.aborted || share === undefined) return;
+      if (share.shards > 0 && share.members > 1) this.warnOfStoppedTimers(stopped.splice(0));
       for (const shard of this.owned.slice(share.shards)) this.release(shard);
       hasMore = await this.acquireShards(share);
       await this.map.publish(this.owned.map(({ index }) => index));
@@ -116,8 +125,11 @@ export class ShardGroup {
   /** Returns undefined if this instance is not listed as a member. */
   private async share(): Promise<Share | undefined> {
     const { group, shards, leaseMs } = this.settings;
-    const key = membersKey(group);
-    if (!this.membership?.held) {
+    const wasIdle = this.isIdle;
+    // a run that is still in progress keeps its shards
+    this.isIdle = this.work.isIdle && (wasIdle || !this.work.hasCalls);
+    const key = this.isIdle ? idleMembersKey(group) : membersKey(group);
+    if (!this.membership?.held || this.isIdle !== wasIdle) {
       await this.membership?.[Symbol.asyncDispose]();
       this.membership = undefined;
       this.membership = await this.leases.acquire(key, {
@@ -128,10 +140,16 @@ export class ShardGroup {
       });
     }
     const { fence } = this.membership;
+    const members = this.isIdle ? (await this.leases.inspect(membersKey(group)))?.holders.length : 0;
+    if (members) return { shards: 0, rank: 0, members };
     const holders = (await this.leases.inspect(key))?.holders ?? [];
     if (!holders.some((holder) => holder.fence === fence)) return undefined;
     const older = holders.filter((holder) => holder.fence < fence).length;
-    return { shards: quota(shards, older, holders.length), rank: older / holders.length };
+    return {
+      shards: quota(shards, older, holders.length),
+      rank: older / holders.length,
+      members: holders.length,
+    };
   }
 
   /**
@@ -196,6 +214,14 @@ export class ShardGroup {
     await this.membership?.[Symbol.asyncDispose]();
   }
 
+  private warnOfStoppedTimers(sites: readonly string[]): void {
+    this.work.markReported(sites);
+    for (const site of sites)
+      this.context.log.warn(
+        `${site} does not run for the shards of this instance: its timer is stopped here, and this instance keeps its shards of "${this.settings.group}" for other work. Give the method a group of its own, or use JobService.pause to stop it everywhere.`,
+      );
+  }
+
   /** Logs the shards that move together once. */
   private warnOfOverrun(): void {
     const { clock, log } = this.context;
@@ -221,6 +247,10 @@ export class ShardGroup {
 /** The lock that all instances of a group share. */
 export function membersKey(group: string): string {
   return `shards:${group}`;
+}
+
+function idleMembersKey(group: string): string {
+  return `shards:${group}/~idle`;
 }
 
 function shardKey(group: string, index: number): string {

@@ -7,13 +7,20 @@ import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
-import { skipCall, UNTRACKED, type AdmissionSteps, type JobTracker } from '../nest/invocation/job-tracker.js';
+import {
+  CLOSING,
+  skipCall,
+  UNTRACKED,
+  type AdmissionSteps,
+  type JobTracker,
+} from '../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { membersKey, ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import { maskOf, type Shard } from './shard.js';
 import { shardServiceToken } from './shard.tokens.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
+import { GroupWork, type MethodTimer } from '../runtime/group-work.js';
 import { HangDetector, LONG_WORK_MS } from '../runtime/hang-detector.js';
 
 /** One call of a method that works on shards. */
@@ -37,6 +44,10 @@ export interface ShardedCall {
 @Injectable()
 export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly groups = new Map<string, ShardGroup>();
+  /** By group, also for those that are not joined yet. */
+  private readonly work = new Map<string, GroupWork>();
+  /** The groups that the application has joined itself, whose shards any job may be using. */
+  private readonly joinedDirectly = new Set<string>();
   private state: 'new' | 'running' | 'closing' = 'new';
   private ending: Promise<void> | undefined;
   /** Keeps shard leases out of the async context of the caller that joined. */
@@ -61,25 +72,18 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockConfigurationError if the options are invalid or differ from earlier ones for the group
    */
   join(options: ShardOptions): void {
-    const settings = shardSettings(options, this.context.server.settings);
-    const { group, shards, ttlMs } = settings;
-    const known = this.groups.get(group)?.settings;
-    if (known) {
-      if (known.shards === shards && known.ttlMs === ttlMs) return;
-      throw new LockConfigurationError(
-        `The shard group "${group}" is declared with ${known.shards} shards and a ttl of ${known.ttlMs} ms in one place and ${shards} with ${ttlMs} ms in another; use the same values in both.`,
-      );
-    }
-    const { traits } = this.context;
-    if (!traits.modes.includes('shared')) {
-      throw new LockConfigurationError(
-        `The backend "${traits.name}" has no shared locks, which the shard group "${group}" needs to track its instances; use another backend for it. ${traits.whyNoOthers ?? ''}`.trimEnd(),
-      );
-    }
-    inputWarningsOf(this.context).checkDurations(`the shards "${group}"`, options);
-    const created = new ShardGroup(this.context, this.leases, settings);
-    this.groups.set(group, created);
-    if (this.state === 'running') void this.start(created);
+    this.addMethod(options, undefined, true);
+    this.joinedDirectly.add(options.group);
+  }
+
+  /**
+   * @internal Registers a sharded method.
+   *
+   * @param joins whether this also makes the instance a member
+   */
+  addMethod(options: ShardOptions, timer: MethodTimer | undefined, joins: boolean): void {
+    if (joins) this.createGroup(options);
+    this.workOf(options.group).addMethod(timer);
   }
 
   /**
@@ -110,7 +114,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     for (const group of this.groups.values()) void this.start(group);
   }
 
-  /** Waits for running jobs, then releases all shards. */
+  /** Releases the shards of each group when the work on them has ended. */
   onModuleDestroy(): Promise<void> {
     return (this.ending ??= this.context.shutdown.runStep(() => this.end()));
   }
@@ -135,11 +139,12 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
       return this.skip(call, why);
     };
     // without a scheduler, the group is not joined before the first call
-    this.join(sharding);
+    this.createGroup(sharding);
     const group = this.groupOf(sharding.group);
     if (this.awaitsAssignment(group)) await this.start(group);
     const { owned } = group;
-    if (owned.length === 0) return decline('this instance owns no shards');
+    if (owned.length === 0)
+      return decline(this.state === 'closing' ? CLOSING : 'this instance owns no shards');
     const due = owned.filter((shard) => !shard.isIn(steps.excludedShards));
     if (due.length === 0) return decline('its shards have already run for this tick');
     const free = due.filter((shard) => this.isFree(shard, guard));
@@ -155,7 +160,30 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
       body: (mask) => body(mask === undefined ? free : free.filter((shard) => shard.isIn(mask))),
     });
     for (const shard of free) shard.occupy(result, guard);
-    return result;
+    return this.workOf(sharding.group).track(result);
+  }
+
+  /** Idempotent. */
+  private createGroup(options: ShardOptions): void {
+    const settings = shardSettings(options, this.context.server.settings);
+    const { group, shards, ttlMs } = settings;
+    const known = this.groups.get(group)?.settings;
+    if (known) {
+      if (known.shards === shards && known.ttlMs === ttlMs) return;
+      throw new LockConfigurationError(
+        `The shard group "${group}" is declared with ${known.shards} shards and a ttl of ${known.ttlMs} ms in one place and ${shards} with ${ttlMs} ms in another; use the same values in both.`,
+      );
+    }
+    const { traits } = this.context;
+    if (!traits.modes.includes('shared')) {
+      throw new LockConfigurationError(
+        `The backend "${traits.name}" has no shared locks, which the shard group "${group}" needs to track its instances; use another backend for it. ${traits.whyNoOthers ?? ''}`.trimEnd(),
+      );
+    }
+    inputWarningsOf(this.context).checkDurations(`the shards "${group}"`, options);
+    const created = new ShardGroup(this.context, this.leases, settings, this.workOf(group));
+    this.groups.set(group, created);
+    if (this.state === 'running') void this.start(created);
   }
 
   private start(group: ShardGroup): Promise<void> {
@@ -164,8 +192,18 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
 
   private async end(): Promise<void> {
     this.state = 'closing';
-    await this.context.shutdown.drain();
-    await Promise.all([...this.groups.values()].map((group) => group.close()));
+    const drain = this.context.shutdown.drain();
+    const leave = async ([name, group]: readonly [string, ShardGroup]): Promise<void> => {
+      await (this.joinedDirectly.has(name) ? drain : Promise.race([this.workOf(name).callsEnded(), drain]));
+      await group.close();
+    };
+    await Promise.all([drain, ...[...this.groups].map(leave)]);
+  }
+
+  private workOf(group: string): GroupWork {
+    const work = this.work.get(group) ?? new GroupWork();
+    this.work.set(group, work);
+    return work;
   }
 
   private groupOf(name: string): ShardGroup {

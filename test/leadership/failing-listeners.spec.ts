@@ -126,7 +126,25 @@ describe('@OnElected that throws', () => {
     }
 
     expect([...statuses]).toEqual(['degraded']);
-    expect(instance.calls.slice(4)).toEqual([15, 17, 18, 20, 24, 32, 34, 35, 37, 41, 49, 51, 52, 54, 58]);
+    expect(instance.calls.slice(4)).toEqual([15, 17, 18, 20, 24, 32, 40, 48, 56]);
+  });
+
+  it('on every instance ends one term of each, and then lets the other work of the group finish', async () => {
+    const [first, second] = [await start(true, [fail]), await start(true, [fail])];
+    await apps.clock.advance(31_000);
+    const { signal } = first.leaders.assertLeader('prices');
+    await apps.clock.advance(120_000);
+
+    expect([signal.aborted, first.siblingCalls.length, second.siblingCalls.length]).toEqual([false, 2, 1]);
+    expect(lines.error.at(-1)).toContain('Resigning has not helped, so this instance stays the leader.');
+    expect([first.calls.at(-1), (await first.health()).status]).toEqual([149, 'degraded']);
+  });
+
+  it('resigns again for a new series of failures an hour later', async () => {
+    const works: Work = () => after(3_600_000).then(fail);
+    const instance = await start(true, [fail, fail, fail, fail, fail, works, fail]);
+    await apps.clock.advance(3_640_000);
+    expect(instance.siblingCalls).toHaveLength(3);
   });
 
   it('counts slow failures, and stays degraded between them', async () => {

@@ -30,7 +30,14 @@ import { ScheduleReconciler } from './schedule-reconciler.js';
 import type { JobEntry } from './state/job-entry.js';
 import { firstAttemptId, replicaName, runId, type JobState, type StoredRun } from './state/job-state.js';
 import type { OutputEntry } from './state/output-state.js';
-import { explain, NOT_DUE, reasonOf, SHARDS_HAVE_RUN, type Explanation } from './state/run-reasons.js';
+import {
+  explain,
+  NOT_DUE,
+  OVERLAPPING,
+  reasonOf,
+  SHARDS_HAVE_RUN,
+  type Explanation,
+} from './state/run-reasons.js';
 import { startedShards, storedShards } from './state/shard-progress.js';
 
 /** The number of entries buffered while writes fail. */
@@ -168,6 +175,14 @@ export class RunRecorder implements RunJournal {
   /** Skips a pending run. */
   async drop(job: JobDefinition, { id }: RunRequest, { error, reason }: Explanation): Promise<void> {
     await this.write(job, { type: 'drop', id, why: error, reason, replica: this.replica });
+  }
+
+  /** Records a tick that does not start because an earlier run is in progress. */
+  async skipOverlapping(job: JobDefinition, tickMs: number): Promise<void> {
+    const atMs = Math.floor(this.logs.nowMs);
+    const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
+    const skip = { outcome: 'skipped', ...OVERLAPPING, beganMs: atMs, endedMs: atMs } as const;
+    await this.writeOrBuffer(job, { type: 'late', order, replica: this.replica, ...skip });
   }
 
   /** Sends the buffered entries. */

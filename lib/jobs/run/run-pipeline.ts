@@ -35,6 +35,7 @@ import { currentRunScope, type RunScope } from '../run-scope.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
+import type { LeaderHandoff } from './leader-handoff.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import type { TickAdmission } from './tick-admission.js';
 import type { RunOutcome, TickClaim, TickClaimer } from './tick-claimer.js';
@@ -55,6 +56,7 @@ export interface PipelineParts {
   readonly scheduler: JobScheduler;
   readonly duplicates: DuplicateRunDetector;
   readonly admission: TickAdmission;
+  readonly handoff: LeaderHandoff;
   readonly claimer: TickClaimer;
   readonly grants: TickGrants;
   readonly recording: Recording;
@@ -70,7 +72,7 @@ export class RunPipeline {
 
   /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    const { registry, scheduler, recording } = this.parts;
+    const { registry, scheduler, recording, handoff } = this.parts;
     const job = registry.jobOf(call);
     const enclosing = scopeOf(job?.name);
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
@@ -84,15 +86,19 @@ export class RunPipeline {
         decline: (key, why) =>
           timed &&
           recording.recorder?.declined.add(timed.job, { ...timed, part: partOf(key), why, reason: 'guard' }),
-        enter: async (grant) =>
-          this.resultOf(run, admission, await this.record(run, grant, claimOf(run, grant))),
+        enter: async (grant) => {
+          const refusal = handoff.refusalOf(job, tick);
+          const why = refusal && (await refusal);
+          if (why !== undefined) return this.skip(run, admission, why);
+          return this.resultOf(run, admission, await this.record(run, grant, claimOf(run, grant)));
+        },
       }),
     );
   }
 
   /** Runs a call of `@OncePerTick` or a registered job. */
   async runTick(call: TickCall): Promise<unknown> {
-    const { context, registry, scheduler, admission, claimer } = this.parts;
+    const { context, registry, scheduler, admission, handoff, claimer } = this.parts;
     const { site, settings } = call;
     // an overriding method may call a `super` method that also runs once per tick
     const claimed = claimer.enclosing(settings.job);
@@ -113,7 +119,7 @@ export class RunPipeline {
     return this.admit(run, subject, async () => {
       if (tickMs === undefined)
         return this.skip(run, subject, `no tick was due within the last ${settings.latestMs} ms`);
-      const why = await admission.refusalOf(call, tickMs, source);
+      const why = (await handoff.refusalOf(job, tick)) ?? (await admission.refusalOf(call, tickMs, source));
       return why === undefined
         ? this.claim(run, call, { site, settings, tickMs })
         : this.skip(run, subject, why);

@@ -26,7 +26,7 @@ import { takeTrigger, withTrigger, type FiredTick, type Trigger } from './trigge
 const MAX_TIMER_LAG_MS = 86_400_000;
 
 /** The tick of a call. */
-export interface DueTick {
+export interface DueTick extends Pick<FiredTick, 'isResumed'> {
   /** Undefined if no tick was due recently. */
   readonly tickMs: number | undefined;
   /** The schedule that it was computed from. */

@@ -8,6 +8,7 @@ import {
   type CronTimer,
 } from '../../nest/internals/cron-time-class.js';
 import type { CronOptions, Schedule } from '../../nest/internals/schedule.js';
+import type { MethodTimer } from '../../runtime/group-work.js';
 import { systemZone } from '../definitions/job-plan.js';
 import { outsideOfRuns } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';
@@ -41,6 +42,8 @@ export class SchedulerTimers {
   private readonly cronStops = new TimerStops();
   private readonly intervalStops = new TimerStops();
   private isObserving = false;
+  private hasSeenCronTimer = false;
+  private hasDeletedInterval = false;
 
   constructor(
     private readonly instances: () => Iterable<unknown>,
@@ -92,6 +95,16 @@ export class SchedulerTimers {
     return isDelayed ? undefined : true;
   }
 
+  /** A timer counts as running unless it is certainly not: also before it is added, and during its `initialDelay`. */
+  statusOf(schedule: Schedule): ReturnType<MethodTimer['status']> {
+    if (schedule.kind === 'timeout') return 'running';
+    if (schedule.kind === 'interval') return this.isIntervalDeleted(schedule.name) ? 'stopped' : 'running';
+    if (!this.isCronStopped(schedule)) return 'running';
+    const { disabled, cronTime } = schedule.options;
+    const isOver = typeof cronTime !== 'string' && Number(cronTime) <= wallNowMs();
+    return disabled === true || isOver ? 'off' : 'stopped';
+  }
+
   /** Whether its timer is certainly running. */
   isStarted(schedule: Schedule): boolean {
     if (schedule.kind === 'timeout') return true;
@@ -139,6 +152,20 @@ export class SchedulerTimers {
     }
   }
 
+  private isCronStopped(schedule: CronSchedule): boolean {
+    if (this.isEmpty) return this.hasSeenCronTimer;
+    // an unnamed timer that was given another time can no longer be found
+    if (schedule.name === undefined && this.timersOf(schedule).length === 0) return !this.all.some(isActive);
+    return this.hasSeenCronTimer && this.isStopped(schedule) === true;
+  }
+
+  /** An unnamed interval is known to be deleted only when all are. */
+  private isIntervalDeleted(name: string | undefined): boolean {
+    if (!this.hasDeletedInterval) return false;
+    const names = this.registries.flatMap((registry) => registry.getIntervals());
+    return name === undefined ? names.length === 0 : !names.includes(name);
+  }
+
   private observeIntervals(registry: Registry): void {
     const add = registry.addInterval.bind(registry);
     const remove = registry.deleteInterval.bind(registry);
@@ -148,6 +175,7 @@ export class SchedulerTimers {
     };
     registry.deleteInterval = (name) => {
       remove(name);
+      this.hasDeletedInterval = true;
       this.intervalStops.onStopped(name);
     };
   }
@@ -158,6 +186,7 @@ export class SchedulerTimers {
    */
   private observeTimer(name: string, timer: CronTimer): void {
     const { start, stop, fireOnTick } = timer;
+    this.hasSeenCronTimer = true;
     if (isActive(timer)) this.cronStops.onStarted(name);
     if (!start || !stop || !fireOnTick || this.histories.has(timer)) return;
     const addedMs = wallNowMs();

@@ -1,7 +1,7 @@
 /** Decides what happens to a stored job when its row is due. These functions only change the local copy. */
 import type { RunRequest } from '../definitions/run-request.js';
 import type { StoredRun } from '../records/state/job-state.js';
-import { explain, explainMissed } from '../records/state/run-reasons.js';
+import { explainMissed, OVERLAPPING } from '../records/state/run-reasons.js';
 import { ticksIn } from '../records/supervision/missed-ticks.js';
 import { diedEntryOf, hasCrashed, isCrashReported, type InstanceView } from '../rules/crash-rule.js';
 import { applyMisfire, MAX_LATENESS_MS } from '../rules/misfire-rule.js';
@@ -9,7 +9,6 @@ import type { StoredJob } from './stored-job.js';
 
 /** Bounds the work of one step. The row stays due, so the next step continues. */
 const MAX_SKIPPED = 100;
-const OVERLAPPING = explain('overlap', 'an earlier run was still in progress');
 
 /** Records the runs of dead instances, and returns those to report. */
 export function endCrashedRuns(job: StoredJob, nowMs: number, instances: InstanceView): StoredRun[] {

@@ -7,6 +7,7 @@ import { isSameSchedule, planOf } from '../../jobs/definitions/job-plan.js';
 import type { JobDefinition } from '../../jobs/definitions/job-definition.js';
 import type { JobRuntime } from '../../jobs/job-runtime.js';
 import { leaderKey } from '../../leadership/leadership-settings.js';
+import type { MethodTimer } from '../../runtime/group-work.js';
 import { membersKey } from '../../sharding/shard-group.js';
 import { shardSettings } from '../../sharding/shard-settings.js';
 import type { ShardService } from '../../sharding/shard.service.js';
@@ -42,6 +43,12 @@ export function jobNamesOf(type: GuardedClass['type'], guard: Guard): (string | 
     jobNameOf(type, guard.property, guard),
     scheduleOf(Reflect.get(type.prototype, guard.property))?.name,
   ];
+}
+
+/** Returns undefined if the guard's method is not scheduled. */
+export function timerOf(type: GuardedClass['type'], guard: Guard, jobs: JobRuntime): MethodTimer | undefined {
+  const schedule = scheduleOf(Reflect.get(type.prototype, guard.property));
+  return schedule && { site: methodName(type, guard), status: () => jobs.times.timers.statusOf(schedule) };
 }
 
 function jobNameOf(type: GuardedClass['type'], property: string | symbol, guard: Guard | undefined): string {

@@ -20,7 +20,7 @@ import { guardsIn, type Guard } from './guard.js';
 import { checkGuardOrder } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
 import type { JobRuntime } from '../../jobs/job-runtime.js';
-import { addDecoratedJobs, jobNamesOf } from './decorated-jobs.js';
+import { addDecoratedJobs, jobNamesOf, timerOf } from './decorated-jobs.js';
 import { guardedSitesOf } from '../../nest/discovery/guard-record.js';
 import { NestProviders } from '../../nest/discovery/nest-providers.js';
 import type { ShardService } from '../../sharding/shard.service.js';
@@ -142,13 +142,15 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
       for (const guard of guards) {
         const { kind, subject: group, sharding } = guard;
         const site = methodName(type, guard);
-        if (this.isIdle(type, guard)) {
+        const isIdle = this.isIdle(type, guard);
+        if (isIdle) {
           idle.add(site);
           jobs.listenerNames.declare(...jobNamesOf(type, guard));
           if (kind === 'leader-only') idleGroups.add(group);
-        } else {
-          if (sharding) this.shards.join(sharding);
-          if (kind === 'leader-only') this.leaders.join(group);
+        }
+        if (fired.includes(guard)) {
+          if (sharding) shards.addMethod(sharding, timerOf(type, guard, jobs), !isIdle);
+          if (kind === 'leader-only') leaders.addMethod(group, timerOf(type, guard, jobs), !isIdle);
         }
         if (kind === 'on-elected' || kind === 'on-deposed')
           for (const instance of new Set(instances)) {

@@ -58,6 +58,22 @@ export const UNTRACKED: AdmissionSteps = {
   decline: () => undefined,
 };
 
+/** A leadership term, as the jobs of its group see it. */
+export interface JobTerm {
+  /** The key of the leader lock. */
+  readonly key: string;
+  /** Aborts at the end of the term. */
+  readonly signal: AbortSignal;
+  /** Whether the lock is still held, so that no other instance can be running the jobs. */
+  isHeld(): boolean;
+}
+
+/** The ticks of a group's jobs during one term. */
+export interface TermTicks {
+  /** Leaves the ticks that have not started to the next leader. Call it before the release. Never rejects. */
+  handOff(): Promise<void>;
+}
+
 /** Runs the scheduled calls of one lock service. */
 export interface JobTracker {
   /** Passes a call through the pipeline. Shutdown waits for it. */
@@ -66,6 +82,8 @@ export interface JobTracker {
   claimedRun(): ClaimedRun | undefined;
   /** Marks the enclosing run as skipped, if `site` is one of its own guards. */
   markSkipped(site: string, why: string): void;
+  /** Runs the ticks that the previous leader has handed off. Returns undefined if the group has no jobs. */
+  beginTerm?(term: JobTerm): TermTicks | undefined;
 }
 
 /** Keeps the once-per-key guards of a method from recording it as done, after another of its guards did not run it. */

@@ -87,6 +87,11 @@ export class Instance implements Clock {
   }
 }
 
+/** Module settings of every instance. */
+export interface ClusterSettings {
+  readonly shutdownTimeout?: string;
+}
+
 export class Cluster implements AsyncDisposable {
   private readonly clock: ManualClock;
   private readonly server: MemoryServer;
@@ -97,7 +102,11 @@ export class Cluster implements AsyncDisposable {
   private readonly realRandom = Math.random;
   private readonly seededRandom: () => number;
 
-  constructor(seed: number, { store, phases: [startMs] }: Pick<Plan, 'store' | 'phases'>) {
+  constructor(
+    seed: number,
+    { store, phases: [startMs] }: Pick<Plan, 'store' | 'phases'>,
+    private readonly settings: ClusterSettings = {},
+  ) {
     const clock = new ManualClock(startMs);
     const now = (): number => Math.floor(clock.now());
     this.clock = clock;
@@ -121,7 +130,10 @@ export class Cluster implements AsyncDisposable {
     // Nest takes ids from `uid`, whose shared buffer is refilled at times that depend on earlier simulations
     Math.random = this.realRandom;
     const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ backend, clock: instance, identity: name }), ScheduleModule.forRoot()],
+      imports: [
+        LockModule.forRoot({ backend, clock: instance, identity: name, ...this.settings }),
+        ScheduleModule.forRoot(),
+      ],
       providers: providersOf(instance),
     }).compile();
     instance.app = module.createNestApplication({ logger: false });

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, jest } from '@jest/globals';
 import { Logger, type Provider } from '@nestjs/common';
 import { OnJobFailed, type JobRecord, type JobRun } from 'nestjs-interlock';
 import { Gate } from '../../support/gate.js';
-import { Cluster, type Instance } from '../model/cluster.js';
+import { Cluster, type ClusterSettings, type Instance } from '../model/cluster.js';
 
 const START_MS = Date.parse('2026-06-01T02:59:50Z');
 
@@ -16,9 +16,9 @@ export class ClusterFixture {
   logged: string[] = [];
   private started = 0;
 
-  constructor() {
+  constructor(settings: ClusterSettings = {}) {
     beforeEach(() => {
-      const cluster = new Cluster(0, { store: 'memory', phases: [START_MS] });
+      const cluster = new Cluster(0, { store: 'memory', phases: [START_MS] }, settings);
       Object.assign(this, { cluster, ran: [], alerts: [], logged: [], started: 0 });
       for (const level of ['warn', 'error'] as const)
         jest

@@ -82,6 +82,8 @@ export type JobEntry =
       readonly unrecordedMs?: number;
       readonly by: string;
     }
+  /** The leader starts no tick after `afterMs`, so its successor may. Releases up to 0.3 ignore this. */
+  | { readonly type: 'handoff'; readonly afterMs: number }
   /** The unaudited range with this end has been checked. */
   | { readonly type: 'audited'; readonly untilMs: number; readonly by: string }
   /** Requests a manual run, or queues a tick that waits for its dependency. */

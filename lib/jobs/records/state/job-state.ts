@@ -76,6 +76,8 @@ interface JobData {
   unaudited?: TimeRange[];
   /** The latest tick that an instance without records has run. */
   unrecordedMs?: number;
+  /** The latest `handoff` entry. If a compaction loses it, its ticks are reported as missed. */
+  handoff?: { readonly afterMs: number; readonly atMs: number };
   /** When the job was removed or found without instances. Any other entry unsets it. */
   unusedSinceMs?: number | undefined;
 }
@@ -91,7 +93,7 @@ export type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
  *
  * Older releases apply and compact the same log. The rules that decide which runs and orders exist, and `accountedMs`,
  * must therefore never change. They preserve unknown fields of a plan, an order and the snapshot. Any other addition
- * can be lost in a compaction, so it must not start a run.
+ * can be lost in a compaction, so losing it must neither repeat a run nor hide a missed one.
  */
 export class JobState {
   private readonly state: JobData;
@@ -161,6 +163,9 @@ export class JobState {
         return this.enqueue(atMs, entry);
       case 'drop':
         return this.drop(atMs, entry);
+      case 'handoff':
+        this.state.handoff = { afterMs: entry.afterMs, atMs };
+        return;
       case 'audited':
         if (this.state.unaudited)
           this.state.unaudited = this.state.unaudited.filter(({ untilMs }) => untilMs !== entry.untilMs);

@@ -58,6 +58,7 @@ export interface Explanation {
 export const NOT_DUE = explain('not-due', 'the tick is not part of the schedule in force');
 export const SUPERSEDED = explain('superseded', 'Superseded by the next tick.');
 export const SHARDS_HAVE_RUN = explain('already-run', 'its shards have already run for this tick');
+export const OVERLAPPING = explain('overlap', 'an earlier run was still in progress');
 export const PAUSED = explain('paused', 'The job was paused.');
 export const REPLACED = explain('replaced', 'Its schedule was replaced.');
 export const INTERRUPTED = explain(

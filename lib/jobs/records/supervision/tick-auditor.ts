@@ -1,6 +1,7 @@
 /** Detects missed ticks and applies the job's misfire policy. */
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { wallNowMs } from '../../wall-clock.js';
+import { RESERVED_MS } from '../../rules/handoff-rule.js';
 import { applyMisfire } from '../../rules/misfire-rule.js';
 import { RETAINED_RUNS, runId, type Entry, type StoredRun, type TimeRange } from '../state/job-state.js';
 import { dateOf, explainMissed, type MissedTicks } from '../state/run-reasons.js';
@@ -56,13 +57,16 @@ export class TickAuditor {
 
   /**
    * The present, held back so that ticks which may yet get a record stay within their grace period: those that this
-   * instance is still claiming, and those that another one may claim or record once it has reconnected.
+   * instance is still claiming, those that another one may claim or record once it has reconnected, and those that
+   * a leader has handed off.
    */
   private auditTimeMs({ name }: JobDefinition): number {
     const { logs, membership, replica } = this.recorder;
     const others = membership.isSettled ? [] : logs.replicas.all.filter((one) => one.replica !== replica);
     const seenMs = Math.min(...others.map((one) => one.seenMs));
-    return Math.min(this.nowMs, Math.min(this.host.oldestClaimMs(name) - 1, seenMs) + GRACE_MS);
+    const { handoff } = logs.job(name).data;
+    const handedOffMs = handoff && logs.nowMs - handoff.atMs < RESERVED_MS ? handoff.afterMs : Infinity;
+    return Math.min(this.nowMs, Math.min(this.host.oldestClaimMs(name) - 1, seenMs, handedOffMs) + GRACE_MS);
   }
 
   private async advance(job: JobDefinition): Promise<void> {

@@ -1,0 +1,64 @@
+/**
+ * Passes the ticks of leader-only jobs from a leader that shuts down or resigns to its successor.
+ *
+ * Such a leader starts no ticks, but holds its lock until its running calls have ended. It records in each job's log
+ * where it has stopped, and the successor fires the ticks from there on. They are claimed like any tick, so a late timer
+ * cannot repeat them. A leader that crashes or loses its lock hands nothing off, because it may have run ticks without
+ * recording them.
+ */
+import { CombinedSignal, onceAborted } from '../../common/abort.js';
+import { PollLoop } from '../../common/poll-loop.js';
+import { settledWithin } from '../../common/timeouts.js';
+import type { JobTerm, TermTicks } from '../../nest/invocation/job-tracker.js';
+import type { JobDefinition } from '../definitions/job-definition.js';
+import type { JobRegistry } from '../definitions/job-registry.js';
+import { TAKEOVER_MS } from '../rules/handoff-rule.js';
+import type { DueTick } from '../schedule/job-scheduler.js';
+import { LeaderJobTicks, type HandoffHost } from './leader-job-ticks.js';
+
+const REPEAT_MS = TAKEOVER_MS / 3;
+/** The longest time for which slow records delay the release of the leader lock. */
+const MAX_WRITE_MS = 2_000;
+
+export class LeaderHandoff {
+  /** By job name, for the latest term of its group. */
+  private readonly jobs = new Map<string, LeaderJobTicks>();
+
+  constructor(
+    private readonly host: HandoffHost,
+    private readonly registry: JobRegistry,
+  ) {}
+
+  beginTerm(term: JobTerm): TermTicks | undefined {
+    const { clock, shutdown } = this.host.context;
+    const jobs = this.registry.all.filter(({ groupKey }) => groupKey === term.key);
+    if (jobs.length === 0) return undefined;
+    const stopping = new CombinedSignal([term.signal, shutdown.closing]);
+    const all = jobs.map((job) => {
+      const ticks = new LeaderJobTicks(this.host, job, stopping.signal);
+      this.jobs.set(job.name, ticks);
+      return ticks;
+    });
+    const write = async (): Promise<number> => {
+      if (term.isHeld()) await Promise.all(all.map((ticks) => ticks.handOff()));
+      return REPEAT_MS;
+    };
+    const loop = new PollLoop({ clock, poll: write });
+    onceAborted(stopping.signal, () => loop.wakeWithin(REPEAT_MS));
+    return {
+      handOff: async () => {
+        stopping.end();
+        await settledWithin(clock, MAX_WRITE_MS, loop.close().then(write));
+      },
+    };
+  }
+
+  /** Call on the leader before it claims a tick. Resolves with the reason not to; undefined for any other call. */
+  refusalOf(
+    job: JobDefinition | undefined,
+    tick: DueTick | undefined,
+  ): Promise<string | undefined> | undefined {
+    if (!job || tick?.tickMs === undefined || tick.origin === 'call') return undefined;
+    return this.jobs.get(job.name)?.admit(tick.tickMs, tick.isResumed === true);
+  }
+}

@@ -1,0 +1,135 @@
+import { settledWithin } from '../../common/timeouts.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import type { JobDefinition } from '../definitions/job-definition.js';
+import { isAudited, isSameSchedule } from '../definitions/job-plan.js';
+import type { Recording } from '../records/recording.js';
+import type { RunRecorder } from '../records/run-recorder.js';
+import { CATCH_UP_MS, RESERVED_MS, TAKEOVER_MS } from '../rules/handoff-rule.js';
+import type { JobScheduler } from '../schedule/job-scheduler.js';
+import { wallNowMs } from '../wall-clock.js';
+
+/** Half of the shortest period, so that catching up ends however long the runs take. */
+const MAX_PACE_MS = 500;
+
+export interface HandoffHost {
+  readonly context: RuntimeContext;
+  readonly recording: Recording;
+  readonly scheduler: JobScheduler;
+}
+
+/**
+ * The ticks of one leader-only job during one term. They start in order, which the cursor of the job's log relies on.
+ * States: reading the log → catching up, if ticks were handed off → following the timer → stopped.
+ *
+ * Failed requests are not logged here: the heartbeats report the outage, and the audit the ticks that it costs.
+ */
+export class LeaderJobTicks {
+  /** No leader has started a tick after this time. */
+  private afterMs = wallNowMs();
+  /** The ticks up to this time are fired by the catch-up instead of the timer. */
+  private caughtUpMs = -Infinity;
+  private isCatchingUp = false;
+  /** The number of runs in progress that the catch-up has fired. */
+  private running = 0;
+  private readonly reading: Promise<void>;
+
+  /** @param stopping aborts when this instance starts no more ticks */
+  constructor(
+    private readonly host: HandoffHost,
+    private readonly job: JobDefinition,
+    private readonly stopping: AbortSignal,
+  ) {
+    this.reading = this.takeOver().catch(() => undefined);
+  }
+
+  /** Resolves with the reason not to start a tick now. */
+  async admit(tickMs: number, isCaughtUp: boolean): Promise<string | undefined> {
+    await this.reading;
+    if (this.stopping.aborted && this.recorder) return 'it is left to the next leader';
+    if (!isCaughtUp && (this.isCatchingUp || tickMs <= this.caughtUpMs))
+      return 'it runs after the ticks that the previous leader has handed off';
+    // the scheduler's `waitForCompletion` knows only of its own calls
+    if (!isCaughtUp && this.isBusy) return 'an earlier run is still in progress';
+    this.afterMs = Math.max(this.afterMs, tickMs);
+    return undefined;
+  }
+
+  /** Records where this leader has stopped, if a tick may be due before the next one leads. Never rejects. */
+  async handOff(): Promise<void> {
+    await this.reading;
+    const { recorder, job, afterMs } = this;
+    if (!recorder || this.tickAfter(recorder, afterMs) > wallNowMs() + TAKEOVER_MS) return;
+    await recorder.logs.add(job.name, { type: 'handoff', afterMs }).catch(() => undefined);
+  }
+
+  private get recorder(): RunRecorder | undefined {
+    const { recorder } = this.host.recording;
+    return recorder?.isUnavailable || !this.job.isRecorded ? undefined : recorder;
+  }
+
+  private get isBusy(): boolean {
+    return this.job.skipsWhileBusy && this.running > 0;
+  }
+
+  private async takeOver(): Promise<void> {
+    await this.host.recording.opening;
+    const { recorder, job } = this;
+    if (!recorder) return;
+    await recorder.logs.readJobs([job.name]);
+    const { handoff, plan = job.plan } = recorder.logs.job(job.name).data;
+    if (!handoff || recorder.logs.nowMs - handoff.atMs > TAKEOVER_MS) return;
+    this.afterMs = handoff.afterMs;
+    // without `@OncePerTick`, an instance follows its own timer, whatever schedule is on record
+    if (!job.isOncePerTick && !isSameSchedule(plan, job.plan)) return;
+    void this.host.scheduler.inBackground(() => this.catchUp(recorder, handoff.atMs + RESERVED_MS));
+  }
+
+  /** Fires the due ticks, including those that become due meanwhile. Never rejects. */
+  private async catchUp(recorder: RunRecorder, untilMs: number): Promise<void> {
+    const { job, stopping } = this;
+    let tickMs = this.tickAfter(recorder, this.afterMs);
+    // a job has at most one tick per second
+    const paceMs = Math.min(MAX_PACE_MS, (CATCH_UP_MS * 1_000) / (wallNowMs() - tickMs));
+    this.isCatchingUp = true;
+    while (tickMs <= wallNowMs() && !stopping.aborted && job.isStarted() && recorder.logs.nowMs < untilMs) {
+      this.caughtUpMs = tickMs;
+      if (this.isBusy) await recorder.skipOverlapping(job, tickMs);
+      else if (this.isOwed(recorder, tickMs)) await this.fire(recorder, tickMs, paceMs);
+      tickMs = this.tickAfter(recorder, tickMs);
+    }
+    this.isCatchingUp = false;
+  }
+
+  /** Resolves when the run has ended, or has lasted `paceMs`. */
+  private async fire({ schedules }: RunRecorder, tickMs: number, paceMs: number): Promise<void> {
+    const { job } = this;
+    const { context, scheduler } = this.host;
+    let run = Promise.resolve();
+    this.running++;
+    await new Promise<void>((onStarted) => {
+      const tick = { tickMs, source: schedules.inForce(job), isResumed: true } as const;
+      run = scheduler.fire(job.name, tick, onStarted).then(() => {
+        this.running--;
+        onStarted();
+      });
+    });
+    await settledWithin(context.clock, paceMs, run);
+  }
+
+  /** Whether the job's timer would have fired the tick on a leader. */
+  private isOwed({ logs }: RunRecorder, tickMs: number): boolean {
+    const { job } = this;
+    const { runs } = logs.job(job.name).data;
+    const wasRunning = runs.some(({ beganMs, endedMs = beganMs }) => beganMs < tickMs && tickMs < endedMs);
+    return !job.wasStopped(tickMs) && !(job.skipsWhileBusy && wasRunning);
+  }
+
+  /** The next tick that has neither run nor been reported; Infinity if there is none. */
+  private tickAfter({ logs, schedules }: RunRecorder, afterMs: number): number {
+    const { job } = this;
+    const { data, cursorMs } = logs.job(job.name);
+    const { plan, paused } = data;
+    if (!plan || paused || !isAudited(plan)) return Infinity;
+    return schedules.timeline(job)(Math.max(afterMs, cursorMs)) ?? Infinity;
+  }
+}

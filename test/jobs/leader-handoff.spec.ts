@@ -1,0 +1,231 @@
+import { describe, expect, it } from '@jest/globals';
+import { Cron, Interval, SchedulerRegistry } from '@nestjs/schedule';
+import {
+  JobHandler,
+  LeaderOnly,
+  LeaderService,
+  OncePerTick,
+  OnElected,
+  Sharded,
+  ShardService,
+} from 'nestjs-interlock';
+import { sleep } from '../../lib/common/timeouts.js';
+import type { Instance } from './model/cluster.js';
+import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
+import { providerWith } from './support/provider-with.js';
+
+const JOB = 'Job.run';
+const fixture = new ClusterFixture({ shutdownTimeout: '60s' });
+
+type Decorators = () => MethodDecorator[];
+const everySecond = (options = {}): MethodDecorator => Cron('* * * * * *', options);
+const sharded = (shards = 1): MethodDecorator => Sharded({ group: 'g', shards }) as MethodDecorator;
+const leaderJob: Decorators = () => [everySecond(), LeaderOnly()];
+const leads = ({ app }: Instance): boolean => app.get(LeaderService).isLeader();
+
+/** Starts an instance with the job under test, and a method `Slow.run` that takes 40 s. */
+function start(job: Decorators, slow: Decorators = () => [], jobMs = 0): Promise<Instance> {
+  return fixture.start((one) => [
+    providerWith(job(), () => (fixture.note(one.jobs.current), sleep(one, jobMs))),
+    providerWith(slow(), () => sleep(one, 40_000), 'Slow'),
+  ]);
+}
+
+/** Expects each tick of a span to have run once and in order, without an alert or a warning. */
+async function expectEveryTick(first: string, last: string): Promise<void> {
+  await fixture.until(`${last}.500`);
+  const count = (at(last) - at(first)) / 1_000 + 1;
+  const ticks = Array.from({ length: count }, (_, nth) => timeOf(new Date(at(first) + nth * 1_000)));
+  const ran = fixture.runsOf(JOB).filter((tick) => tick >= first);
+  expect([ran, fixture.reported, fixture.logged]).toEqual([ticks, [], []]);
+}
+
+describe('an instance that shuts down', () => {
+  const slowLeaderJob: Decorators = () => [Cron('0 3 * * *', { timeZone: 'UTC' }), LeaderOnly()];
+
+  it.each<[string, Decorators, Decorators]>([
+    ['leadership', leaderJob, () => [JobHandler('slow')]],
+    ['leadership of one group', leaderJob, () => [JobHandler('slow'), LeaderOnly('other')]],
+    ['shards', () => [everySecond(), sharded()], () => [JobHandler('slow')]],
+  ])('hands off its %s while it waits for an unrelated job', async (_what, job, slow) => {
+    const old = await start(job, slow);
+    await start(job);
+    await old.jobs.schedule('slow', { handler: 'slow', at: at('03:00:00') });
+    await fixture.until('03:00:01.500');
+    void old.close();
+    await fixture.until('03:00:12.500');
+    // the next owner of a shard runs the current tick before those that it finds left over
+    fixture.ran.sort();
+    await expectEveryTick('03:00:00', '03:00:12');
+  });
+
+  it.each<[string, Decorators, number]>([
+    ['@LeaderOnly', leaderJob, 0],
+    ['@LeaderOnly, with runs that overlap', leaderJob, 1_500],
+    ['@LeaderOnly and @OncePerTick', () => [...leaderJob(), OncePerTick()], 0],
+  ])(
+    'leads until its own job ends, and its successor runs the ticks of that time under %s',
+    async (_kind, job, ms) => {
+      const old = await start(job, slowLeaderJob, ms);
+      await start(job, slowLeaderJob, ms);
+      await fixture.until('03:00:01.500');
+      void old.close();
+      await fixture.until('03:00:39');
+      expect([leads(old), fixture.runsOf(JOB).at(-1)]).toEqual([true, '03:00:01']);
+      await expectEveryTick('03:00:00', '03:01:20');
+    },
+  );
+
+  it('passes on the ticks that it has not caught up itself', async () => {
+    const startOne = (): Promise<Instance> => start(leaderJob, slowLeaderJob, 300);
+    const [first, second] = [await startOne(), await startOne(), await startOne()];
+    await fixture.until('03:00:01.500');
+    void first.close();
+    await fixture.until('03:00:42');
+    void second.close();
+    await expectEveryTick('03:00:00', '03:01:20');
+  });
+
+  it('causes no overlap under waitForCompletion', async () => {
+    const job: Decorators = () => [everySecond({ waitForCompletion: true }), LeaderOnly()];
+    const old = await start(job, slowLeaderJob, 1_700);
+    const { jobs } = await start(job, slowLeaderJob, 1_700);
+    await fixture.until('03:00:35.500');
+    void old.close();
+    await fixture.until('03:00:50');
+    const runs = (await jobs.runs(JOB)).filter(({ outcome }) => outcome === 'done').reverse();
+    expect(runs.filter((run, nth) => run.startedAt < (runs[nth - 1]?.endedAt ?? 0))).toEqual([]);
+    await fixture.until('03:01:20');
+    expect([fixture.reported, fixture.logged]).toEqual([[], []]);
+    expect(fixture.runsOf(JOB)).toContain('03:00:37');
+  });
+
+  it('leaves the ticks of a longer downtime to be reported', async () => {
+    const old = await start(leaderJob);
+    await fixture.until('03:00:00.500');
+    await fixture.cluster.stop(old);
+    await fixture.until('03:00:12.500');
+    await start(leaderJob);
+    await fixture.until('03:00:40');
+    expect(fixture.alerts).toMatchObject([{ outcome: 'missed', missedTicks: 12 }]);
+    expect(fixture.runsOf(JOB)).not.toContain('03:00:12');
+  });
+});
+
+it('an only instance that resigns runs the ticks between its terms', async () => {
+  const { app } = await start(leaderJob);
+  await fixture.until('03:00:00.500');
+  await fixture.cluster.finish(app.get(LeaderService).resign());
+  await expectEveryTick('03:00:00', '03:00:30');
+});
+
+it('a leader that is partitioned hands off no tick, because it may have run some without a record', async () => {
+  const old = await start(leaderJob);
+  await start(leaderJob);
+  await fixture.until('03:00:00.500');
+  old.cut('before');
+  await fixture.until('03:00:40');
+  expect(fixture.runsOf(JOB).filter((tick) => tick === '03:00:01')).toHaveLength(1);
+  expect(fixture.reported).toContain(`${JOB} missed not-started`);
+});
+
+describe('an instance whose timers are stopped', () => {
+  const stopTimers = ({ app }: Instance): void =>
+    app
+      .get(SchedulerRegistry)
+      .getCronJobs()
+      .forEach((timer) => void timer.stop());
+  const deleteTimers = ({ app }: Instance): void => {
+    const registry = app.get(SchedulerRegistry);
+    for (const name of registry.getCronJobs().keys()) registry.deleteCronJob(name);
+    for (const name of registry.getIntervals()) registry.deleteInterval(name);
+  };
+  const shardsOf = ({ app }: Instance): number => app.get(ShardService).owned('g').length;
+
+  it.each<[string, Decorators, typeof stopTimers]>([
+    ['a stopped timer', () => [everySecond({ name: 'timer' }), LeaderOnly()], stopTimers],
+    ['a stopped timer without a name', leaderJob, stopTimers],
+    ['a deleted timer', leaderJob, deleteTimers],
+  ])('hands off the leadership with the ticks of %s', async (_kind, job, stop) => {
+    const web = await start(job);
+    await start(job);
+    await fixture.until('03:00:00.500');
+    stop(web);
+    await expectEveryTick('03:00:00', '03:00:30');
+  });
+
+  it('hands off to a worker that starts later, and leads again when its interval is back', async () => {
+    const job: Decorators = () => [Interval(5_000), LeaderOnly()];
+    const web = await start(job);
+    deleteTimers(web);
+    await fixture.pass(10_000);
+    const worker = await start(job);
+    await fixture.pass(6_000);
+    expect([leads(worker), fixture.ran.length]).toEqual([true, 1]);
+    web.app.get(SchedulerRegistry).addInterval(
+      'again',
+      setInterval(() => undefined, 5_000),
+    );
+    deleteTimers(worker);
+    await fixture.pass(6_000);
+    expect([leads(web), fixture.logged]).toEqual([true, []]);
+  });
+
+  it('keeps a stable leader, which serves trigger, if all instances have stopped theirs', async () => {
+    const all = [await start(leaderJob), await start(leaderJob), await start(leaderJob)] as const;
+    const terms = (): unknown[] => all.map(({ app }) => app.get(LeaderService).term());
+    all.forEach(stopTimers);
+    await fixture.pass(20_000);
+    const before = terms();
+    await all[0].jobs.trigger(JOB);
+    await fixture.pass(30_000);
+    expect([terms(), fixture.ran.length, fixture.logged]).toEqual([before, 1, []]);
+    await fixture.cluster.stop(...all.filter(leads));
+    await fixture.pass(3_000);
+    expect(all.filter(leads)).toHaveLength(1);
+  });
+
+  it.each<[string, Decorators, Decorators]>([
+    ['an @OnElected method', leaderJob, () => [OnElected()]],
+    ['a leader-only method', leaderJob, () => [LeaderOnly()]],
+    ['another timer', leaderJob, () => [Interval(3_600_000), LeaderOnly()]],
+    ['a sharded method', () => [everySecond(), sharded()], () => [sharded()]],
+  ])('warns once if it stays for %s while another instance could run the job', async (_kind, job, other) => {
+    stopTimers(await start(job, other));
+    await fixture.pass(10_000);
+    expect(fixture.logged).toEqual([]);
+    await start(job, other);
+    await fixture.pass(10_000);
+    expect(fixture.logged.filter((line) => line.includes('timer is stopped'))).toEqual([
+      expect.stringMatching(/^Job\.run /),
+    ]);
+  });
+
+  it.each<[string, MethodDecorator]>([
+    ['is disabled', everySecond({ disabled: true })],
+    ['waits for its initialDelay', everySecond({ initialDelay: 60_000 })],
+    ['has had its only tick', Cron(new Date(at('02:59:52')))],
+  ])('does not include one whose timer %s', async (_state, timer) => {
+    const first = await start(
+      () => [timer, LeaderOnly()],
+      () => [LeaderOnly()],
+    );
+    await start(
+      () => [timer, LeaderOnly()],
+      () => [LeaderOnly()],
+    );
+    await fixture.pass(10_000);
+    expect([leads(first), fixture.logged]).toEqual([true, []]);
+  });
+
+  it('owns shards only while no instance has a running timer', async () => {
+    const job: Decorators = () => [everySecond(), sharded(4)];
+    const both = [await start(job), await start(job)] as const;
+    stopTimers(both[0]);
+    await fixture.pass(45_000);
+    expect([both.map(shardsOf), fixture.reported]).toEqual([[0, 4], []]);
+    stopTimers(both[1]);
+    await fixture.pass(10_000);
+    expect([both.map(shardsOf), fixture.logged]).toEqual([[2, 2], []]);
+  });
+});
