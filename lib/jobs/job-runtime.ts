@@ -177,8 +177,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
 
   async runTick(call: TickCall): Promise<unknown> {
     // `cron` fires at once for a tick that it has just missed, also while Nest is registering the jobs
-    if (call.schedule.kind === 'cron' && !this.times.hasJobs(call.site)) await Promise.resolve();
-    return this.pipeline.runTick(call);
+    const isEarly =
+      call.schedule.kind === 'cron' && (!this.times.hasJobs(call.site) || this.times.timers.isAdding);
+    if (isEarly) await Promise.resolve();
+    return this.pipeline.runTick(call, isEarly);
   }
 
   claimedRun(): ClaimedRun | undefined {

@@ -18,6 +18,7 @@ import type {
   JobRecords,
   JobRunDetails,
   JobRunsOptions,
+  LocalJobs,
 } from './records/job-records.js';
 import type { JobPlan } from './definitions/job-plan.js';
 import type { JobDefinition } from './definitions/job-definition.js';
@@ -34,7 +35,8 @@ const CHANGE_OPTIONS: ReadonlySet<string> = new Set(['by', 'transaction']);
 
 /**
  * Lists and controls the guarded jobs of all instances and their run history. Admin actions apply to every
- * instance and persist across deployments.
+ * instance and persist across deployments. A decorated job can also be selected by the `name` of its `@Cron` or
+ * `@Interval`.
  */
 @AliasFor(jobServiceToken())
 @Injectable()
@@ -248,11 +250,15 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     // with loader hooks, each import is a round trip to their thread
     if (this.admin && this.admin.logs === this.runtime.recording.recorder?.logs) return this.admin;
     const { jobAdminOf } = await import('./stored/index.js');
-    const { context, times, recording, stored } = this.runtime;
+    const { context, times, registry, recording, stored } = this.runtime;
     const logs = recording.recorder?.logs;
     if (!this.admin || this.admin.logs !== logs) {
       const shared = logs && { logs, stored: stored?.jobs };
-      this.admin = { logs, ...jobAdminOf(context.server, times, shared, (job) => this.localPlan(job)) };
+      const local: LocalJobs = {
+        planOf: (job) => this.localPlan(job),
+        withTimer: (name) => registry.withTimer(name),
+      };
+      this.admin = { logs, ...jobAdminOf(context.server, times, shared, local) };
     }
     return this.admin;
   }

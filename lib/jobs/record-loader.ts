@@ -9,7 +9,7 @@ import type { FailureNotifier } from './records/failure-notifier.js';
 import type { JobRecord } from './records/job-records.js';
 import type { RecordingParts } from './records/recording.js';
 import type { RunListener, RunRecorder } from './records/run-recorder.js';
-import type { StoredRun } from './records/state/job-state.js';
+import type { UnreportedFailure } from './records/state/unreported-state.js';
 import type { RunExecutor } from './run/run-executor.js';
 import type { RunPipeline } from './run/run-pipeline.js';
 import type { TickClaimer } from './run/tick-claimer.js';
@@ -46,12 +46,7 @@ export interface RecordHost {
   onStoredJobsReady(stored: StoredParts): void;
 }
 
-type FailureReport = (
-  job: string,
-  run: StoredRun,
-  stack?: string,
-  details?: Pick<JobRecord, 'handler' | 'data'>,
-) => void;
+type FailureReport = (failure: UnreportedFailure) => void;
 
 /** @throws LockUnavailableError if the process has handlers, and their store cannot be used */
 export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
@@ -64,25 +59,30 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
     if (registry.size > 0) failures.warnOfMissingRecords(why);
     return { reporter: new FailureReporter(context.identity, times, notify) };
   }
-  const reportFailure: FailureReport = (job, run, stack, details) =>
+  const report: FailureReport = ({ job, run, stack, stored }) =>
     notify({
       ...recordOf(job, run, recorder.logs.replicas, recorder.logs.nowMs),
       ...(stack !== undefined && { stack }),
-      ...details,
+      ...(stored && {
+        handler: stored.handler,
+        data: stored.data === undefined ? undefined : JSON.parse(stored.data),
+      }),
     });
   const listener: RunListener = {
-    failed: reportFailure,
+    failed: (job, run, stack) => report({ job, run, stack }),
     changed: (job) => supervisor.onJobChanged(job),
     reconciled: (job) => host.schedule(job),
   };
   const recorder = new RunRecorder(context, times, listener, host.version);
-  const runner = await loadStoredJobs(host, recorder, reportFailure);
+  const runner = await loadStoredJobs(host, recorder, report);
   const supervisor = new JobSupervisor(
     {
       context,
       registry,
       scheduler,
-      reportFailure,
+      reportFailure: (job, run) => report({ job, run }),
+      reportDropped: report,
+      hasListener: (job, handler) => failures.listenersOf(job, handler).length > 0,
       running: host.executor.running,
       onHeartbeat: () => runner.supervise(),
       inspect: (key) => host.inspect(key),
@@ -99,11 +99,15 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
 async function loadStoredJobs(
   host: RecordHost,
   { logs, membership }: RunRecorder,
-  reportFailure: FailureReport,
+  report: FailureReport,
 ): Promise<StoredJobRunner> {
   const { context, telemetry, times, patterns, scheduler, pipeline } = host;
   const { StoredJobRunner: Runner, StoredJobs: Jobs } = await import('./stored/index.js');
-  const jobs = new Jobs(context.server, logs, times, (handler) => runner.wake(handler));
+  const jobs = new Jobs(context.server, logs, times, {
+    has: (handler) => host.handlers.some(({ name }) => name === handler),
+    wake: (handler) => runner.wake(handler),
+    report,
+  });
   const runner: StoredJobRunner = new Runner(
     {
       context,
@@ -113,8 +117,8 @@ async function loadStoredJobs(
       membership,
       times,
       patterns,
-      reportFailure: ({ name, definition: { handler, data } }, run, stack) =>
-        reportFailure(name, run, stack, { handler, data: data === undefined ? undefined : JSON.parse(data) }),
+      reportFailure: ({ name, definition }, run, stack) =>
+        report({ job: name, run, stack, stored: definition }),
       execute: (job, started, sink, grant) => pipeline.runRecorded(job, started, sink, grant),
       inBackground: (fn) => scheduler.inBackground(fn),
     },

@@ -20,7 +20,7 @@ const isQuick = matcher(
   'test/core/!(nth-call|soak)',
   'test/docs/!(snippets|guides|feature-table)',
   'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
-  'test/leadership/!(processes)',
+  'test/leadership/!(processes|rolling-deployments)',
   'test/locks/*/!(backends|killed-processes|scale)',
 );
 
@@ -59,7 +59,7 @@ const dependsOnNestLifecycle = matcher(
 
 const isAboutTheLibrary = matcher(
   'lib/**/*',
-  'test/{core,e2e,leadership,locks/*}/*',
+  'test/{core,e2e,leadership,locks/*}/!(rolling-deployments)',
   'test/jobs/!(on-*)',
   'test/jobs/model/model',
   'test/testing/!(mutants)',

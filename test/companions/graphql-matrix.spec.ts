@@ -16,7 +16,7 @@ import {
 } from '@nestjs/graphql';
 import { Test } from '@nestjs/testing';
 import { graphql, parse, subscribe, type GraphQLSchema } from 'graphql';
-import { currentLease, LockInterceptor, LockModule, LockService } from 'nestjs-interlock';
+import { currentLease, LeaderGuard, LockInterceptor, LockModule, LockService } from 'nestjs-interlock';
 import { closeLater } from '../support/apps/http-app.js';
 import { expectedOf, hostOf, Rival, SHAPES } from '../support/apps/lock-shapes.js';
 import { variants } from '../support/variants.js';
@@ -130,6 +130,14 @@ test('startup warns of a LockInterceptor on the class of a field resolver', asyn
     @ResolveField() run(): void {}
   }
   expect((await start(Items)).warnings).toEqual([expect.stringContaining('Items.run runs without the lock')]);
+});
+
+test('startup warns of a LeaderGuard on a field resolver', async () => {
+  @Resolver('Item')
+  class Items {
+    @ResolveField() @UseGuards(LeaderGuard) run(): void {}
+  }
+  expect((await start(Items)).warnings).toEqual([expect.stringContaining('Items.run is not protected')]);
 });
 
 describe('the key of LockInterceptor', () => {

@@ -2,6 +2,7 @@ import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { FeatureCommands } from './apps/features.js';
+import type { LeaderCommands } from './apps/leaders.js';
 import type { LockCommands } from './apps/locks.js';
 import type { BackendKind, Commands, Request, Response } from './apps/runtime.js';
 import type { ScheduleCommands } from './apps/schedules.js';
@@ -21,6 +22,7 @@ interface Applications {
   features: FeatureCommands;
   schedules: ScheduleCommands;
   ticks: TickCommands;
+  leaders: LeaderCommands;
 }
 
 interface PendingCall {

@@ -59,6 +59,7 @@ describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) =
       'missedTicks',
       'missedSinceMs',
       'isOverrun',
+      'handoff',
       'result',
       'parts',
       'settledTicks',
@@ -80,8 +81,8 @@ describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) =
       apply.apply(this, entry);
       pairs.push([decisions(this.data), decisions(old.seen ?? old.data!)]);
     });
-    // a decorated, a registered and a sharded job
-    for (const seed of [0, 2, 12]) await simulate(seed);
+    // a decorated, a registered, a leader-only and a sharded job
+    for (const seed of [0, 2, 10, 12]) await simulate(seed);
     spy.mockRestore();
     expect(pairs.length).toBeGreaterThan(100);
     for (const [current, old] of pairs) expect(current).toEqual(old);

@@ -12,7 +12,7 @@ import type {
 } from '../../lib/console/state.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { runId } from '../../lib/jobs/records/state/job-state.js';
-import { HANDLER_LABEL } from '../../lib/jobs/stored/stored-jobs.js';
+import { HANDLER_LABEL } from '../../lib/jobs/records/membership.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { ShardMap } from '../../lib/sharding/shard-map.js';
 import { shardSettings } from '../../lib/sharding/shard-settings.js';

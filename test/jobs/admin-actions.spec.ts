@@ -95,7 +95,8 @@ describe('a pause', () => {
     });
     await apps.leapTo('2026-06-01T04:00:00Z');
     await apps.fire('nightly', next);
-    expect(ran).toEqual([]);
+    // the leader has handed off the tick of its own job, which is not paused
+    expect(ran).toEqual(['led']);
   });
 
   it('lets a running job finish, and catches up nothing on resume', async () => {

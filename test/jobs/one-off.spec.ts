@@ -71,7 +71,11 @@ describe('a one-off job that is postponed', () => {
       reason: 'replaced',
     });
     await fixture.until('03:02:05');
-    expect([calls.slice(1), await stateOf(), fixture.alerts]).toEqual([['03:02:00 new #1'], 'finished', []]);
+    expect([calls.slice(1), await stateOf(), fixture.alerts.length]).toEqual([
+      ['03:02:00 new #1'],
+      'finished',
+      1,
+    ]);
   });
 
   it.each<[string, Partial<ScheduleOptions>, Partial<ScheduleOptions>]>([

@@ -10,6 +10,8 @@ import {
   JobHandler,
   JobService,
   LockModule,
+  OnJobFailed,
+  type JobRecord,
   trackTransaction,
   type JobContext,
   type LockBackend,
@@ -22,6 +24,7 @@ import { Gate } from '../support/gate.js';
 import { AS_MYSQL, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
+import { providerWith } from './support/provider-with.js';
 
 interface Connection {
   query(sql: string, values?: string[]): Promise<unknown>;
@@ -146,6 +149,21 @@ describe.each(DATABASES)('a change in a transaction on the database of the jobs,
     await jobs.schedule(`größe '?`, { ...DAILY, data, transaction });
     await transaction.query('COMMIT');
     expect((await jobs.schedules()).jobs).toMatchObject([{ job: `größe '?`, data }]);
+  });
+
+  it('has the failed attempt reported if it drops a retry', async () => {
+    const alerts: JobRecord[] = [];
+    const jobs = await startApp(
+      providerWith([JobHandler('report')], () => Promise.reject(new Error('out of paper'))),
+      providerWith([OnJobFailed()], (record: JobRecord) => alerts.push(record)),
+    );
+    await jobs.schedule('a', { ...now(), retry: { times: 1, backoff: '1h' } });
+    await until(async () => (await jobs.runs('a'))[0]?.outcome === 'failed', 'it has failed');
+    const transaction = await begin(database);
+    await jobs.remove('a', { transaction });
+    await transaction.query('COMMIT');
+    await until(() => alerts.length > 0, 'it is reported');
+    expect(alerts).toMatchObject([{ job: 'a', error: 'out of paper' }]);
   });
 
   it.each([

@@ -122,7 +122,7 @@ describe('reschedule', () => {
     await fixture.until('02:59:58');
     await admin.reschedule('sync', null);
     await fixture.until('03:00:00');
-    if (kind === 'decorated') await apps.fire('sync', ...workers);
+    if (kind === 'decorated') await apps.tick('sync', ...workers);
     await fixture.until('03:00:40');
     expect([fixture.ran, fixture.logged]).toEqual([['sync 03:00:00'], []]);
   });

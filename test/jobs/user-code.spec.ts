@@ -215,6 +215,7 @@ describe('a run that outlasts its period but not its atMost', () => {
       ]),
     ),
     ['@Locked', KINDS['@Locked'], { atMost }],
+    ['@OncePerTick and @Locked', under(OncePerTick, locked), {}],
     ['@JobHandler and @Locked', stored(Locked('key', { atMost, wait: 0, onBusy: 'skip' })), {}],
   ])('raises no alert and no warning under %s', async (_kind, start, options) => {
     const work = atFirstTick((_run, instance) => sleep(instance, 51_000));

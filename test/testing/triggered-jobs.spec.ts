@@ -32,7 +32,7 @@ const fail = (): never => {
 };
 
 class Exports {
-  @Cron(YEARLY)
+  @Cron(YEARLY, { name: 'yearly' })
   @OncePerTick()
   async perTick(): Promise<unknown> {
     return work();
@@ -112,6 +112,12 @@ describe('trigger() under pass-through locks', () => {
     });
     expect((await jobs.runs(job)).map(({ id }) => id)).toEqual([done, failed]);
     expect(alerts).toHaveLength(1);
+  });
+
+  it('accepts the name of a @Cron', async () => {
+    const jobs = await start();
+    const id = await jobs.trigger('yearly');
+    expect(await jobs.runs('yearly')).toMatchObject([{ id, job: 'Exports.perTick' }]);
   });
 
   it('gives the alert of a stored job its handler and data, and keeps its schedule', async () => {

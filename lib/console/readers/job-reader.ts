@@ -9,7 +9,7 @@ import { replicaName } from '../../jobs/records/state/job-state.js';
 import { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import { jobAdminOf, type JobAdmin } from '../../jobs/stored/index.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';
-import { HANDLER_LABEL } from '../../jobs/stored/stored-jobs.js';
+import { HANDLER_LABEL } from '../../jobs/records/membership.js';
 import { ellipsize } from '../display-values.js';
 import type { ConsoleState, JobRow, ReplicaRow, RunDetails } from '../state.js';
 import { assess, factsOf, type AssessedJob, type JobSource } from './job-health.js';

@@ -60,7 +60,9 @@ export interface RerunList {
 /** What happens after a failure, and to a tick that is due during a run. */
 export interface JobRules {
   /** `crash`: only a run whose instance died is repeated. Undefined without retries. */
-  readonly retry?: { readonly times: number; readonly backoffMs: number } | 'crash';
+  readonly retry?:
+    | { readonly times: number; readonly backoffMs: number; readonly maxBackoffMs?: number }
+    | 'crash';
   readonly overlap: string;
   readonly misfire: string;
   readonly atMostMs?: number;

@@ -17,7 +17,9 @@ const isOddLifetime: Test = (ms) => isOddDelay(ms) || ms < SHORT_LEASE_MS;
 /** By option name, in every feature. Options that are normally milliseconds, such as `localHandoff`, are absent. */
 const TESTS: ReadonlyMap<string, Test> = new Map([
   ...['wait', 'callTimeout', 'lockDelay'].map((name) => [name, isOddWait] as const),
-  ...['timeout', 'delay', 'backoff', 'minHold', 'retry'].map((name) => [name, isOddDelay] as const),
+  ...['timeout', 'delay', 'backoff', 'maxBackoff', 'minHold', 'retry'].map(
+    (name) => [name, isOddDelay] as const,
+  ),
   ...[
     'atMost',
     'every',

@@ -67,7 +67,8 @@ export class JobChanges {
           `${job} cannot be rescheduled, because LockModule has records: false; remove that option.`,
         );
       await (await this.loadAdmin()).records.reschedule(job, schedule, actor);
-      if (local) await runtime.recording.recorder?.sync(local);
+      const changed = local ?? runtime.registry.all.find(({ timerName }) => timerName === job);
+      if (changed) await runtime.recording.recorder?.sync(changed);
     };
     const warn = (): void => void (schedule && runtime.patterns.check(job, schedule.cron));
     if (!joined) return this.queue.inCallOrder(job, write).then(warn);
@@ -119,8 +120,8 @@ export class JobChanges {
     if (!joined) return this.queue.afterCommitted(job, write);
     let id = '';
     await this.transactions.join(joined, async () => {
-      const { by, isStored } = await this.locate(call, joined);
-      const order = (await this.loadAdmin()).records.manualOrderNow(job, by);
+      const { by, isStored, name } = await this.locate(call, joined);
+      const order = (await this.loadAdmin()).records.manualOrderNow(name, by);
       const { tickMs } = order;
       ({ id } = order);
       const stored = isStored ? ({ job, type: 'trigger', tickMs, by } as const) : undefined;
@@ -155,12 +156,14 @@ export class JobChanges {
   private async locate(
     { job, actor }: ChangeCall,
     joined: JoinedTransaction,
-  ): Promise<{ by: string; isStored: boolean }> {
+  ): Promise<{ by: string; name: string; isStored: boolean }> {
     const { records } = await this.loadAdmin();
     const by = records.actorOf(actor);
-    if (this.runtime.registry.get(job)) return { by, isStored: false };
+    if (this.runtime.registry.get(job)) return { by, name: job, isStored: false };
     const isUnwritten = this.transactions.hasScheduled(joined, job) || this.queue.hasCommitted(job);
-    return { by, isStored: isUnwritten || (await records.isStored(job)) };
+    if (isUnwritten) return { by, name: job, isStored: true };
+    const { name, stored } = await records.open(job);
+    return { by, name, isStored: stored !== undefined };
   }
 
   /** Reads them only if they decide what becomes of the pattern. */

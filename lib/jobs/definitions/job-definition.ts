@@ -2,7 +2,7 @@
  * Describes a job that this process can run, however it was declared. The other folders see only this description, so
  * a new kind of job needs no changes there. The price is a few members that only some kinds use.
  */
-import type { JobPlan, JobRules } from './job-plan.js';
+import type { JobPlan, JobRules, RetryPolicy } from './job-plan.js';
 
 export const JOB_PLACES = ['any', 'in-turn', 'least-busy'] as const;
 /** The placement strategy that selects the instance for a tick. */
@@ -10,7 +10,7 @@ export type JobPlace = (typeof JOB_PLACES)[number];
 
 /** A job's rules for retries, missed ticks, placement and dependencies. */
 export interface JobPolicy {
-  readonly retry?: { readonly times: number; readonly backoffMs: number };
+  readonly retry?: RetryPolicy;
   readonly misfire: 'skip' | 'last' | 'all';
   readonly place?: JobPlace;
   /** The job that must complete first. */

@@ -20,10 +20,17 @@ export interface PlanSchedule {
   readonly isStored?: true;
 }
 
+export interface RetryPolicy {
+  readonly times: number;
+  readonly backoffMs: number;
+  /** Set if the delay grows. Releases up to 0.3 preserve it, but always wait for `backoffMs`. */
+  readonly maxBackoffMs?: number;
+}
+
 /** A job's options, for the console only. */
 export interface JobRules {
   /** `crash`: only a run whose instance died is repeated. */
-  readonly retry?: { readonly times: number; readonly backoffMs: number } | 'crash';
+  readonly retry?: RetryPolicy | 'crash';
   readonly overlap: string;
   readonly misfire: string;
   readonly atMostMs?: number;

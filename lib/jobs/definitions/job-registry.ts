@@ -23,6 +23,11 @@ export class JobRegistry {
     return this.enabled.get(name);
   }
 
+  /** The names of the jobs whose `@Cron`, `@Interval` or `@Timeout` has this name. */
+  withTimer(timerName: string): string[] {
+    return this.all.filter((job) => job.timerName === timerName).map(({ name }) => name);
+  }
+
   /** Returns the job of a decorated method. */
   jobOf({ self, guard }: ScheduledCall): JobDefinition | undefined {
     const job = this.methods.get(self)?.get(String(Reflect.get(guard, 'name')));

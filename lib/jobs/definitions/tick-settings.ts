@@ -65,8 +65,13 @@ export type JobOverlap = (typeof OVERLAPS)[number];
 export interface JobRetry {
   /** Retries after the first attempt, 1 to 100. */
   readonly times: number;
-  /** The delay before each retry. Default '10s'. */
+  /** The delay before each retry or, with `maxBackoff`, before the first. Default '10s'. */
   readonly backoff?: Duration;
+  /**
+   * Makes the delay double from `backoff` up to this limit. Jitter shortens each delay by up to half. Default: none, so
+   * the delay is constant.
+   */
+  readonly maxBackoff?: Duration;
 }
 
 /** Validated options with defaults applied. */
@@ -101,7 +106,7 @@ export const POLICY_OPTIONS = [
   'place',
 ] as const;
 const NAMES: ReadonlySet<string> = new Set(['job', ...POLICY_OPTIONS, 'locks']);
-const RETRY_NAMES: ReadonlySet<string> = new Set(['times', 'backoff']);
+const RETRY_NAMES: ReadonlySet<string> = new Set(['times', 'backoff', 'maxBackoff']);
 const MAX_RETRIES = 100;
 const BACKOFF = { minMs: 0, maxMs: 7 * 86_400_000 };
 const KEEP = { minMs: 60_000, maxMs: 86_400_000 };
@@ -192,11 +197,19 @@ function retryOf(retry: JobRetry, site: string): NonNullable<JobPolicy['retry']>
     );
   }
   assertKnownKeys(`option of retry on ${site}`, retry, RETRY_NAMES);
-  const { times, backoff = '10s' } = retry;
+  const { times, backoff = '10s', maxBackoff } = retry;
   if (!Number.isInteger(times) || times < 1 || times > MAX_RETRIES) {
     throw new LockConfigurationError(
       `retry.times of ${site} is ${show(times)}; expected an integer from 1 to ${MAX_RETRIES}.`,
     );
   }
-  return { times, backoffMs: durationMs(`retry.backoff of ${site}`, backoff, BACKOFF) };
+  const backoffMs = durationMs(`retry.backoff of ${site}`, backoff, BACKOFF);
+  if (maxBackoff === undefined) return { times, backoffMs };
+  const maxBackoffMs = durationMs(`retry.maxBackoff of ${site}`, maxBackoff, BACKOFF);
+  if (backoffMs === 0 || maxBackoffMs < backoffMs) {
+    throw new LockConfigurationError(
+      `The retry delay of ${site} cannot grow from its backoff (${backoffMs} ms) to its maxBackoff (${maxBackoffMs} ms); set a backoff above 0 and no longer than maxBackoff.`,
+    );
+  }
+  return { times, backoffMs, maxBackoffMs };
 }

@@ -50,9 +50,7 @@ export class FailureNotifier {
       cause,
       ...(reason && { reason }),
     });
-    const names = [job, record.handler, this.registry.get(job)?.timerName];
-    for (const { site, note, call } of this.listeners) {
-      if (note.job !== undefined && !names.includes(note.job)) continue;
+    for (const { site, call } of this.listenersOf(job, record.handler)) {
       const notify = async (): Promise<unknown> =>
         outsideOfRuns(() => this.hangs.watch(site, () => call(record)));
       const notifying = shutdown
@@ -65,6 +63,11 @@ export class FailureNotifier {
         .finally(() => this.notifications.delete(notifying));
       this.notifications.add(notifying);
     }
+  }
+
+  listenersOf(job: string, handler: string | undefined): readonly MarkedMethod<JobListenerMetadata>[] {
+    const names = [job, handler, this.registry.get(job)?.timerName];
+    return this.listeners.filter(({ note }) => note.job === undefined || names.includes(note.job));
   }
 
   get hasListeners(): boolean {

@@ -5,6 +5,7 @@ import type { OutputState } from './state/output-state.js';
 
 /** The history of one job, wherever it is kept. */
 export interface JobHandle {
+  readonly name: string;
   /** As read when the handle was created. */
   readonly state: JobState;
   /** Whether a live instance can run it. */

@@ -13,6 +13,7 @@ import {
   CHANGE_LOG,
   REPLICA_LOG,
   UNLISTED,
+  UNREPORTED_LOG,
   type ExchangeResult,
   type LogPosition,
   type LogPage,
@@ -24,6 +25,7 @@ import { applyLines, reducerOf, type LogEntry, type LogState, type StateClass } 
 import { wallNowMs } from '../wall-clock.js';
 import { Lazy } from '../../common/lazy.js';
 import { ChangeState, type ChangeEntry } from './state/change-state.js';
+import { UnreportedState, type UnreportedEntry } from './state/unreported-state.js';
 
 /** A longer tail is compacted into the base. */
 const MAX_TAIL_LENGTH = 4_000;
@@ -52,6 +54,7 @@ export class JobLogClient {
   private readonly controls = new Map<string, CachedLog<ControlState>>();
   private readonly replicaLog = emptyLog(REPLICA_LOG, new ReplicaState(undefined));
   private readonly changeLog = emptyLog(CHANGE_LOG, new ChangeState(undefined));
+  private readonly unreportedLog = emptyLog(UNREPORTED_LOG, new UnreportedState(undefined));
   private sent = 0;
   private readonly store = new Lazy(async () => {
     const link = await this.access.link('Job records', JOB_STORE_KINDS);
@@ -81,6 +84,10 @@ export class JobLogClient {
 
   get changes(): ChangeState {
     return this.changeLog.state;
+  }
+
+  get unreported(): UnreportedState {
+    return this.unreportedLog.state;
   }
 
   /** The states of all cached jobs. */
@@ -203,6 +210,20 @@ export class JobLogClient {
     await this.exchange('announce a change of the jobs', append, []);
   }
 
+  async addUnreported(entry: UnreportedEntry): Promise<void> {
+    const append = {
+      ...appendOf(this.unreportedLog, entry, MAX_OUTPUT_TAIL_LENGTH),
+      reducer: reducerOf(UnreportedState),
+      expires: true,
+    };
+    await this.exchange('record a dropped retry', append, []);
+    if (entry.type === 'failure') await this.addChange({ type: 'changed', job: UNREPORTED_LOG });
+  }
+
+  async readUnreported(): Promise<void> {
+    await this.exchange('read the job records', undefined, [this.unreportedLog.position]);
+  }
+
   /** Reads the instances and the change log. */
   async readInstances(): Promise<void> {
     await this.exchange('read the job records', undefined, [
@@ -287,6 +308,7 @@ export class JobLogClient {
       const { log } = page;
       if (log === REPLICA_LOG) this.applyPage(sequence, this.replicaLog, page, ReplicaState);
       else if (log === CHANGE_LOG) this.applyPage(sequence, this.changeLog, page, ChangeState);
+      else if (log === UNREPORTED_LOG) this.applyPage(sequence, this.unreportedLog, page, UnreportedState);
       else if (log.startsWith(OUTPUT))
         this.applyPage(sequence, logIn(this.outputs, log, OutputState), page, OutputState);
       else if (log.startsWith(CONTROL))

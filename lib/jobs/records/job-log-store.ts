@@ -89,6 +89,9 @@ export const UNLISTED = '~~';
 /** The log that names changed jobs. */
 export const CHANGE_LOG = `${UNLISTED}changes`;
 
+/** The log of failed attempts whose retries were dropped. */
+export const UNREPORTED_LOG = `${UNLISTED}unreported`;
+
 /** Logs may be deleted after this long without an append, and a job's after this long out of use. */
 export const LOG_RETENTION_MS = 90 * 86_400_000;
 

@@ -17,6 +17,8 @@ import {
   type StoredRun,
 } from './state/job-state.js';
 import { missedTickCount, PAUSED, reasonOf, type JobReason } from './state/run-reasons.js';
+import { droppedFailures, postFailure, retriedFailuresOf } from './dropped-retries.js';
+import { timerLabel } from './membership.js';
 import { JobLogClient } from './job-log-client.js';
 import type { ReplicaState } from './state/replica-state.js';
 import { indexesIn, parseMask } from '../definitions/shard-mask.js';
@@ -109,6 +111,14 @@ export interface JobRunsOptions {
   readonly limit?: number;
 }
 
+/** The jobs of this process, which may not be stored yet. */
+export interface LocalJobs {
+  planOf(job: string): JobPlan | undefined;
+  /** The names of the jobs whose timer has this name. */
+  withTimer(timerName: string): readonly string[];
+}
+
+const NO_JOBS: LocalJobs = { planOf: () => undefined, withTimer: () => [] };
 const ACTOR: ReadonlySet<string> = new Set(['by']);
 const RUNS: ReadonlySet<string> = new Set(['limit']);
 const SCHEDULE: ReadonlySet<string> = new Set(['cron', 'timeZone']);
@@ -119,11 +129,10 @@ const MAX_ACTOR_LENGTH = 100;
  * Serves `JobService`, the CLI and the console. It only uses the job logs, so it works in a process without the job.
  */
 export class JobRecords {
-  /** @param localPlan returns a job's plan in this process, which may not be stored yet */
   constructor(
     private readonly access: ServerAccess,
     private readonly logs = new JobLogClient(access),
-    private readonly localPlan: (job: string) => JobPlan | undefined = () => undefined,
+    private readonly local = NO_JOBS,
     private readonly findStored: StoredJobFinder = async () => undefined,
     private readonly times = new CronTicks(() => []),
   ) {}
@@ -139,9 +148,9 @@ export class JobRecords {
     const { limit = 20 } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > MAX_RUNS)
       throw new LockConfigurationError(`limit is ${show(limit)}; expected an integer from 1 to ${MAX_RUNS}.`);
-    const { state } = await this.open(job);
+    const { name, state } = await this.open(job);
     const { nowMs, replicas } = this.logs;
-    const records = state.data.runs.map((run) => recordOf(job, run, replicas, nowMs));
+    const records = state.data.runs.map((run) => recordOf(name, run, replicas, nowMs));
     return records.reverse().slice(0, limit);
   }
 
@@ -195,10 +204,10 @@ export class JobRecords {
   }
 
   /** Stores an override, which the job's instances copy into its plan. */
-  async reschedule(job: string, schedule: JobSchedule | null, actor: JobActor = {}): Promise<void> {
+  async reschedule(name: string, schedule: JobSchedule | null, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
-    const { state, stored } = await this.open(job);
-    const { plan = this.localPlan(job) } = state.data;
+    const { name: job, state, stored } = await this.open(name);
+    const { plan = this.local.planOf(job) } = state.data;
     this.checkReschedule(job, schedule, stored !== undefined);
     if (stored) return stored.reschedule(schedule, by);
     if (schedule === null) return this.logs.addControl(job, { type: 'reschedule' });
@@ -228,7 +237,8 @@ export class JobRecords {
    */
   async remove(job: string, actor: JobActor = {}, local?: JobPlan): Promise<void> {
     const by = this.actorOf(actor);
-    const handle = local ? undefined : await this.open(job);
+    // a timer's name is not resolved, because a job that has one cannot be removed
+    const handle = local ? undefined : ((await this.find(job)) ?? refuseUnknown(job));
     if (handle?.stored) return handle.stored.remove();
     const { plan = local } = (handle?.state ?? (await this.logs.read(job))).data;
     if (!plan?.isRegistered && this.hasReplica(job))
@@ -237,6 +247,7 @@ export class JobRecords {
         { code: 'JOB_IN_USE' },
       );
     await this.logs.addControl(job, { type: 'remove', by });
+    await this.reportDropped(job, droppedFailures(retriedFailuresOf(this.logs.job(job)), undefined));
     await this.logs.clear(job);
     this.logs.forget(job);
   }
@@ -247,13 +258,14 @@ export class JobRecords {
    * @returns the id of the run, or of one that was requested a moment ago
    */
   async trigger(
-    job: string,
+    name: string,
     actor: JobActor = {},
     onOrphan: (job: string) => void = refuseOrphan,
     tickMs?: number,
   ): Promise<string> {
     const by = this.actorOf(actor);
-    const handle = await this.open(job);
+    const handle = await this.open(name);
+    const job = handle.name;
     if (!handle.hasInstance) onOrphan(job);
     const order = tickMs === undefined ? this.manualOrderNow(job, by) : manualOrder(job, tickMs, by);
     const state = await handle.add({ type: 'order', order });
@@ -288,17 +300,28 @@ export class JobRecords {
     return true;
   }
 
-  /** @throws LockError if the job is unknown */
-  async isStored(job: string): Promise<boolean> {
-    return (await this.open(job)).stored !== undefined;
+  /**
+   * Finds a job by its own name, or else by the name that its timer has on a live instance.
+   *
+   * @throws LockError if the job is unknown, or several have a timer of that name
+   */
+  async open(name: string): Promise<JobHandle> {
+    const handle = await this.find(name);
+    if (handle) return handle;
+    const { replicas, nowMs } = this.logs;
+    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, nowMs));
+    const announced = live.flatMap(({ replica }) => replicas.labelsOf(replica, timerLabel(name)));
+    const jobs = [...new Set([...this.local.withTimer(name), ...announced])].sort();
+    if (jobs.length > 1)
+      throw new LockError(
+        `Several jobs have a timer named ${quote(name)}; use one of ${jobs.map((job) => quote(job)).join(', ')}.`,
+        { code: 'JOB_NOT_FOUND' },
+      );
+    return (jobs[0] === undefined ? undefined : await this.find(jobs[0])) ?? refuseUnknown(name);
   }
 
-  /**
-   * A job that a live instance has takes precedence over a stored one of the same name.
-   *
-   * @throws LockError if the job is unknown
-   */
-  private async open(job: string): Promise<JobHandle> {
+  /** A job that a live instance has takes precedence over a stored one of the same name. */
+  private async find(job: string): Promise<JobHandle | undefined> {
     if (typeof job !== 'string' || job === '')
       throw new LockConfigurationError(
         `The job name is ${show(job)}; expected a string such as 'Reports.nightly'.`,
@@ -308,23 +331,27 @@ export class JobRecords {
     const hasInstance = this.hasReplica(job);
     const stored = logs.changes.hasStoredJobs && !hasInstance ? await this.findStored(job) : undefined;
     if (stored) return stored;
-    if (state.data.plan ?? this.localPlan(job))
-      return {
-        state,
-        hasInstance,
-        add: (entry) => logs.add(job, entry),
-        readOutput: () => logs.readOutput(job),
-      };
-    throw new LockError(
-      `No instance has registered the job ${quote(job)}; use a name from JobService.list.`,
-      {
-        code: 'JOB_NOT_FOUND',
-      },
-    );
+    if (!(state.data.plan ?? this.local.planOf(job))) return undefined;
+    const add = async (entry: JobEntry): Promise<JobState> => {
+      const retried = retriedFailuresOf(logs.job(job));
+      const after = await logs.add(job, entry);
+      await this.reportDropped(job, droppedFailures(retried, after));
+      return after;
+    };
+    return { name: job, state, hasInstance, add, readOutput: () => logs.readOutput(job) };
+  }
+
+  private async reportDropped(job: string, runs: readonly StoredRun[]): Promise<void> {
+    if (runs.length === 0) return;
+    // a report without its stack trace is better than none
+    const output = await this.logs.readOutput(job).catch(() => undefined);
+    for (const run of runs) await postFailure(this.logs, { job, run, stack: output?.of(run.id)?.stack });
   }
 
   private hasReplica(job: string): boolean {
-    return this.localPlan(job) !== undefined || this.logs.replicas.withJob(job, this.logs.nowMs).length > 0;
+    return (
+      this.local.planOf(job) !== undefined || this.logs.replicas.withJob(job, this.logs.nowMs).length > 0
+    );
   }
 
   /** @throws LockConfigurationError if it is invalid */
@@ -369,6 +396,12 @@ export function jobOfRun(id: string): string {
   throw new LockConfigurationError(
     `${show(id)} is not a run id; use an id from JobService.runs, such as 'Reports.nightly@2026-12-20T03:00:00Z'.`,
   );
+}
+
+function refuseUnknown(job: string): never {
+  throw new LockError(`No instance has registered the job ${quote(job)}; use a name from JobService.list.`, {
+    code: 'JOB_NOT_FOUND',
+  });
 }
 
 function refuseOrphan(job: string): never {

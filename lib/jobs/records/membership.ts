@@ -11,6 +11,14 @@ const MAX_SILENCE_MS = HEARTBEAT_MS * 1.5;
 
 /** Listed among the jobs of an instance that writes the change log, because older releases preserve that list. */
 export const CURRENT_RELEASE = CHANGE_LOG;
+/** Listed there too, followed by the name of a handler or by the instance's address for notifications. */
+export const HANDLER_LABEL = '~~handler:';
+export const ADDRESS_LABEL = '~~address:';
+
+/** Listed there too, followed by the name of the job whose `@Cron`, `@Interval` or `@Timeout` has this name. */
+export function timerLabel(timerName: string): string {
+  return `~~timer:${JSON.stringify(timerName)}`;
+}
 
 /** Sends this instance's heartbeats and decides which others are live. Times are the server's. */
 export class Membership implements InstanceView {
@@ -59,7 +67,7 @@ export class Membership implements InstanceView {
     const { logs, replica, version, joinedMs, labels } = this;
     const isKnown = jobs === this.announced && logs.replicas.knows(replica, version);
     const details = !isKnown && {
-      jobs: [CURRENT_RELEASE, ...labels, ...jobs.map(({ name }) => name)].sort(),
+      jobs: [CURRENT_RELEASE, ...labels, ...jobs.flatMap(listedNamesOf)].sort(),
       ...(version !== undefined && { version }),
       ...(joinedMs !== undefined && { sinceMs: joinedMs }),
     };
@@ -100,4 +108,8 @@ export class Membership implements InstanceView {
   private get livenessTimeMs(): number {
     return this.isSettled ? this.beatMs : 0;
   }
+}
+
+function listedNamesOf({ name, timerName = name }: JobDefinition): string[] {
+  return timerName === name ? [name] : [name, timerLabel(timerName) + name];
 }

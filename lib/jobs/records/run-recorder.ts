@@ -13,6 +13,7 @@ import type { CronTicks } from '../schedule/cron-ticks.js';
 import type { FiredTick } from '../schedule/trigger.js';
 import { BlockedTicks } from './blocked-ticks.js';
 import { DeclinedTicks } from './declined-ticks.js';
+import { hasNextAttempt, postFailure } from './dropped-retries.js';
 import { JobLogClient } from './job-log-client.js';
 import { LocalShardRuns } from './local-shard-runs.js';
 import { Membership } from './membership.js';
@@ -43,6 +44,13 @@ import { startedShards, storedShards } from './state/shard-progress.js';
 /** The number of entries buffered while writes fail. */
 const MAX_UNSENT = 200;
 
+interface UnsentEntry {
+  readonly job: string;
+  readonly entry: JobEntry | OutputEntry;
+  /** Called once it has been written or discarded. Never rejects. */
+  readonly onSettled: ((isWritten: boolean) => Promise<void>) | undefined;
+}
+
 /** Receives final failures and state changes of runs. */
 export interface RunListener {
   failed(job: string, run: StoredRun, stack?: string): void;
@@ -71,7 +79,7 @@ export class RunRecorder implements RunJournal {
   isRejected = false;
   /** Pending runs whose `begin` failed, with an unknown outcome; by job and run id. */
   private readonly unconfirmed = new Map<string, Map<string, RunRequest>>();
-  private readonly unsent: { readonly job: string; readonly entry: JobEntry | OutputEntry }[] = [];
+  private readonly unsent: UnsentEntry[] = [];
   private readonly blocked: BlockedTicks;
   private readonly reports = new Set<Promise<void>>();
 
@@ -193,7 +201,7 @@ export class RunRecorder implements RunJournal {
       const [first] = this.unsent;
       if (!first) return;
       await this.send(first.job, first.entry);
-      if (this.unsent[0] === first) this.unsent.shift();
+      if (this.unsent[0] === first) await this.unsent.shift()?.onSettled?.(true);
     }
   }
 
@@ -347,20 +355,35 @@ export class RunRecorder implements RunJournal {
       ...(stack !== undefined && { stack }),
     };
     const hasOutput = lines.length > 0 || stack !== undefined;
-    await Promise.all([hasOutput && this.writeOrBuffer(job, output), this.writeOrBuffer(job, entry)]);
-    if (isFinalFailure(ending)) this.listener.failed(job.name, { ...order, ...whole }, stack);
+    const run = { ...order, ...whole };
+    const checkRetry = async (isWritten: boolean): Promise<void> => {
+      if (!ending.needsReport || !retry) return;
+      if (!isWritten) return this.listener.failed(job.name, run, stack);
+      // through the log, because the process that has removed the job may have found the retry too
+      if (this.schedules.isRemoved(job) || !hasNextAttempt(this.logs.job(job.name), order))
+        await postFailure(this.logs, { job: job.name, run, stack });
+    };
+    await Promise.all([
+      hasOutput && this.writeOrBuffer(job, output),
+      this.writeOrBuffer(job, entry, checkRetry),
+    ]);
+    if (isFinalFailure(ending)) this.listener.failed(job.name, run, stack);
     else if (ending.reason === 'guard' && !isOneOff(job.plan)) this.reviewDeclined(job, order.id);
     this.listener.changed(job);
   }
 
   /** A full buffer discards output before outcomes. */
-  private async writeOrBuffer(job: JobDefinition, entry: JobEntry | OutputEntry): Promise<void> {
-    if (await this.write(job, entry)) return;
+  private async writeOrBuffer(
+    job: JobDefinition,
+    entry: JobEntry | OutputEntry,
+    onSettled?: UnsentEntry['onSettled'],
+  ): Promise<void> {
+    if (await this.write(job, entry)) return onSettled?.(true);
     const { unsent } = this;
-    unsent.push({ job: job.name, entry });
+    unsent.push({ job: job.name, entry, onSettled });
     if (unsent.length <= MAX_UNSENT) return;
     const index = unsent.findIndex((one) => one.entry.type === 'output');
-    unsent.splice(Math.max(0, index), 1);
+    await unsent.splice(Math.max(0, index), 1)[0]?.onSettled?.(false);
   }
 
   private async send(job: string, entry: JobEntry | OutputEntry): Promise<JobState> {

@@ -32,8 +32,8 @@ export function diedEntryOf(policy: JobPolicy, run: StoredRun, by: string): Entr
 }
 
 /** A run is reported once, and only if no retry follows. */
-export function isCrashReported({ isOverrun }: StoredRun, { retryInMs }: Entry<'died'>): boolean {
-  return retryInMs === undefined && !isOverrun;
+export function isCrashReported({ isOverrun }: StoredRun, isRetried: boolean): boolean {
+  return !isRetried && !isOverrun;
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Decides whether a run is repeated. Each function returns the delay before the next attempt, if there is one. */
+import { backoffMs, withJitter } from '../../common/backoff.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 
 /** Bounds `onCrash: 'retry'`, because the job itself may be what crashes its instances. */
@@ -14,7 +15,11 @@ export function retryAfterFailure(
   { retry }: JobPolicy,
   { attempt, isCancelled }: Attempt,
 ): number | undefined {
-  return retry && !isCancelled && attempt <= retry.times ? retry.backoffMs : undefined;
+  if (!retry || isCancelled || attempt > retry.times) return undefined;
+  const { backoffMs: initialMs, maxBackoffMs: maxMs } = retry;
+  return maxMs === undefined
+    ? initialMs
+    : Math.round(withJitter(backoffMs({ initialMs, maxMs }, attempt - 1)));
 }
 
 /** For a run whose instance has crashed or shut down. */

@@ -172,8 +172,8 @@ export class RunExecutor {
       execution.grant.retainClaim?.();
       return { ...skip, retryInMs: 0, needsReport: false };
     }
-    // no later tick makes up for the run of a one-off job, so this counts as a failed attempt
-    if (isOneOff(job.plan) && !isTriggered(scope.order))
+    // no later tick makes up for the run of a one-off job or for a retry, so this counts as a failed attempt
+    if ((isOneOff(job.plan) && !isTriggered(scope.order)) || scope.order.cause === 'retry')
       return { ...skip, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: true };
     return { ...skip, needsReport: false };
   }

@@ -34,6 +34,7 @@ import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, type RunScope } from '../run-scope.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
+import { DirectCallWarner } from './direct-call-warner.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
 import type { LeaderHandoff } from './leader-handoff.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
@@ -48,6 +49,8 @@ interface Run {
   readonly job: JobDefinition | undefined;
   /** Undefined inside a run of the same job, and above `@OncePerTick`. */
   readonly tick: DueTick | undefined;
+  /** Called if the call does not get its tick. */
+  readonly onRefused?: (why: string) => void;
 }
 
 export interface PipelineParts {
@@ -67,8 +70,11 @@ export interface PipelineParts {
 export class RunPipeline {
   /** The ids of the requested runs that this process is starting or running. */
   private readonly requests = new Set<string>();
+  private readonly directCalls: DirectCallWarner;
 
-  constructor(private readonly parts: PipelineParts) {}
+  constructor(private readonly parts: PipelineParts) {
+    this.directCalls = new DirectCallWarner(parts.context);
+  }
 
   /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
@@ -96,8 +102,12 @@ export class RunPipeline {
     );
   }
 
-  /** Runs a call of `@OncePerTick` or a registered job. */
-  async runTick(call: TickCall): Promise<unknown> {
+  /**
+   * Runs a call of `@OncePerTick` or a registered job.
+   *
+   * @param isEarly whether it was made before the scheduler's timers could be observed
+   */
+  async runTick(call: TickCall, isEarly = false): Promise<unknown> {
     const { context, registry, scheduler, admission, handoff, claimer } = this.parts;
     const { site, settings } = call;
     // an overriding method may call a `super` method that also runs once per tick
@@ -114,7 +124,13 @@ export class RunPipeline {
     }
     const tick = scheduler.claimedTickOf(call);
     const { tickMs, source } = tick;
-    const run = { call, job, tick };
+    const isDirect = tick.origin === 'call' && !isEarly;
+    const run = {
+      call,
+      job,
+      tick,
+      ...(isDirect && { onRefused: (why: string) => this.directCalls.onSkipped(call, why) }),
+    };
     const subject = { key: () => tickKey(settings.job, tickMs) };
     return this.admit(run, subject, async () => {
       if (tickMs === undefined)
@@ -122,7 +138,7 @@ export class RunPipeline {
       const why = (await handoff.refusalOf(job, tick)) ?? (await admission.refusalOf(call, tickMs, source));
       return why === undefined
         ? this.claim(run, call, { site, settings, tickMs })
-        : this.skip(run, subject, why);
+        : this.skip({ call }, subject, why);
     });
   }
 
@@ -175,7 +191,9 @@ export class RunPipeline {
     if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
       return this.skip(run, subject, 'its last runs crashed, and this instance has only just started');
     const isSchedulers = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
-    const why = (isSchedulers ? duplicates.skipReason(call) : undefined) ?? tick?.refusal;
+    const duplicate = isSchedulers ? duplicates.skipReason(call) : undefined;
+    if (duplicate !== undefined) return this.skip({ call }, subject, duplicate);
+    const why = tick?.refusal;
     return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, why);
   }
 
@@ -214,7 +232,12 @@ export class RunPipeline {
     return 'why' in outcome ? this.skip(run, subject, outcome.why) : outcome.result;
   }
 
-  private skip({ call: { site } }: Run, subject: Subject, why: string): undefined {
+  private skip(
+    { call: { site }, onRefused }: Pick<Run, 'call' | 'onRefused'>,
+    subject: Subject,
+    why: string,
+  ): undefined {
+    onRefused?.(why);
     return skipCall(this.parts.context, this.parts.executor, { site, key: subject.key(), why });
   }
 }

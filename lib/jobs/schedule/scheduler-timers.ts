@@ -36,6 +36,8 @@ interface TimerHistory {
 
 /** Covers all schedulers of the application: each import of `ScheduleModule.forRoot()` creates one. */
 export class SchedulerTimers {
+  /** True for the rest of the synchronous code that has added a cron timer, which may be creating the next one. */
+  isAdding = false;
   private found: readonly Registry[] = [];
   private cachedTimeClass: CronTimeClass | undefined;
   private readonly histories = new WeakMap<CronTimer, TimerHistory>();
@@ -146,6 +148,8 @@ export class SchedulerTimers {
       registry.addCronJob = (name, timer) => {
         add(name, timer);
         this.observeTimer(name, timer);
+        this.isAdding = true;
+        void Promise.resolve().then(() => (this.isAdding = false));
       };
       // a test's replacement of the registry may have only the methods for cron jobs
       if (hasMethods(registry, 'addInterval', 'deleteInterval')) this.observeIntervals(registry);

@@ -1,7 +1,7 @@
 import type { HandlerMethod } from '../job-handler.decorator.js';
 import { runId, UNHANDLED } from '../records/state/job-state.js';
 import type { StoredJob } from './stored-job.js';
-import { HANDLER_LABEL } from './stored-jobs.js';
+import { HANDLER_LABEL } from '../records/membership.js';
 import type { WorkerHost } from './worker-host.js';
 
 /** Below the five minutes after which `misfire` starts to drop ticks. */

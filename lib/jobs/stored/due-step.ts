@@ -1,5 +1,6 @@
 /** Decides what happens to a stored job when its row is due. These functions only change the local copy. */
 import type { RunRequest } from '../definitions/run-request.js';
+import { hasNextAttempt } from '../records/dropped-retries.js';
 import type { StoredRun } from '../records/state/job-state.js';
 import { explainMissed, OVERLAPPING } from '../records/state/run-reasons.js';
 import { ticksIn } from '../records/supervision/missed-ticks.js';
@@ -17,7 +18,10 @@ export function endCrashedRuns(job: StoredJob, nowMs: number, instances: Instanc
     .flatMap((run) => {
       const entry = diedEntryOf(job.definition.policy, run, instances.replica);
       job.apply(nowMs, entry);
-      return isCrashReported(run, entry) ? (job.history.runToReport(run.id) ?? []) : [];
+      // the retry of a replaced run is dropped at once
+      return isCrashReported(run, hasNextAttempt(job.history, run))
+        ? (job.history.runToReport(run.id) ?? [])
+        : [];
     });
 }
 

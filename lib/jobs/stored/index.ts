@@ -1,8 +1,7 @@
 /** The stored jobs, loaded on demand with the job records. */
 import type { ServerAccess } from '../../core/server/server-access.js';
-import type { JobPlan } from '../definitions/job-plan.js';
 import { JobLogClient } from '../records/job-log-client.js';
-import { JobRecords } from '../records/job-records.js';
+import { JobRecords, type LocalJobs } from '../records/job-records.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { StoredJobs } from './stored-jobs.js';
 
@@ -15,7 +14,6 @@ export interface JobAdmin {
   readonly stored: StoredJobs;
 }
 
-/** @param localPlan returns a job's plan in this process, which may not be stored yet */
 export function jobAdminOf(
   access: ServerAccess,
   times: CronTicks,
@@ -23,7 +21,7 @@ export function jobAdminOf(
     logs = new JobLogClient(access),
     stored = new StoredJobs(access, logs, times),
   }: { logs?: JobLogClient | undefined; stored?: StoredJobs | undefined } = {},
-  localPlan?: (job: string) => JobPlan | undefined,
+  local?: LocalJobs,
 ): JobAdmin {
-  return { stored, records: new JobRecords(access, logs, localPlan, (name) => stored.find(name), times) };
+  return { stored, records: new JobRecords(access, logs, local, (name) => stored.find(name), times) };
 }

@@ -27,11 +27,18 @@ const MAX_CONFLICTS = 100;
 const MAX_JITTER_MS = 10;
 const WHAT = 'apply the committed changes to stored jobs';
 
-export interface RelayHost {
+/** Observes the rows that a process writes. */
+export interface RowListener {
+  /** Called with each row that it has written for a committed change. */
+  readonly onRelayed: (row: ScheduleRow, nowMs: number) => void;
+  /** Awaited after any write that has replaced or deleted a row. */
+  readonly onReplaced: (before: ScheduleRow, row: ScheduleRow | undefined) => Promise<void>;
+}
+
+export interface RelayHost extends RowListener {
   readonly access: ServerAccess;
   readonly times: CronTicks;
   readonly warn: (message: string) => void;
-  readonly onWritten: (row: ScheduleRow, nowMs: number) => void;
 }
 
 /** The write for all changes to one job. */
@@ -84,15 +91,17 @@ export class OutboxRelay {
   }
 
   private async applyPage(page: readonly OutboxEntry[]): Promise<{ nowMs: number; isComplete: boolean }> {
-    const { access, warn, onWritten } = this.host;
+    const { access, warn, onRelayed, onReplaced } = this.host;
     const entries = new Map<string, OutboxEntry[]>();
     for (const entry of page) entries.set(entry.job, [...(entries.get(entry.job) ?? []), entry]);
     const { nowMs, rows } = await access.ask(WHAT, () => this.store.read([...entries.keys()]));
     const current = new Map(rows.map((row) => [row.name, row]));
     const writes = [...entries].map(([name, own]) => this.plan(name, current.get(name), own, nowMs));
     const results = await access.ask(WHAT, () => this.outbox.apply(writes));
-    for (const { row, warnings } of writes.filter((_, index) => results[index])) {
-      if (row) onWritten(row, nowMs);
+    for (const { name, row, warnings } of writes.filter((_, index) => results[index])) {
+      const before = current.get(name);
+      if (row) onRelayed(row, nowMs);
+      if (before) await onReplaced(before, row);
       for (const warning of warnings) warn(warning);
     }
     return { nowMs, isComplete: results.every(Boolean) };

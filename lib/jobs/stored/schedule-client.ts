@@ -9,7 +9,7 @@ import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { JOB_STORE_KINDS } from '../records/job-log-store.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
-import { OutboxRelay } from './outbox-relay.js';
+import { OutboxRelay, type RowListener } from './outbox-relay.js';
 import type {
   ScheduleChange,
   ScheduleOutbox,
@@ -55,8 +55,8 @@ export class ScheduleClient {
   });
   private readonly relay = new Lazy(async () => {
     const store = await this.store.get();
-    const { access, times, warn, onRelayed: onWritten } = this;
-    return store.outbox && new OutboxRelay({ access, times, warn, onWritten }, store, store.outbox);
+    const { access, times, warn, listener } = this;
+    return store.outbox && new OutboxRelay({ access, times, warn, ...listener }, store, store.outbox);
   });
   private readonly reads = new Batcher<string, RowSnapshot>({
     deferred: true,
@@ -81,11 +81,10 @@ export class ScheduleClient {
       ),
   });
 
-  /** @param onRelayed called with each row that it has written for a committed change */
   constructor(
     private readonly access: ServerAccess,
     private readonly times: CronTicks,
-    private readonly onRelayed: (row: ScheduleRow, nowMs: number) => void = () => undefined,
+    private readonly listener: RowListener,
   ) {}
 
   /**
@@ -148,15 +147,17 @@ export class ScheduleClient {
   }
 
   /** @returns false if the row has changed meanwhile */
-  replace(
+  async replace(
     name: string,
     before: ScheduleRow | undefined,
     row: ScheduleRow | null,
     until?: AbortSignal,
   ): Promise<boolean> {
-    return this.persist(until, () =>
+    const isWritten = await this.persist(until, () =>
       this.writes.add({ name, expected: before?.version, row: row ?? undefined }),
     );
+    if (isWritten && before) await this.listener.onReplaced(before, row ?? undefined);
+    return isWritten;
   }
 
   private async readAll(names: readonly string[]): Promise<RowSnapshot[]> {

@@ -1,5 +1,5 @@
 import { errorMessage } from '../../common/errors.js';
-import { CURRENT_RELEASE } from '../records/membership.js';
+import { ADDRESS_LABEL, CURRENT_RELEASE, HANDLER_LABEL } from '../records/membership.js';
 import { UNHANDLED } from '../records/state/job-state.js';
 import { explain } from '../records/state/run-reasons.js';
 import { GRACE_MS } from '../records/supervision/missed-ticks.js';
@@ -7,7 +7,6 @@ import { endCrashedRuns, skipOverlappingTicks } from './due-step.js';
 import { HandlerWorker } from './handler-worker.js';
 import { commitStep } from './row-commit.js';
 import type { ScheduleRow } from './schedule-store.js';
-import { ADDRESS_LABEL, HANDLER_LABEL } from './stored-jobs.js';
 import { StoredRuns } from './stored-runs.js';
 import type { WorkerHost } from './worker-host.js';
 import type { HandlerMethod } from '../job-handler.decorator.js';

@@ -15,7 +15,9 @@ import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';
 import type { JobLogClient } from '../records/job-log-client.js';
 import { infoOf, type JobInfo } from '../records/job-records.js';
-import { HEARTBEAT_MS } from '../records/membership.js';
+import { droppedFailures, postFailure, retriedFailuresOf } from '../records/dropped-retries.js';
+import { ADDRESS_LABEL, HANDLER_LABEL, HEARTBEAT_MS } from '../records/membership.js';
+import type { UnreportedFailure } from '../records/state/unreported-state.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { patternToStore } from '../schedule/pattern-review.js';
 import { overrideSchedule } from './job-change.js';
@@ -23,10 +25,6 @@ import { ScheduleClient } from './schedule-client.js';
 import { checkHandlerName, isHandlerName, isStoredName, type StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
 import { STORED_JOB_STATES, StoredJob, type StoredJobState } from './stored-job.js';
-
-/** Listed among the jobs of an instance, followed by the name of a handler or by its address for notifications. */
-export const HANDLER_LABEL = '~~handler:';
-export const ADDRESS_LABEL = '~~address:';
 
 const FILTERS: ReadonlySet<string> = new Set(['prefix', 'handler', 'state', 'after', 'limit']);
 const MAX_PAGE_SIZE = 1_000;
@@ -60,6 +58,13 @@ export interface StoredJobPage {
 
 type Change = (job: StoredJob, nowMs: number) => void;
 
+/** The job handlers of this process. */
+export interface LocalHandlers {
+  has(handler: string): boolean;
+  wake(handler: string): void;
+  report(failure: UnreportedFailure): void;
+}
+
 export class StoredJobs {
   readonly client: ScheduleClient;
   private readonly announcements = new Batcher<undefined, undefined>({
@@ -79,16 +84,18 @@ export class StoredJobs {
   /** The unsent wake-ups for changes from the outbox. Readers do not wait for them. */
   private readonly relayedWakeUps = new Set<Promise<unknown>>();
 
-  /** @param onDue wakes the local worker of a handler */
   constructor(
     access: ServerAccess,
     private readonly logs: JobLogClient,
     private readonly times: CronTicks,
-    private readonly onDue: (handler: string) => void = () => undefined,
+    private readonly local?: LocalHandlers,
   ) {
-    this.client = new ScheduleClient(access, times, (row, nowMs) => {
-      const waking: Promise<unknown> = this.wake(row, nowMs).then(() => this.relayedWakeUps.delete(waking));
-      this.relayedWakeUps.add(waking);
+    this.client = new ScheduleClient(access, times, {
+      onReplaced: (before, row) => this.reportDroppedRetries(before, row),
+      onRelayed: (row, nowMs) => {
+        const waking: Promise<unknown> = this.wake(row, nowMs).then(() => this.relayedWakeUps.delete(waking));
+        this.relayedWakeUps.add(waking);
+      },
     });
   }
 
@@ -144,6 +151,7 @@ export class StoredJobs {
         change(job, nowMs);
       });
     return {
+      name,
       state: history,
       hasInstance: this.instancesOf(row.handler).length > 0,
       add: async (entry) => (await changeIfAllowed((job, nowMs) => job.apply(nowMs, entry))).history,
@@ -185,7 +193,7 @@ export class StoredJobs {
   /** Wakes the workers of a row that is due before their next poll. Never rejects. */
   async wake(row: ScheduleRow | null | undefined, nowMs: number): Promise<void> {
     if (!row || (row.dueMs ?? Infinity) > nowMs + 2 * HEARTBEAT_MS) return;
-    this.onDue(row.handler);
+    this.local?.wake(row.handler);
     await this.wakeUps.add(row.handler);
   }
 
@@ -200,6 +208,19 @@ export class StoredJobs {
     });
     await this.wake(row, value.nowMs);
     return value.job;
+  }
+
+  /** Every write of a row ends here, so no change can drop a retry unnoticed. Never rejects. */
+  private async reportDroppedRetries(before: ScheduleRow, row: ScheduleRow | undefined): Promise<void> {
+    // spares most writes the parsing of two rows
+    if (!before.text.includes('"cause":"retry"')) return;
+    const { name, history, output, definition } = this.client.jobOf(before);
+    const stored = { handler: definition.handler, data: definition.data };
+    for (const run of droppedFailures(retriedFailuresOf(history), row && this.client.jobOf(row).history)) {
+      const failure = { job: name, run, stack: output.of(run.id)?.stack, stored };
+      if (this.local?.has(stored.handler)) this.local.report(failure);
+      else await postFailure(this.logs, failure);
+    }
   }
 
   private notify(handlers: ReadonlySet<string>): Promise<void> {

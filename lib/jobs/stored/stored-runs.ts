@@ -2,6 +2,7 @@ import { errorMessage, LockError } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import type { HandlerMethod, JobContext } from '../job-handler.decorator.js';
+import { hasNextAttempt } from '../records/dropped-retries.js';
 import { storedEndingOf, type RunAlert, type RunEnding, type RunSink } from '../records/run-journal.js';
 import type { StoredRun } from '../records/state/job-state.js';
 import { reasonOf } from '../records/state/run-reasons.js';
@@ -152,6 +153,7 @@ export class StoredRuns {
       const job = await this.change(run, options, (current, { cancelledBy }) => {
         // the cancellation may not have reached the run
         if (cancelledBy !== undefined) retryInMs = undefined;
+        if (run.isOverrun) current.apply(endedMs, { type: 'overrun', id });
         current.apply(endedMs, {
           type: 'end',
           id,
@@ -164,6 +166,8 @@ export class StoredRuns {
         return true;
       });
       this.local.delete(keyOf(record));
+      // the job was removed, or given another time, during the run
+      if (!hasNextAttempt(job?.history, record)) retryInMs = undefined;
       if (
         job &&
         !ending.needsReport &&

@@ -39,8 +39,9 @@ export class PassThroughJobService extends InertJobService {
     if (this.runtime.whyNoRecords !== undefined) return super.trigger(name, options);
     const transaction = this.callOf('trigger', name, options).joined?.tracked;
     const runs = await this.triggered.get();
-    const order = runs.request(name, options.by ?? this.runtime.context.identity);
-    const run = async (): Promise<void> => runs.run(await this.find(name), order);
+    const job = await this.resolve(name);
+    const order = runs.request(job, options.by ?? this.runtime.context.identity);
+    const run = async (): Promise<void> => runs.run(await this.find(job), order);
     if (!transaction) await run();
     // not awaited, because the job may need a lock of the transaction
     else transaction.onOutcome((outcome) => void (outcome === 'committed' && run().catch(this.warn)));
@@ -60,7 +61,8 @@ export class PassThroughJobService extends InertJobService {
     return order.id;
   }
 
-  override async runs(job: string, options?: JobRunsOptions): Promise<readonly JobRecord[]> {
+  override async runs(name: string, options?: JobRunsOptions): Promise<readonly JobRecord[]> {
+    const job = await this.resolve(name);
     const records = (await this.triggered.get()).of(job);
     const isLocal = records.length > 0 || this.localJob(job) !== undefined;
     return isLocal ? records.slice(0, options?.limit ?? DEFAULT_RUNS) : super.runs(job, options);
@@ -71,6 +73,12 @@ export class PassThroughJobService extends InertJobService {
   }
 
   private readonly warn = (error: unknown): void => this.runtime.context.log.warn(errorMessage(error));
+
+  /** Turns the name of a timer into that of its job, as the real service does. */
+  private async resolve(name: string): Promise<string> {
+    if (this.localJob(name) || this.runtime.registry.withTimer(name).length === 0) return name;
+    return (await (await this.loadAdmin()).records.open(name)).name;
+  }
 
   private localJob(name: string): JobDefinition | undefined {
     return this.runtime.registry.get(name) ?? this.registered.get(name);

@@ -16,6 +16,7 @@ import {
 } from '../../nest/tokens/lock.tokens.js';
 import { ANY_CRON, scheduleOf } from '../../nest/internals/schedule.js';
 import { fieldResolverWarnings } from './field-resolvers.js';
+import { skippedEnhancerWarnings } from './skipped-enhancers.js';
 import { guardsIn, type Guard } from './guard.js';
 import { checkGuardOrder } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
@@ -118,6 +119,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     const [first] = services;
     if (first !== lockServiceToken(this.name)) return;
     yield* fieldResolverWarnings(this.providers);
+    yield* skippedEnhancerWarnings(this.providers);
     const isMissing = ({ locks }: Declaration['options']): boolean => !services.has(lockServiceToken(locks));
     for (const prototype of declaringPrototypes(this.providers)) {
       for (const guard of guardsIn(prototype).filter(isMissing))

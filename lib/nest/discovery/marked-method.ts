@@ -10,6 +10,9 @@ import { methodLabel } from './method-label.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { invoke } from '../invocation/invoke.js';
 
+/** Holds the marks of all features. */
+const ALL_MARKS = Symbol.for('nestjs-interlock.marked-methods');
+
 /** A discovered handler. `note` is the data that its decorator recorded. */
 export interface MarkedMethod<T> {
   /** For messages: `Mails.send`. */
@@ -61,7 +64,15 @@ export function markMethod<T>(
     }
     const mark: Mark<T> = { decorator, property, note: note(site) };
     addRecord(feature, target, mark);
+    addRecord(ALL_MARKS, target, mark);
   };
+}
+
+/** The decorator, such as `@Consumes`, that has marked a method as the handler of any feature. */
+export function markingDecoratorOf(prototype: object, method: string): string | undefined {
+  return [...recordsOf<Mark<unknown>>(ALL_MARKS, prototype)].find(
+    ([{ property }]) => property === method,
+  )?.[0].decorator;
 }
 
 /**

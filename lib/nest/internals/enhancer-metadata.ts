@@ -6,6 +6,11 @@ export function interceptorsOf(target: object): readonly unknown[] {
   return (Reflect.getMetadata('__interceptors__', target) as unknown[] | undefined) ?? [];
 }
 
+/** The classes and instances that `@UseGuards` has put on a class or method. */
+export function nestGuardsOf(target: object): readonly unknown[] {
+  return (Reflect.getMetadata('__guards__', target) as unknown[] | undefined) ?? [];
+}
+
 export function isGateway(type: object): boolean {
   return Reflect.hasMetadata('websockets:is_gateway', type);
 }

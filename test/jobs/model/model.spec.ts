@@ -39,6 +39,22 @@ it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
   },
 );
 
+it.each(Array.from({ length: IS_SAMPLED ? 2 : 24 }, (_, seed) => seed))(
+  'a failed attempt is retried or reported once, whatever drops its retry (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS['dropped-retries'](seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
+  'each tick of a leader runs once through rolling deployments (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS['roll-outs'](seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
 it.each(Array.from({ length: IS_SAMPLED ? 1 : 28 }, (_, index) => 12 + index))(
   'the seed %i gives the same trace again',
   async (seed) => {

@@ -6,7 +6,7 @@ export interface Mutant {
   /** The end of the oracle's message. */
   readonly violation: string;
   /** Default: `ticks`. */
-  readonly scenario?: 'one-offs' | 'blocking' | 'slow-shards';
+  readonly scenario?: 'one-offs' | 'blocking' | 'slow-shards' | 'dropped-retries' | 'roll-outs';
   readonly patches: readonly Patch[];
 }
 
@@ -133,8 +133,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/run/run-executor.ts',
-        find: 'if (isOneOff(job.plan) && !isTriggered(scope.order))',
-        replace: 'if (false)',
+        find: '(isOneOff(job.plan) && !isTriggered(scope.order))',
+        replace: 'false',
       },
     ],
   },
@@ -183,6 +183,78 @@ export const MUTANTS: readonly Mutant[] = [
         file: 'jobs/records/state/shard-progress.ts',
         find: 'if (settled.length === 0) return settledTicks;',
         replace: 'return settledTicks;',
+      },
+    ],
+  },
+  {
+    name: 'a run that fails after its job was replaced relies on its retry',
+    violation: 'was neither retried nor reported',
+    scenario: 'one-offs',
+    patches: [
+      {
+        file: 'jobs/stored/stored-runs.ts',
+        find: 'if (!hasNextAttempt(job?.history, record))',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    name: 'a change to a stored job drops its retry silently',
+    violation: 'was neither retried nor reported',
+    scenario: 'one-offs',
+    patches: [
+      {
+        file: 'jobs/stored/schedule-client.ts',
+        find: 'if (isWritten && before)',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    name: 'an admin action drops the retry of a registered job silently',
+    violation: 'was neither retried nor reported',
+    scenario: 'dropped-retries',
+    patches: [
+      {
+        file: 'jobs/records/job-records.ts',
+        find: 'if (runs.length === 0) return;',
+        replace: 'return;',
+      },
+    ],
+  },
+  {
+    name: 'a run that fails after its job was unregistered relies on its retry',
+    violation: 'was neither retried nor reported',
+    scenario: 'dropped-retries',
+    patches: [
+      {
+        file: 'jobs/records/run-recorder.ts',
+        find: 'if (!ending.needsReport || !retry) return;',
+        replace: 'return;',
+      },
+    ],
+  },
+  {
+    name: 'a claimed failure stays in its log',
+    violation: 'was reported twice',
+    scenario: 'dropped-retries',
+    patches: [
+      {
+        file: 'jobs/records/state/unreported-state.ts',
+        find: '!keys.includes(failureKey(one))',
+        replace: 'true',
+      },
+    ],
+  },
+  {
+    name: 'a closing leader hands off no ticks',
+    violation: 'was missed although nothing had happened',
+    scenario: 'roll-outs',
+    patches: [
+      {
+        file: 'jobs/run/leader-handoff.ts',
+        find: 'if (term.isHeld())',
+        replace: 'if (false)',
       },
     ],
   },

@@ -30,6 +30,9 @@ export interface SimulationResult {
   readonly trace: readonly string[];
 }
 
+/** Includes the downtime that may follow the crash. */
+const CRASH_DETECTION_MS = 90_000;
+
 export class Observations {
   readonly trace: string[] = [];
   readonly executions: Execution[] = [];
@@ -56,6 +59,13 @@ export class Observations {
 
   wasCutOff(run: Span & Pick<Execution, 'instance'>): boolean {
     return this.disturbances.some((one) => one.instances.includes(run.instance) && intersect(one, run));
+  }
+
+  /** A removal deletes the open record by which a crash is detected. */
+  mayHaveLostCrash({ ending, fromMs, toMs }: Execution, removals: readonly number[]): boolean {
+    return (
+      ending === 'crashed' && removals.some((atMs) => fromMs <= atMs && atMs <= toMs + CRASH_DETECTION_MS)
+    );
   }
 
   addSkip(record: Skip): void {

@@ -1,6 +1,7 @@
 /**
  * Checks the guarantee of docs/reference/jobs.md: each tick that was due ran exactly once, per shard, or was reported exactly
- * once, and no other tick did either. Every exception below is one that the docs state.
+ * once, and no other tick did either. Each failed attempt is followed by another attempt or by one report.
+ * Every exception below is one that the docs state.
  */
 import type { JobRecord } from 'nestjs-interlock';
 import { timeOf } from './calendar.js';
@@ -84,7 +85,7 @@ class Oracle {
       yield runs.length > 0 ? 'ran but was not due' : 'was reported but not due';
       return;
     }
-    // a removal deletes the history, with everything that was still to be run or reported
+    // a removal deletes the history, with the ticks that were still to be run or reported
     const isRemoved = this.timeline.removals.some((atMs) => atMs >= tickMs);
     const isComplete = isJudged && !isRemoved;
     // a run on an instance that cannot write its records may be reported although it ran
@@ -115,7 +116,7 @@ class Oracle {
       yield* this.checkStart(run);
       yield* overrunViolationsOf(run, this.seen);
       yield* this.checkBlocking(run);
-      if (!isCutOff) yield* this.checkEnd(run, account, isComplete);
+      if (!isCutOff) yield* this.checkEnd(run, account, isJudged);
     }
   }
 
@@ -169,15 +170,19 @@ class Oracle {
   }
 
   /** A run that returned is final. Any other is either retried or reported, as its options say. */
-  private *checkEnd(
-    run: Execution,
-    { runs, alerts, skips }: Account,
-    isComplete: boolean,
-  ): Generator<string> {
+  private *checkEnd(run: Execution, { runs, alerts, skips }: Account, isJudged: boolean): Generator<string> {
     const isReported = alerts.some(({ attempt }) => attempt === run.attempt);
-    const isRetried = [...runs, ...alerts, ...skips].some(
-      ({ attempt, cause }) => attempt === run.attempt + 1 && cause === 'retry',
+    // an attempt may end before its body starts, as when it waits for an earlier run
+    const rerun = Math.min(
+      ...[...runs, ...alerts, ...skips]
+        .filter(({ attempt, cause }) => attempt > run.attempt && cause === 'manual')
+        .map(({ attempt }) => attempt),
     );
+    const isRetry = ({ attempt, cause }: Attempt): boolean =>
+      cause === 'retry' && run.attempt < attempt && attempt < rerun;
+    const isRetried = [...runs, ...alerts].some(isRetry);
+    const removals = this.timeline.removals.filter((atMs) => atMs >= run.fromMs);
+    const isDropped = removals.length > 0 || skips.some(isRetry);
     const subject = `${run.ending} in attempt ${run.attempt}`;
     if (run.ending === 'returned') {
       // the wait for an earlier run counts, and may end at the very moment of its `atMost`
@@ -194,9 +199,10 @@ class Oracle {
     if (isRetried && !mayRetry) yield `${subject} and was retried against its options`;
     const isEarly = hasOverrun(run);
     if (isRetried && isReported && !isEarly) yield `${subject} and was both retried and reported`;
-    if (isReported && mayRetry && !isCancelled && !(isEarly && (isRetried || !isComplete)))
+    if (isReported && mayRetry && !isCancelled && !isDropped && !(isEarly && (isRetried || !isJudged)))
       yield `${subject} and was not retried`;
-    if (isComplete && !isRetried && !isReported) yield `${subject} and was neither retried nor reported`;
+    if (isJudged && !isRetried && !isReported && !this.seen.mayHaveLostCrash(run, removals))
+      yield `${subject} and was neither retried nor reported`;
   }
 
   /** Whether the model knows a reason for a `skipped` record, which replaces the report. */

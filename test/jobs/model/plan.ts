@@ -27,7 +27,7 @@ export type EventName = (typeof EVENTS)[number];
 type Choices<T> = readonly [T, ...T[]];
 
 export interface JobOptions {
-  readonly retry?: { readonly times: number; readonly backoff: number };
+  readonly retry?: { readonly times: number; readonly backoff: number; readonly maxBackoff?: number };
   readonly onCrash?: 'skip' | 'retry';
   readonly misfire?: 'skip' | 'last' | 'all';
   readonly overlap?: 'allow' | 'skip' | 'queue';
@@ -55,6 +55,8 @@ export interface Plan {
   readonly overrides: Choices<CronSchedule>;
   /** Default: all. */
   readonly events?: Choices<EventName>;
+  /** Whether it has no downtime and no fault, so that every tick must run. */
+  readonly isHealthy?: true;
 }
 
 const DAY: Choices<CronSchedule> = [
@@ -129,6 +131,35 @@ export function blockingPlanOf(seed: number): Plan {
     store: 'memory',
     jobs: [{ name: 'Main.run', kind, options, schedules: [{ cron: '*/2 * * * * *', timeZone: 'UTC' }] }],
     events: ['deploy', 'trigger'],
+  };
+}
+
+/** A job that usually has a retry pending, and the admin actions that drop retries. */
+export function droppedRetriesPlanOf(seed: number): Plan {
+  const kind = (['registered', 'stored', 'cron'] as const)[seed % 3] as Kind;
+  const options = { retry: { times: 2, backoff: 12_000, maxBackoff: 20_000 } };
+  return {
+    ...slowShardsPlanOf(seed),
+    store: seed % 2 === 0 ? 'memory' : 'documents',
+    jobs: [{ name: 'Main.run', kind, options, schedules: [{ cron: '*/5 * * * * *', timeZone: 'UTC' }] }],
+    events: ['deploy', 'exit', 'togglePause', 'togglePause', 'cancel', 'cancel', 'remove'],
+  };
+}
+
+/** Two jobs of one election group in graceful deployments, so that each keeps the term while the other has ticks. */
+export function rollOutsPlanOf(seed: number): Plan {
+  const specOf = (name: string, cron: string): JobSpec => ({
+    name,
+    kind: 'leader',
+    options: {},
+    schedules: [{ cron, timeZone: 'UTC' }],
+  });
+  return {
+    ...slowShardsPlanOf(seed),
+    store: seed % 2 === 0 ? 'memory' : 'documents',
+    jobs: [specOf('Main.run', '*/2 * * * * *'), specOf('Other.run', '*/10 * * * * *')],
+    events: ['deploy', 'rollOut', 'exit', 'exit'],
+    isHealthy: true,
   };
 }
 

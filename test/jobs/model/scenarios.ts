@@ -1,5 +1,5 @@
 import { simulateOneOffs } from './one-off/simulation.js';
-import { blockingPlanOf, slowShardsPlanOf } from './plan.js';
+import { blockingPlanOf, droppedRetriesPlanOf, rollOutsPlanOf, slowShardsPlanOf } from './plan.js';
 import { simulate } from './simulation.js';
 
 /** The ways to run a seed. */
@@ -13,6 +13,10 @@ export const SCENARIOS = {
   'one-offs': simulateOneOffs,
   /** Lets runs hang undisturbed. */
   blocking: (seed: number) => simulate(seed, blockingPlanOf(seed)),
+  /** Removes, cancels, pauses and resumes a job while its retries are pending. */
+  'dropped-retries': (seed: number) => simulate(seed, droppedRetriesPlanOf(seed)),
+  /** Replaces the leader gracefully, which excuses no missed tick. */
+  'roll-outs': (seed: number) => simulate(seed, rollOutsPlanOf(seed)),
   /** Keeps a sharded job on an overloaded document server. */
   'slow-shards': (seed: number) => simulate(seed, slowShardsPlanOf(seed)),
 };

@@ -336,7 +336,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
 
   private disturb(ms: number, instances: readonly string[] = []): Disturbance {
     const disturbance = { fromMs: Date.now(), toMs: Date.now() + ms, instances };
-    this.seen.disturbances.push(disturbance);
+    if (!this.plan.isHealthy) this.seen.disturbances.push(disturbance);
     return disturbance;
   }
 

@@ -74,7 +74,9 @@ const OVERLAPS: Readonly<Record<string, string>> = {
 function retryLabel(retry: JobRules['retry']): string {
   if (retry === undefined) return 'none';
   if (retry === 'crash') return 'only after a crash';
-  const { times, backoffMs } = retry;
+  const { times, backoffMs, maxBackoffMs } = retry;
+  if (maxBackoffMs !== undefined)
+    return `${count(times, 'time')}, after ${exactDuration(backoffMs)}, doubling up to ${exactDuration(maxBackoffMs)}`;
   return `${count(times, 'time')}, ${backoffMs === 0 ? 'at once' : `after ${exactDuration(backoffMs)}`}`;
 }
 

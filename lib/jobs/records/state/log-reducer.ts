@@ -5,8 +5,9 @@ import type { JobEntry } from './job-entry.js';
 import type { OutputEntry } from './output-state.js';
 import type { ReplicaEntry } from './replica-state.js';
 import type { ChangeEntry } from './change-state.js';
+import type { UnreportedEntry } from './unreported-state.js';
 
-export type LogEntry = JobEntry | ReplicaEntry | OutputEntry | ControlEntry | ChangeEntry;
+export type LogEntry = JobEntry | ReplicaEntry | OutputEntry | ControlEntry | ChangeEntry | UnreportedEntry;
 
 export interface LogState {
   apply(atMs: number, entry: LogEntry): void;

@@ -27,7 +27,7 @@ export class CrashDetector {
     if (isRetried && (await this.lockOf(tickKey(job.name, run.tickMs, run))) === 'held') return;
     if (job.policy.repeatsForMs !== undefined && !(await this.preventTakeover(job, run))) return;
     const write = logs.add(job.name, entry);
-    if (!isCrashReported(run, entry)) await write;
+    if (!isCrashReported(run, isRetried)) await write;
     else await this.failures.reportAfter(write, job.name, { id: run.id, outcome: 'died' });
   }
 

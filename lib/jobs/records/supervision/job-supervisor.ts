@@ -12,6 +12,7 @@ import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { CrashDetector } from './crash-detector.js';
 import { DetectedFailures } from './detected-failures.js';
+import { DroppedRetryReporter } from './dropped-retry-reporter.js';
 import { JobSelector } from './job-selector.js';
 import { GRACE_MS } from './missed-ticks.js';
 import { OrphanDetector } from './orphan-detector.js';
@@ -53,6 +54,7 @@ export class JobSupervisor {
   private readonly shards: ShardCompleter;
   private readonly pending: PendingRuns;
   private readonly orphans: OrphanDetector;
+  private readonly droppedRetries: DroppedRetryReporter;
   private readonly sweeper: RecordSweeper;
   /** The last configuration warning of each job. */
   private readonly warnings = new WeakMap<JobDefinition, string | undefined>();
@@ -77,6 +79,7 @@ export class JobSupervisor {
     this.shards = new ShardCompleter(host, recorder, unrecorded, failures);
     this.pending = new PendingRuns(host, recorder, unrecorded, failures, this.shards);
     this.orphans = new OrphanDetector(host, recorder, failures);
+    this.droppedRetries = new DroppedRetryReporter(host, recorder);
     this.sweeper = new RecordSweeper(recorder.logs);
     this.loop = new PollLoop({
       clock: host.context.clock,
@@ -177,6 +180,7 @@ export class JobSupervisor {
       for (const { dueMs } of logs.job(job.name).data.orders)
         if (dueMs > logs.nowMs) nextMs = Math.min(nextMs, dueMs);
     }
+    await this.droppedRetries.report().catch((error: unknown) => this.warn('dropped retries', error));
     if ((hasNewMembers || this.sweeper.isScanDue) && (await this.orphans.scan())) this.sweeper.scan();
     await this.orphans.reportDue();
     await this.sweeper.sweep().catch((error: unknown) => this.warn('unused jobs', error));

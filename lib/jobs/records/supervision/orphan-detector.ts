@@ -1,3 +1,4 @@
+import { retriedFailuresOf, type RetriedFailure } from '../dropped-retries.js';
 import { CURRENT_RELEASE } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { runId, type JobState } from '../state/job-state.js';
@@ -10,10 +11,14 @@ const MAX_LISTED = 5;
 /**
  * Reports registered jobs that no live instance has any more. Their handlers lived in the instances, so nothing else
  * would notice. The newest instance warns at once, and reports the first tick that passes.
+ *
+ * It also reports the overdue retries of any job without an instance, such as one that a deployment has renamed.
  */
 export class OrphanDetector {
   /** The first tick of each job that has not been reported yet. */
   private orphans = new Map<string, number>();
+  /** When the first unreported retry of each job is due. */
+  private readonly retries = new Map<string, number>();
 
   constructor(
     private readonly host: SupervisorHost,
@@ -27,9 +32,11 @@ export class OrphanDetector {
     if (!membership.isSettled) return false;
     const known = this.orphans;
     this.orphans = new Map();
+    this.retries.clear();
     if (!membership.isNewest(CURRENT_RELEASE)) return false;
     await logs.readAll();
     for (const state of logs.states) {
+      this.noteRetries(state);
       const tickMs = this.firstLostTick(state);
       if (state.data.plan && tickMs !== undefined) this.orphans.set(state.data.plan.job, tickMs);
     }
@@ -44,6 +51,8 @@ export class OrphanDetector {
 
   async reportDue(): Promise<void> {
     const { logs, replica } = this.recorder;
+    for (const [job, dueMs] of this.retries)
+      if (dueMs <= logs.nowMs - GRACE_MS) await this.reportRetries(job);
     for (const [job, tickMs] of this.orphans) {
       if (tickMs > logs.nowMs - GRACE_MS) continue;
       const state = await logs.read(job);
@@ -78,6 +87,45 @@ export class OrphanDetector {
     }
   }
 
+  private noteRetries(state: JobState): void {
+    const dueMs = Math.min(...this.unservedRetries(state).map(({ retry }) => retry.dueMs));
+    if (state.data.plan && dueMs < Infinity) this.retries.set(state.data.plan.job, dueMs);
+  }
+
+  /** The retries stay pending, because the job may return. */
+  private async reportRetries(job: string): Promise<void> {
+    const { logs, replica } = this.recorder;
+    const state = await logs.read(job);
+    const atMs = Math.floor(logs.nowMs);
+    this.failures.confirm(job);
+    const unserved = this.unservedRetries(state);
+    const laterMs = unserved.map(({ retry }) => retry.dueMs).filter((dueMs) => dueMs > atMs - GRACE_MS);
+    for (const { run, retry } of unserved.filter((one) => !laterMs.includes(one.retry.dueMs))) {
+      const { tickMs, attempt } = retry;
+      const id = idOf(job, tickMs, attempt);
+      const write = logs.add(job, {
+        type: 'late',
+        order: { id, tickMs, cause: 'retry', attempt, foundBy: replica },
+        replica: '',
+        outcome: 'missed',
+        reason: 'not-registered',
+        error: `No live instance has the job, so its retry waits for one. The last attempt ended with: ${run.error ?? run.outcome}`,
+        beganMs: atMs,
+        endedMs: atMs,
+      });
+      await this.failures.reportAfter(write, job, { id, outcome: 'missed' });
+    }
+    this.retries.set(job, Math.min(...laterMs));
+  }
+
+  private unservedRetries(state: JobState): RetriedFailure[] {
+    const { plan, paused } = state.data;
+    if (!plan || paused || this.recorder.logs.hasInstance(state)) return [];
+    return retriedFailuresOf(state).filter(
+      ({ retry }) => !state.run(idOf(plan.job, retry.tickMs, retry.attempt)),
+    );
+  }
+
   private firstLostTick(state: JobState): number | undefined {
     const { logs, schedules, membership } = this.recorder;
     const { plan, paused } = state.data;
@@ -90,6 +138,6 @@ export class OrphanDetector {
   }
 }
 
-function idOf(job: string, tickMs: number): string {
-  return runId(job, tickMs, 1, 'unregistered');
+function idOf(job: string, tickMs: number, attempt = 1): string {
+  return runId(job, tickMs, attempt, 'unregistered');
 }

@@ -6,6 +6,7 @@ import type { RunRequest } from '../../definitions/run-request.js';
 import type { RunScope } from '../../run-scope.js';
 import type { JobScheduler } from '../../schedule/job-scheduler.js';
 import type { StoredRun } from '../state/job-state.js';
+import type { UnreportedFailure } from '../state/unreported-state.js';
 
 /** What supervision needs from the rest of the job runtime. */
 export interface SupervisorHost {
@@ -25,4 +26,8 @@ export interface SupervisorHost {
   onHeartbeat(): Promise<void>;
   /** Reports a final failure, or a due tick without a run. */
   reportFailure(job: string, run: StoredRun): void;
+  /** Reports a failure whose retry was dropped. */
+  reportDropped(failure: UnreportedFailure): void;
+  /** Whether an `@OnJobFailed` method of this process matches a job. */
+  hasListener(job: string, handler: string | undefined): boolean;
 }

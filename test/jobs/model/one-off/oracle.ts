@@ -1,11 +1,12 @@
 /**
  * Checks the guarantees of docs/reference/stored-jobs.md for one-off jobs and slots: a job runs for its latest time and
  * data or is reported, it never runs for a replaced time, and a job that hangs leaves a slot to the others.
+ * Each failed attempt is followed by another attempt or by one report, also if the job is replaced or removed.
  */
 import type { JobRecord } from 'nestjs-interlock';
 import { timeOf } from '../calendar.js';
 import type { Execution, Observations } from '../observations.js';
-import { overrunViolationsOf } from '../overruns.js';
+import { hasOverrun, overrunViolationsOf } from '../overruns.js';
 import type { JobOptions } from '../plan.js';
 import type { Span } from '../timeline.js';
 
@@ -35,6 +36,7 @@ export function* oneOffViolationsOf(job: OneOffJob, seen: Observations): Generat
       ...own.flatMap((run) => [
         ...checkRun(job, version, run, runs, seen),
         ...overrunViolationsOf(run, seen),
+        ...checkFailure(job, run, seen),
       ]),
       ...checkOutcome(version, own, alerts, seen),
     ];
@@ -69,6 +71,23 @@ function* checkRun(
     !removals.some((atMs) => other.fromMs <= atMs && atMs <= fromMs);
   if (options.overlap !== 'allow' && runs.slice(0, runs.indexOf(run)).some(isInTheWay))
     yield 'overlapped an earlier run';
+}
+
+function* checkFailure({ removals }: OneOffJob, run: Execution, seen: Observations): Generator<string> {
+  if (run.ending === 'returned' || seen.wasCutOff(run) || seen.mayHaveLostCrash(run, removals)) return;
+  // a job that is created again reuses the ids of its runs
+  const removedMs = removals.find((atMs) => atMs >= run.fromMs) ?? Infinity;
+  const starts = seen.alerts.map((alert) => ({ ...alert, fromMs: alert.startedAt.getTime() }));
+  const isSameTick = ({ id, fromMs }: Pick<Execution, 'id' | 'fromMs'>): boolean =>
+    id.split('#')[0] === run.id.split('#')[0] && run.fromMs - 1 <= fromMs && fromMs <= removedMs;
+  const reports = starts.filter((one) => isSameTick(one) && one.attempt === run.attempt).length;
+  const isRetried = [...seen.executions, ...starts].some(
+    (one) => isSameTick(one) && one.attempt > run.attempt,
+  );
+  const subject = `${run.ending} in attempt ${run.attempt} and was`;
+  if (reports > 1) yield `${subject} reported twice`;
+  if (reports === 0 && !isRetried) yield `${subject} neither retried nor reported`;
+  if (reports > 0 && isRetried && !hasOverrun(run)) yield `${subject} both retried and reported`;
 }
 
 function* checkOutcome(

@@ -52,7 +52,8 @@ class Simulation implements Record<(typeof EVENTS)[number], (job: OneOffJob) => 
     const { seen, random } = this;
     const jobs = Array.from({ length: JOB_COUNT }, (_, nth) => this.jobOf(`job:${nth}`));
     seen.note(JSON.stringify(jobs.map(({ name, options }) => ({ name, ...options }))));
-    this.console = await this.cluster.start('console', () => []);
+    // a process that schedules jobs reports their crashes while no instance with the handler is reachable
+    this.console = await this.cluster.start('console', (one) => [this.workload.listenerOf(one)]);
     await this.deploy();
     await this.deploy();
     await this.act('schedule the hog', (service) => service.schedule(HOG, { handler, every: '7s' }));

@@ -1,0 +1,82 @@
+/**
+ * Keeps a failed attempt from vanishing with its retry. An attempt is not reported while a retry is pending, so any
+ * change that drops the retry owes that report. The changing process may have no listeners, as the CLI has none, so it
+ * leaves the failure in a log from which an instance claims it.
+ */
+import { errorMessage } from '../../common/errors.js';
+import { nestLogSink } from '../../nest/logging/log-sink.js';
+import type { RunRequest } from '../definitions/run-request.js';
+import type { JobLogClient } from './job-log-client.js';
+import {
+  firstAttemptId,
+  nextAttempt,
+  type JobState,
+  type PendingRun,
+  type StoredRun,
+} from './state/job-state.js';
+import { explain, reasonOf } from './state/run-reasons.js';
+import { failureKey, type UnreportedFailure } from './state/unreported-state.js';
+
+const FORGOTTEN = explain('error', 'Its retry was dropped, and its own record has left the history.');
+
+/** A failed attempt whose report is held back by a pending retry. */
+export interface RetriedFailure {
+  readonly run: StoredRun;
+  readonly retry: PendingRun;
+}
+
+export function retriedFailuresOf({ data: { runs, orders } }: JobState): RetriedFailure[] {
+  return orders.flatMap((retry) => {
+    const run = retry.cause === 'retry' ? failureBefore(retry, runs) : undefined;
+    // a run that went on after its `atMost` was reported then
+    return run && !run.isOverrun ? { run, retry } : [];
+  });
+}
+
+/**
+ * Returns the failures whose retries a change has dropped.
+ *
+ * @param after undefined if the job was removed
+ */
+export function droppedFailures(before: readonly RetriedFailure[], after: JobState | undefined): StoredRun[] {
+  // a run that was taken for crashed may end after all, and then reports for itself
+  const isUnchanged = (run: StoredRun): boolean => (after?.run(run.id) ?? run).outcome === run.outcome;
+  return before
+    .filter(({ run, retry }) => !isPendingOrStarted(after, retry) && isUnchanged(run))
+    .map(({ run }) => run);
+}
+
+/** Whether the attempt after a run is pending or has started. */
+export function hasNextAttempt(state: JobState | undefined, run: RunRequest): boolean {
+  return isPendingOrStarted(state, nextAttempt(run));
+}
+
+/** Leaves a failure for an instance to report, or else logs it. Never rejects, because the change has been made. */
+export async function postFailure(logs: JobLogClient, failure: UnreportedFailure): Promise<void> {
+  try {
+    await logs.addUnreported({ type: 'failure', failure });
+    if (!logs.unreported.has(failureKey(failure))) throw new Error('too many reports are waiting');
+  } catch (cause) {
+    const { id, error = '' } = failure.run;
+    nestLogSink('JobService').error(
+      `The run ${id} will not be retried, and its failure may not reach @OnJobFailed (${errorMessage(cause)}): ${error}`,
+    );
+  }
+}
+
+function isPendingOrStarted(state: JobState | undefined, { id }: RunRequest): boolean {
+  return state?.order(id) !== undefined || Boolean(state?.run(id)?.replica);
+}
+
+/** Passes over the attempts that a closing instance has handed on without running them. */
+function failureBefore(retry: RunRequest, runs: readonly StoredRun[]): StoredRun | undefined {
+  const run = runs.find((one) => nextAttempt(one).id === retry.id);
+  if (!run) {
+    const attempt = retry.attempt - 1;
+    const id = firstAttemptId(retry.id) + (attempt > 1 ? `#${attempt}` : '');
+    const order = { id, tickMs: retry.tickMs, cause: attempt > 1 ? 'retry' : 'cron', attempt } as const;
+    return { ...order, replica: '', beganMs: retry.tickMs, outcome: 'failed', ...FORGOTTEN };
+  }
+  if (reasonOf(run) !== 'shutdown') return run;
+  return run.cause === 'retry' ? failureBefore(run, runs) : undefined;
+}

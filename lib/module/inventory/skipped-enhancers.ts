@@ -1,0 +1,67 @@
+/** Finds the methods that have one of this package's guards or interceptors, but are called without it. */
+import { MetadataScanner } from '@nestjs/core';
+import { LeaderGuard } from '../../leadership/leader.guard.js';
+import { LockInterceptor } from '../../locks/lock.interceptor.js';
+import { OncePerKeyInterceptor } from '../../locks/once/once-per-key.interceptor.js';
+import { guardsOf, type GuardKind } from '../../nest/discovery/guard-record.js';
+import { markingDecoratorOf } from '../../nest/discovery/marked-method.js';
+import type { NestProviders } from '../../nest/discovery/nest-providers.js';
+import { directCallerOf, isLifecycleHook } from '../../nest/internals/direct-callers.js';
+import { interceptorsOf, nestGuardsOf } from '../../nest/internals/enhancer-metadata.js';
+import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
+
+/** Each enhancer, and the decorator that does its job on any method. The names survive a minifier. */
+const ENHANCERS = [
+  { base: LeaderGuard, name: 'LeaderGuard', decorator: '@LeaderOnly', kind: 'leader-only' },
+  { base: LockInterceptor, name: 'LockInterceptor', decorator: '@Locked', kind: 'locked' },
+  {
+    base: OncePerKeyInterceptor,
+    name: 'OncePerKeyInterceptor',
+    decorator: '@OncePerKey',
+    kind: 'once-per-key',
+  },
+] as const;
+
+const ELECTION_LISTENERS: Partial<Record<GuardKind, string>> = {
+  'on-elected': '@OnElected',
+  'on-deposed': '@OnDeposed',
+};
+
+/** The kinds of this package's enhancers that a class or method has. */
+export function enhancersOn(target: object): readonly (typeof ENHANCERS)[number][] {
+  const declared = [...nestGuardsOf(target), ...interceptorsOf(target)];
+  return ENHANCERS.filter(({ base }) =>
+    declared.some((one) => one === base || (typeof one === 'function' ? one.prototype : one) instanceof base),
+  );
+}
+
+export function* skippedEnhancerWarnings(providers: NestProviders): Iterable<string> {
+  const scanner = new MetadataScanner();
+  for (const { prototype } of providers)
+    if (typeof prototype?.constructor === 'function')
+      yield* warningsOf(prototype, scanner.getAllMethodNames(prototype));
+}
+
+function* warningsOf(prototype: object, properties: readonly string[]): Iterable<string> {
+  const type = prototype.constructor;
+  const methods = new Map(
+    properties.map((property) => [property, Reflect.get(prototype, property) as object]),
+  );
+  // in a class with request handlers, the enhancers of the class are meant for those
+  const ofClass = enhancersOn(type).filter(() => ![...methods.values()].some(isHandlerMethod));
+  for (const [property, method] of methods) {
+    const isHook = isLifecycleHook(type, property);
+    const enhancers = [...enhancersOn(method), ...(isHook ? [] : ofClass)];
+    if (enhancers.length === 0) continue;
+    const kinds = guardsOf(prototype).flatMap((guard) => (guard.property === property ? guard.kind : []));
+    const caller =
+      directCallerOf(type, property, method) ??
+      markingDecoratorOf(prototype, property) ??
+      kinds.flatMap((kind) => ELECTION_LISTENERS[kind] ?? [])[0] ??
+      (isHook ? "Nest's lifecycle" : undefined);
+    if (caller === undefined) continue;
+    for (const { name, decorator, kind } of enhancers)
+      if (!kinds.includes(kind))
+        yield `${type.name}.${property} is not protected by its ${name}, because ${caller} calls it without guards and interceptors. Use ${decorator} on the method instead.`;
+  }
+}

@@ -1,0 +1,87 @@
+import { describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { Cron, Interval } from '@nestjs/schedule';
+import { JobHandler, LeaderOnly, OncePerTick } from 'nestjs-interlock';
+import type { Instance } from './model/cluster.js';
+import { ClusterFixture } from './support/cluster-fixture.js';
+import { providerWith } from './support/provider-with.js';
+
+const fixture = new ClusterFixture();
+const nightly = (): MethodDecorator => Cron('0 3 * * *', { name: 'nightly', timeZone: 'UTC' });
+
+async function start(
+  decorators: MethodDecorator[],
+  name?: string,
+): Promise<Instance & { call(): Promise<void> }> {
+  const Job = providerWith(decorators, () => fixture.note(instance.jobs.current), name);
+  const instance: Instance = await fixture.start(() => [Job]);
+  return Object.assign(instance, {
+    call: () => instance.app.get(Job as Type<{ run(): Promise<void> }>).run(),
+  });
+}
+
+describe('a direct call of a @OncePerTick method', () => {
+  it.each<[string, () => MethodDecorator, string]>([
+    ['no tick is due', nightly, '02:59:55'],
+    ['its tick has run', nightly, '03:00:05'],
+    ['it is an interval', () => Interval(3_600_000), '02:59:55'],
+  ])('warns once and names trigger if %s', async (_case, timer, time) => {
+    const one = await start([timer(), OncePerTick()]);
+    await fixture.until(time);
+    await one.call();
+    await one.call();
+    expect(fixture.logged).toEqual([
+      expect.stringMatching(/^Job\.run was called directly.*trigger\("Job\.run"\)/),
+    ]);
+  });
+
+  it('does not warn if it runs', async () => {
+    await fixture.until('03:00:05');
+    await (await start([nightly(), OncePerTick()])).call();
+    expect([fixture.ran, fixture.logged]).toEqual([['Job.run 03:00:00'], []]);
+  });
+
+  it.each<[string, () => MethodDecorator]>([
+    ['cron job', () => Cron('*/5 * * * * *')],
+    ['interval', () => Interval(5_000)],
+  ])("is not confused with the scheduler's skipped calls of a %s", async (_kind, timer) => {
+    await start([timer(), OncePerTick()]);
+    await fixture.pass(1_500);
+    await start([timer(), OncePerTick()]);
+    await fixture.pass(20_000);
+    expect([fixture.ran.length, fixture.logged]).toEqual([4, []]);
+  });
+});
+
+describe('the name of a timer', () => {
+  it.each(['the same', 'another'])('selects its job in %s process', async (where) => {
+    const one = await start([nightly(), OncePerTick()]);
+    const { jobs } = where === 'another' ? await fixture.start() : one;
+    await jobs.pause('nightly');
+    await jobs.reschedule('nightly', { cron: '0 4 * * *' });
+    const id = await jobs.trigger('nightly');
+    await fixture.pass(5_000);
+    expect(await jobs.runs('nightly')).toMatchObject([{ id, job: 'Job.run', outcome: 'done' }]);
+    expect(await jobs.list()).toMatchObject([{ job: 'Job.run', paused: true, pattern: '0 4 * * *' }]);
+    await jobs.resume('nightly');
+    expect([await jobs.list(), fixture.logged]).toMatchObject([[{ paused: false }], []]);
+  });
+
+  it('selects a leader-only interval', async () => {
+    const { jobs } = await start([Interval('hourly', 3_600_000), LeaderOnly()]);
+    expect(await jobs.trigger('hourly')).toMatch(/^Job\.run@/);
+  });
+
+  it('yields to a job of that name', async () => {
+    const { jobs } = await start([nightly(), OncePerTick()]);
+    await start([JobHandler('work')]);
+    await jobs.schedule('nightly', { handler: 'work', every: '1h' });
+    expect(await jobs.trigger('nightly')).toMatch(/^nightly@/);
+  });
+
+  it('is refused with the names of its jobs if several have it', async () => {
+    const { jobs } = await start([nightly(), OncePerTick()], 'Reports');
+    await start([nightly(), OncePerTick()], 'Backups');
+    await expect(jobs.pause('nightly')).rejects.toThrow('use one of "Backups.run", "Reports.run"');
+  });
+});
