@@ -60,6 +60,7 @@ describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) =
       'missedSinceMs',
       'isOverrun',
       'handoff',
+      'lastLongRun',
       'result',
       'parts',
       'settledTicks',

@@ -1,6 +1,6 @@
 /** Decides which conditions a job is in. Declared and stored jobs follow the same rules. */
 import { intervalOf } from '../../jobs/definitions/job-plan.js';
-import { isPostponed, runId, type JobState, type StoredRun } from '../../jobs/records/state/job-state.js';
+import { isPostponed, runId, type JobState } from '../../jobs/records/state/job-state.js';
 import { GRACE_MS } from '../../jobs/records/supervision/missed-ticks.js';
 import { refusedTicksOf } from '../../jobs/rules/blocking-rule.js';
 import type { CronTicks } from '../../jobs/schedule/cron-ticks.js';
@@ -111,7 +111,7 @@ export function factsOf({ name, state, stored }: JobSource, liveness: Liveness, 
       stored?.nextMs ?? Infinity,
       ...orders.filter(({ cause }) => cause !== 'after').map(({ dueMs }) => dueMs),
     ),
-    blocked: blockedTicksOf(runs),
+    blocked: blockedTicksOf(state),
   };
 }
 
@@ -169,8 +169,8 @@ function failureOf(rows: readonly RunRow[], isSharded: boolean): RunRow | undefi
     .findLast(({ outcome, resolvedBy }) => FAILURES.has(outcome) && resolvedBy === undefined);
 }
 
-function blockedTicksOf(runs: readonly StoredRun[]): JobFacts['blocked'] {
-  const refused = refusedTicksOf(runs);
+function blockedTicksOf(state: JobState): JobFacts['blocked'] {
+  const refused = refusedTicksOf(state);
   const [first, last] = [refused[0], refused.at(-1)];
   if (!first || !last || refused.length < BLOCKED.ticks || last.tickMs - first.tickMs < BLOCKED.minMs)
     return undefined;

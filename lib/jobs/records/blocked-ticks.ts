@@ -33,6 +33,6 @@ export class BlockedTicks {
     const record = state.run(id);
     if (record?.replica !== replica || reasonOf(record) !== 'guard') return undefined;
     if (isOneOff(job.plan)) return record;
-    return completesSkipStreak(state.data.runs, id) ? { ...record, ...BLOCKED_BY_GUARD } : undefined;
+    return completesSkipStreak(state, id) ? { ...record, ...BLOCKED_BY_GUARD } : undefined;
   }
 }

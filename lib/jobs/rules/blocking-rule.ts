@@ -6,7 +6,7 @@
  * such run, because other code holds its lock, the instance that records a certain skipped tick does.
  */
 import { intervalOf, type JobPlan } from '../definitions/job-plan.js';
-import type { StoredRun } from '../records/state/job-state.js';
+import type { JobState, StoredRun } from '../records/state/job-state.js';
 import { explain, reasonOf } from '../records/state/run-reasons.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 
@@ -31,18 +31,19 @@ export function hasManyTicks(times: CronTicks, plan: JobPlan, afterMs: number, u
 }
 
 /** The latest ticks that a guard has refused in a row, without those that fell into a run of the same job. */
-export function refusedTicksOf(runs: readonly StoredRun[]): StoredRun[] {
+export function refusedTicksOf({ data: { runs, lastLongRun } }: JobState): StoredRun[] {
   const started = runs.filter(({ outcome }) => outcome !== 'skipped' && outcome !== 'missed');
+  const spans = lastLongRun ? [...started, lastLongRun] : started;
   const isBehindOwnRun = ({ tickMs }: StoredRun): boolean =>
-    started.some(({ beganMs, endedMs = Infinity }) => beganMs < tickMs && tickMs < endedMs);
+    spans.some(({ beganMs, endedMs = Infinity }) => beganMs < tickMs && tickMs < endedMs);
   return runs
     .slice(runs.findLastIndex((run) => reasonOf(run) !== 'guard') + 1)
     .filter((run) => !isBehindOwnRun(run));
 }
 
 /** Whether the record with this id is the one at which the latest ticks, all refused by a guard, become too many. */
-export function completesSkipStreak(runs: readonly StoredRun[], id: string): boolean {
-  const streak = refusedTicksOf(runs);
+export function completesSkipStreak(state: JobState, id: string): boolean {
+  const streak = refusedTicksOf(state);
   const firstMs = streak[0]?.tickMs ?? 0;
   const last = streak.find(
     ({ tickMs }, index) =>

@@ -168,12 +168,7 @@ export class StoredRuns {
       this.local.delete(keyOf(record));
       // the job was removed, or given another time, during the run
       if (!hasNextAttempt(job?.history, record)) retryInMs = undefined;
-      if (
-        job &&
-        !ending.needsReport &&
-        end.reason === 'guard' &&
-        completesSkipStreak(job.history.data.runs, id)
-      )
+      if (job && !ending.needsReport && end.reason === 'guard' && completesSkipStreak(job.history, id))
         reportFailure(asStarted, { ...ended, ...BLOCKED_BY_GUARD });
     } catch (failure) {
       context.log.warn(

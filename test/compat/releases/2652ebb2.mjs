@@ -1,3 +1,4 @@
+import { HANDED_OFF_TICK } from './additions.mjs';
 import fourth from './e4ddc57.mjs';
 
 /** @type {import('./index.mjs').Release} */
@@ -36,6 +37,13 @@ export default {
     },
   ],
   replacements: [
+    HANDED_OFF_TICK,
+    // a failed attempt whose retry is dropped was never reported
+    {
+      file: 'jobs/one-off.spec.ts',
+      before: "fixture.alerts]).toEqual([['03:02:00 new #1'], 'finished', []]);",
+      now: "fixture.alerts.length]).toEqual([['03:02:00 new #1'], 'finished', 1]);",
+    },
     // its own declarations refuse these too
     { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
     {

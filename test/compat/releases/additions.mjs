@@ -66,3 +66,10 @@ export const WITHOUT_TURNS = [
   { file: 'e2e/keys.spec.ts', before: 'holdUntil, turns,', now: 'holdUntil,' },
   { file: 'e2e/module.spec.ts', before: 'strict, turns,', now: 'strict,' },
 ];
+
+/** The test fires no timer for the leader's job, whose due tick the next leader now runs. */
+export const HANDED_OFF_TICK = {
+  file: 'jobs/admin-actions.spec.ts',
+  before: 'next);\n    expect(ran).toEqual([]);',
+  now: "next);\n    expect(ran).toEqual(['led']);",
+};

@@ -1,6 +1,6 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
 import third from './46d6ce0.mjs';
-import { INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
+import { HANDED_OFF_TICK, INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
@@ -30,6 +30,7 @@ export default {
   replacements: [
     ...HOLDER_DETAILS,
     INTERRUPTED_RUN,
+    HANDED_OFF_TICK,
     // the list of valid options has grown
     { file: 'e2e/keys.spec.ts', before: 'atMost, locks.', now: 'atMost, locks, onUnavailable.' },
     ...ZERO_COUNTERS,

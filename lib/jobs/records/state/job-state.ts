@@ -78,6 +78,8 @@ interface JobData {
   unrecordedMs?: number;
   /** The latest `handoff` entry. If a compaction loses it, its ticks are reported as missed. */
   handoff?: { readonly afterMs: number; readonly atMs: number };
+  /** The latest run that left the history as it ended, because many ticks were recorded during it. */
+  lastLongRun?: { readonly beganMs: number; readonly endedMs: number };
   /** When the job was removed or found without instances. Any other entry unsets it. */
   unusedSinceMs?: number | undefined;
 }
@@ -247,6 +249,7 @@ export class JobState {
     this.state.orders = this.state.orders.filter((order) => order.id !== next.id);
     const { error: _, ...rest } = run;
     this.replace(run, { ...rest, endedMs: atMs, outcome, ...detailsOf(entry) });
+    if (!this.run(id)) this.state.lastLongRun = { beganMs: run.beganMs, endedMs: atMs };
     if (reasonOf(entry) !== 'already-run') this.recordShards(run, outcome, retryInMs !== undefined);
     if (outcome === 'done') this.resolve(run);
     if (retryInMs !== undefined) this.state.orders.push({ ...next, dueMs: atMs + retryInMs });
