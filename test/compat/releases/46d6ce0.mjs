@@ -56,6 +56,12 @@ export default {
   ],
   replacements: [
     ...ADDITIONS,
+    // the test's fireOnTick() is a direct call, which warns on the instance that skips it
+    {
+      file: 'jobs/registered.spec.ts',
+      before: "apps.fire('sync', ...workers)",
+      now: "apps.fire('sync', ...workers.slice(0, 1))",
+    },
     // negative results name the prefix
     { file: 'cli/dead-letters.spec.ts', before: 'found in "mail"', now: `found in "mail" ${DEFAULT_PREFIX}` },
     {
