@@ -12,6 +12,7 @@ const PACKAGES = {
   'mysql-9': 'mysql-server=9',
   'postgres-18': 'postgresql=18',
   'mongodb-8': 'mongodb=8',
+  'rabbitmq-4': 'rabbitmq-server=4',
 };
 
 /** @typedef {keyof typeof PACKAGES} CondaServer */

@@ -3,7 +3,7 @@
  * `node scripts/servers/prerequisites.mjs [name ...]` obtains the named ones, by default the servers, and fails if one is missing.
  */
 import { pathToFileURL } from 'node:url';
-import { installCondaServer } from './conda-servers.mjs';
+import { findCondaServer, installCondaServer } from './conda-servers.mjs';
 import { hasPackages, installPackages } from './npm-packages.mjs';
 import { script } from '../run.mjs';
 import * as servers from './programs.mjs';
@@ -59,6 +59,11 @@ const PREREQUISITES = {
     find: servers.findMongodb,
     install: () => installCondaServer('mongodb-8'),
     advice: servers.MONGODB_ADVICE,
+  },
+  rabbitmq: {
+    find: () => findCondaServer('rabbitmq-4'),
+    install: () => installCondaServer('rabbitmq-4'),
+    advice: 'Install micromamba so that RabbitMQ can be downloaded from conda-forge.',
   },
   chromium: { find: servers.findChromium, debian: ['chromium'], advice: servers.CHROMIUM_ADVICE },
   compiler: {

@@ -18,7 +18,7 @@ const isQuick = matcher(
   'test/jobs/model/model',
   'test/conformance/{matrix,memory,memory-lock-delay,memory-locks,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
   'test/core/!(nth-call|soak)',
-  'test/docs/!(snippets|guides|feature-table)',
+  'test/docs/!(microservices|snippets|guides|feature-table)',
   'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
   'test/leadership/!(processes|rolling-deployments)',
   'test/locks/*/!(backends|killed-processes|scale)',
@@ -37,6 +37,8 @@ const isExhaustive = matcher(
   'test/console/page/accessibility',
   'test/backends/mongodb/sharded-cluster',
   'test/backends/redis/{failover-*,node-redis-cluster}',
+  // these need a RabbitMQ broker
+  'test/{companions/rabbitmq,docs/microservices}',
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
   // scale and duration
@@ -121,9 +123,10 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/etcd-server/, 'etcd'],
   [/^test\/support\/servers\/mongodb-server/, 'mongodb'],
   [/^test\/support\/servers\/prometheus-server/, 'prometheus'],
+  [/^test\/support\/servers\/rabbitmq-server/, 'rabbitmq'],
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
-  [/^test\/(companions\/|docs\/(snippets|guides))/, 'companions'],
+  [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
   [/^test\/bench\//, 'bench'],
   [/connection\/mysql\.spec|(?:orm-table|sql-oracle)\.spec/, 'mysql'],
   // these start their servers in child processes

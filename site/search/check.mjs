@@ -17,6 +17,7 @@ const TASKS = {
     'idempotency',
     'idempotency key',
   ],
+  microservices: ['kafka', 'rabbitmq'],
   'single-flight': ['refresh token', 'token refresh', 'oauth token refresh race', 'cache stampede'],
   transactions: [
     'prisma transaction',

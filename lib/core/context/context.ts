@@ -23,7 +23,12 @@ export interface Scope {
   /** True for a subscriber, whose reentrant calls run one at a time. */
   readonly serial?: boolean;
   /** The handler that a lock interceptor guards, and its unsettled results. */
-  handler?: { readonly method: unknown; started: boolean; readonly running: Set<Promise<unknown>> };
+  handler?: {
+    readonly method: unknown;
+    started: boolean;
+    returnedObservable?: boolean;
+    readonly running: Set<Promise<unknown>>;
+  };
 }
 
 const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;

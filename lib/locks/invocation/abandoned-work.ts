@@ -13,9 +13,9 @@ import { ttlOf } from './returned-stream.js';
  * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client.
  */
 export class AbandonedWork {
+  isOverdue = false;
   private request: HandlerCall | undefined;
   private timer: Timer | undefined;
-  private isOverdue = false;
   private values = 0;
 
   constructor(

@@ -63,7 +63,9 @@ export function forwardObservable(
       ended.next();
     };
     const end = (): void => {
-      if (!unsubscribed.aborted || (untilFirstValue && isEmpty) || abandoned?.isAwaited) return;
+      if (!unsubscribed.aborted || abandoned?.isAwaited) return;
+      const isGivenUp = abandoned?.isOverdue && scope?.handler?.returnedObservable;
+      if (untilFirstValue && isEmpty && !isGivenUp) return;
       // `firstValueFrom` leaves just before a source with one value completes
       if (observer) void Promise.resolve().then(cutShort);
       else cutShort();

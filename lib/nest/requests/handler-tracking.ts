@@ -22,7 +22,10 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
   const result = run();
   for (const { handler, lease } of scopes) {
     if (!handler) continue;
-    const done = (): void => void handler.running.delete(result);
+    const done = (value: unknown): void => {
+      handler.running.delete(result);
+      handler.returnedObservable = needsSubscriber(value);
+    };
     handler.started = true;
     handler.running.add(result);
     lease.observer?.onHandler(result);

@@ -79,18 +79,21 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
 
     // Older versions stay subscribed by themselves.
     if (NEST_MAJOR >= 12)
-      test('remote work that never answers is given up after one TTL', async () => {
-        const remote = new Subject<string>();
-        const app = await begin(EXPRESS, { isObservable: true, run: () => remote }, [guard]);
-        await leave(app);
-        await app.clock.advance(TTL_MS);
-        expect([remote.observed, app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([
-          false,
-          0,
-          'free',
-        ]);
-        expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
-      });
+      test.each([true, false])(
+        'remote work that never answers is given up after one TTL (declared: %s)',
+        async (isObservable) => {
+          const remote = new Subject<string>();
+          const app = await begin(EXPRESS, { isObservable, run: () => remote }, [guard]);
+          await leave(app);
+          await app.clock.advance(TTL_MS);
+          expect([remote.observed, app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([
+            false,
+            0,
+            'free',
+          ]);
+          expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
+        },
+      );
 
     test.each([
       ['server-sent events', SSE, 0, 0],
