@@ -93,6 +93,7 @@ export default {
       },
       testMatch: [
         '<rootDir>/test/e2e/**/*.spec.ts',
+        '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
         '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
         '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
         '<rootDir>/test/backends/redis/{cluster,connection-faults}.spec.ts',
@@ -112,6 +113,7 @@ export default {
       testMatch: [
         '<rootDir>/test/e2e/{versions,internals,module,option-dependencies,shutdown-handlers,duplicate-modules,shutdown,health,interceptor-http,exception-filter,request-boundary,request-cost,transport-matrix,global-filter,leader-only,once-per-tick,scheduled,signals,message-handlers,testing-module}.spec.ts',
         '<rootDir>/test/latches/shutdown.spec.ts',
+        '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
         '<rootDir>/test/console/host-application.spec.ts',
       ],
     },

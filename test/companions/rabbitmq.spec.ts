@@ -54,9 +54,7 @@ function onRabbitMq(kind: Carrier, noAck: boolean): Carrier {
 const MANUAL = onRabbitMq(EVENT, false);
 const hour = { within: '1h' } as const;
 const settle = (context: RmqContext, verdict = 'ack'): void =>
-  void (context.getChannelRef() as Record<string, (message: unknown) => void>)[verdict]?.(
-    context.getMessage(),
-  );
+  (context.getChannelRef() as Record<string, (message: unknown) => void>)[verdict]?.(context.getMessage());
 const handler = (run: (context: RmqContext) => unknown = settle) => ({
   parameters: [Payload(), Ctx()],
   run: (_data: unknown, context: RmqContext) => run(context),

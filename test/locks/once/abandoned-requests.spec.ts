@@ -47,7 +47,7 @@ async function leave({ client, clock }: App): Promise<void> {
 describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
   'with $name',
   ({ guard, success, index }) => {
-    describe.each([...variants(HTTP, index % HTTP.length), GATEWAY])(
+    describe.each(variants([...HTTP, GATEWAY], index % (HTTP.length + 1)))(
       'after a disconnect from $name',
       (carrier) => {
         test.each([
@@ -138,7 +138,7 @@ describe.each(GUARDS)('the once-per-key $kind', ({ guard }) => {
     expect(await outcomeOf(app.locks)).toBe('done');
   });
 
-  describe.each(HTTP)('on $name, with a callback that responds', (carrier) => {
+  describe.each(variants(HTTP))('on $name, with a callback that responds', (carrier) => {
     type Reply = ServerResponse & { raw?: ServerResponse; status(code: number): { send(): void } };
     async function beginCallback() {
       const gate = new Gate<{ reply: Reply }>();

@@ -9,7 +9,7 @@ import { HandlerApps } from '../../support/apps/handler-app.js';
 const apps = new HandlerApps();
 const once = (key = 'paid:<0.id>') => OncePerKey(key, { within: '1h' });
 const intercepted = UseInterceptors(OncePerKeyInterceptor.on('paid:<data.id>', { within: '1h' }));
-const pattern = (transport?: Transport) => EventPattern({ event: 'paid' }, transport) as MethodDecorator;
+const pattern = (transport?: Transport) => EventPattern({ event: 'paid' }, transport);
 
 interface Pair {
   readonly name: string;

@@ -25,7 +25,7 @@ const later = (callback: () => unknown): void => void setImmediate(callback);
 const send = (fails: boolean, reply: Reply): void => void reply.status(statusOf(fails)).send('sent');
 const setStatus = (fails: boolean, reply: Reply): void => void reply.status(statusOf(fails));
 const CustomReply = createParamDecorator((_, context) => ({
-  reply: context.switchToHttp().getResponse() as Reply,
+  reply: context.switchToHttp().getResponse<Reply>(),
 }));
 const own = [Res()];
 const passthrough = [Res({ passthrough: true })];

@@ -10,6 +10,7 @@ import {
 } from 'nestjs-interlock';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { until } from '../../support/until.js';
+import { IS_SAMPLED, variants } from '../../support/variants.js';
 import { serveHandler, type Carrier, type Client, type Handler } from './transports.js';
 
 /** One way to fail. The handler fails if its first argument says so, and otherwise succeeds in the same way. */
@@ -82,32 +83,39 @@ async function sendDuplicate({ client, locks }: { client: Client; locks: LockSer
   ]);
 }
 
+/** A sampled run takes every third cell, at an offset that moves from column to column. */
+const SAMPLE_STEP = 3;
+let columns = 0;
+
+function cellsOf(ways: readonly Way[], kind: string): Way[] {
+  const cells = ways.filter((way) => kind === 'interceptor' || !way.needsInterceptor);
+  const offset = columns++ % Math.min(SAMPLE_STEP, cells.length);
+  return cells.filter((_, row) => !IS_SAMPLED || row % SAMPLE_STEP === offset);
+}
+
 export function describeFailures(carrier: Carrier, ways: readonly Way[]): void {
   describe.each(GUARDS)(
     `on ${carrier.name}, with the $kind, a retry runs after a handler`,
     ({ kind, guard }) => {
-      test.each(ways.filter((way) => kind === 'interceptor' || !way.needsInterceptor))(
-        '$name',
-        async (way) => {
-          let fails = true;
-          const app = await serveHandler(carrier, { ...way, run: (...args) => way.run(fails, ...args) }, [
-            guard({ within: '1h', onDuplicate: 'skip' }),
-            UseInterceptors(...(way.inner ? [way.inner] : [])),
-          ]);
-          const first = await app.client.send();
-          if (!way.isHidden) expect(first).not.toBe(true);
-          await until(() => app.calls.count === 1, 'the handler runs');
-          expect(await outcomeOf(app.locks)).toBe('free');
+      test.each(cellsOf(ways, kind))('$name', async (way) => {
+        let fails = true;
+        const app = await serveHandler(carrier, { ...way, run: (...args) => way.run(fails, ...args) }, [
+          guard({ within: '1h', onDuplicate: 'skip' }),
+          UseInterceptors(...(way.inner ? [way.inner] : [])),
+        ]);
+        const first = await app.client.send();
+        if (!way.isHidden) expect(first).not.toBe(true);
+        await until(() => app.calls.count === 1, 'the handler runs');
+        expect(await outcomeOf(app.locks)).toBe('free');
 
-          fails = false;
-          expect(await app.client.send()).not.toBe(false);
-          await until(() => app.calls.count === 2, 'the retry runs');
-          expect(await outcomeOf(app.locks)).toBe('done');
+        fails = false;
+        expect(await app.client.send()).not.toBe(false);
+        await until(() => app.calls.count === 2, 'the retry runs');
+        expect(await outcomeOf(app.locks)).toBe('done');
 
-          await sendDuplicate(app);
-          expect([app.calls.count, log.warn]).toEqual([2, []]);
-        },
-      );
+        await sendDuplicate(app);
+        expect([app.calls.count, log.warn]).toEqual([2, []]);
+      });
     },
   );
 }
@@ -116,35 +124,38 @@ export function describeFailures(carrier: Carrier, ways: readonly Way[]): void {
 export function describeEmptyAnswers(carrier: Carrier, expects: 'always' | 'if returned' | 'never'): void {
   const warning = [expect.stringMatching(/^Host.run answered a duplicate with nothing.*onDuplicate/)];
 
-  describe.each(GUARDS)(`on ${carrier.name}, the default skip of the $kind`, ({ guard }) => {
-    const start = (result: unknown) =>
-      serveHandler(carrier, { run: () => result }, [guard({ within: '1h' })]);
-    async function sendFirst({ client, calls, locks }: Awaited<ReturnType<typeof start>>): Promise<void> {
-      await client.send();
-      await until(() => calls.count === 1, 'the handler runs');
-      await outcomeOf(locks);
-    }
+  describe.each(variants(GUARDS, columns++ % GUARDS.length))(
+    `on ${carrier.name}, the default skip of the $kind`,
+    ({ guard }) => {
+      const start = (result: unknown) =>
+        serveHandler(carrier, { run: () => result }, [guard({ within: '1h' })]);
+      async function sendFirst({ client, calls, locks }: Awaited<ReturnType<typeof start>>): Promise<void> {
+        await client.send();
+        await until(() => calls.count === 1, 'the handler runs');
+        await outcomeOf(locks);
+      }
 
-    test.each(expects === 'always' ? ['done'] : ['done', undefined])(
-      'warns once if the client misses the result %s',
-      async (result) => {
-        const app = await start(result);
+      test.each(expects === 'always' ? ['done'] : ['done', undefined])(
+        'warns once if the client misses the result %s',
+        async (result) => {
+          const app = await start(result);
+          await sendFirst(app);
+          expect(log.warn).toEqual([]);
+          await sendDuplicate(app);
+          await sendDuplicate(app);
+          expect(log.warn).toEqual(result && expects !== 'never' ? warning : []);
+        },
+      );
+
+      test('is judged as soon as possible if the first call ran elsewhere', async () => {
+        const app = await start('done');
+        await app.locks.once('k', { within: '1h' }, () => undefined);
+        await sendDuplicate(app);
+        expect(log.warn).toEqual(expects === 'always' ? warning : []);
+        await app.locks.clearOnce('k');
         await sendFirst(app);
-        expect(log.warn).toEqual([]);
-        await sendDuplicate(app);
-        await sendDuplicate(app);
-        expect(log.warn).toEqual(result && expects !== 'never' ? warning : []);
-      },
-    );
-
-    test('is judged as soon as possible if the first call ran elsewhere', async () => {
-      const app = await start('done');
-      await app.locks.once('k', { within: '1h' }, () => undefined);
-      await sendDuplicate(app);
-      expect(log.warn).toEqual(expects === 'always' ? warning : []);
-      await app.locks.clearOnce('k');
-      await sendFirst(app);
-      expect(log.warn).toEqual(expects === 'never' ? [] : warning);
-    });
-  });
+        expect(log.warn).toEqual(expects === 'never' ? [] : warning);
+      });
+    },
+  );
 }

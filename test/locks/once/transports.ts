@@ -81,11 +81,13 @@ function controller(host: Type): ModuleMetadata {
 }
 
 /** `closed` resolves when the server has seen its latest connection close. */
-async function listen(app: INestApplication<NodeJS.EventEmitter>) {
+async function listen(app: INestApplication) {
   await closeLater(app).listen(0, '127.0.0.1');
   const server = { url: await app.getUrl(), closed: Promise.resolve() };
-  app.getHttpServer().on('connection', (socket: NodeJS.EventEmitter) => {
-    server.closed = new Promise((resolve) => void socket.once('close', () => setImmediate(resolve)));
+  (app.getHttpServer() as NodeJS.EventEmitter).on('connection', (socket: NodeJS.EventEmitter) => {
+    server.closed = new Promise((resolve) => {
+      socket.once('close', () => setImmediate(resolve));
+    });
   });
   return server;
 }
@@ -172,7 +174,8 @@ export const GATEWAY: Carrier = {
         const socket = (latest = new WebSocket(server.url.replace('http', 'ws')));
         closeLater({ close: async () => socket.terminate() });
         await once(socket, 'open');
-        return void socket.send('{"event":"run"}');
+        socket.send('{"event":"run"}');
+        return undefined;
       },
       disconnect: () => (latest.terminate(), server.closed),
     };
