@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
+import { asciiOnly } from './ascii-only.mjs';
 import { entries } from './entries.mjs';
 import { buildPage, embedPage } from './console-page.mjs';
 import embedScripts from './embed-scripts.mjs';
@@ -72,7 +73,7 @@ async function bundle(compiled, files, from, to, output) {
     external: (id) => !/^([./]|tslib$)/.test(id),
     resolve: { alias: { tslib: join(compiled, 'tslib.mjs') } },
     platform: 'node',
-    plugins: from === 'd.ts' ? [dts({ dtsInput: true, emitDtsOnly: true, tsconfig: false })] : [],
+    plugins: from === 'd.ts' ? [dts({ dtsInput: true, emitDtsOnly: true, tsconfig: false })] : [asciiOnly],
     // a comment names the source of each part, relative to this folder
     cwd: compiled,
     optimization: { inlineConst: false },
