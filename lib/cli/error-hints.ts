@@ -1,5 +1,6 @@
 /** Rewrites the remedies in error messages in terms of CLI commands and flags. */
 import { addressOption, REMEDIES, type RemedyCode } from '../backends/shared/connection/remedies.js';
+import { orWithoutCa } from '../backends/shared/connection/tls-error.js';
 import { BackendError } from '../spi/backend-error.js';
 import { errorMessage, LockError } from '../common/errors.js';
 
@@ -13,7 +14,7 @@ const CLI_REMEDIES: Readonly<Record<RemedyCode, string>> = {
   REDIS_PASSWORD_REQUIRED: 'use redis://user:password@host:port',
   REDIS_PRIMARY_UNKNOWN: 'correct the NAME after the addresses',
   REDIS_TLS_UNSUPPORTED: 'use redis:// instead of rediss://',
-  REDIS_TLS_UNTRUSTED: 'set NODE_EXTRA_CA_CERTS to the issuing CA',
+  REDIS_TLS_UNTRUSTED: `set NODE_EXTRA_CA_CERTS to the issuing CA${orWithoutCa('NODE_TLS_REJECT_UNAUTHORIZED=0')}`,
   SQL_DATABASE_REQUIRED: 'add one to the URL',
   SQL_SCHEMA_MISSING: 'select another with --schema',
   SQL_TABLES_MISSING:

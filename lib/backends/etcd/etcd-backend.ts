@@ -21,7 +21,7 @@ import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { PendingReleases } from '../shared/pending-releases.js';
 import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
-import { isCertificateError } from '../shared/connection/tls-error.js';
+import { isCertificateError, withCaRemedy } from '../shared/connection/tls-error.js';
 import { isRejection, ServerError } from './client/etcd-failure.js';
 import { collectionPrefix } from './documents/document-format.js';
 import { EtcdDocumentCollection, type DocumentHost } from './documents/etcd-document-collection.js';
@@ -173,7 +173,10 @@ export class EtcdBackend extends ConnectedBackend<EtcdRuntime> implements LockBa
       // Other failures may resolve while startup retries.
       const isFinal = error instanceof BackendError ? certainty === 'denied' : isConfigurationError(error);
       const isUntrusted = this.settings.addresses.length === 1 && isCertificateError(message);
-      throw new BackendError(message, isFinal || isUntrusted ? 'denied' : 'unknown', { cause });
+      const remedy = 'pass the issuing CA in `tls: { ca }`, or the certificate itself if it is self-signed';
+      throw new BackendError(withCaRemedy(message, remedy), isFinal || isUntrusted ? 'denied' : 'unknown', {
+        cause,
+      });
     }
   }
 }

@@ -1,5 +1,8 @@
 /** Creates the in-process backend. */
 import type { Clock } from '../../common/clock.js';
+import { optionNames } from '../../common/option-names.js';
+import { moduleRemedyFor } from '../shared/connection/option-spellings.js';
+import { ignoredOptions } from '../shared/connection/ignored-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 import type { Duration } from '../../common/duration.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
@@ -22,6 +25,8 @@ export interface MemoryOptions {
   readonly lockDelay?: Duration;
 }
 
+const OPTIONS = optionNames<MemoryOptions>({ clock: true, server: true, lockDelay: true });
+
 /**
  * Creates an in-process backend with the semantics of a real server: a FIFO wait queue, all three lock modes,
  * expiring leases and strictly increasing fencing tokens. This is the default backend, for development, tests
@@ -36,5 +41,8 @@ export interface MemoryOptions {
  */
 export function memory(options: MemoryOptions = {}): LockBackend {
   const server = options.server ?? new MemoryServer(options.clock ? { clock: options.clock } : {});
-  return new MemoryBackend(server, lockDelayMsOf(coerceOptions(options)));
+  const warnings = ignoredOptions('memory', options, (name) =>
+    OPTIONS.has(name) ? undefined : (moduleRemedyFor(name) ?? 'Remove it.'),
+  );
+  return new MemoryBackend(server, lockDelayMsOf(coerceOptions(options)), warnings);
 }

@@ -1,4 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
+import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { BackendUsers } from '../shared/backend-users.js';
 import {
   MAX_LINGER_MS,
@@ -33,6 +34,7 @@ export class MemoryBackend implements LockBackend {
   constructor(
     private readonly server: MemoryServer,
     private readonly lockDelayMs = 0,
+    private readonly warnings: readonly string[] = [],
   ) {
     this.traits = {
       name: 'memory',
@@ -47,6 +49,7 @@ export class MemoryBackend implements LockBackend {
   }
 
   async start(context: BackendContext): Promise<void> {
+    for (const warning of this.warnings) reportWarning(context, warning);
     this.users.add(context);
     this.server.connect(this, context.clock);
   }

@@ -13,7 +13,7 @@ import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
 import { coreOf } from './driver-internals.js';
 
-const SYNTAX: AddressSyntax = {
+const SYNTAX: AddressSyntax<'mysql'> = {
   factory: 'mysql',
   example: 'mysql://user:password@host:3306/database',
   foreignSchemes: /^(?:redis|valkey|postgres|mongodb|http|prisma|sqlserver)/,

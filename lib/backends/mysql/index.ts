@@ -5,6 +5,8 @@
  */
 
 import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
+import { withoutLockSettings } from '../shared/sql/sql-settings.js';
+import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import { MAX_LINGER_MS, type LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
@@ -70,7 +72,10 @@ export function mysql(
   const [target, more] = given;
   const strange = describeUnsupported(target);
   if (strange !== undefined) refuseTarget('mysql', strange);
-  if (isPool(target)) return backendOf({ pool: toPromisePool(target) }, more);
+  if (isPool(target)) {
+    const warnings = ignoredBesideClient('mysql', more, withoutLockSettings(more));
+    return backendOf({ pool: toPromisePool(target), warnings }, more);
+  }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);
 }

@@ -1,5 +1,6 @@
 /** Executes lock requests on MySQL or MariaDB and owns the connections. */
 import type { Clock } from '../../common/clock.js';
+import type { SuppliedTarget } from '../shared/connection/ignored-options.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth, Claim } from '../../spi/lock-backend.js';
@@ -56,7 +57,7 @@ import { stallLimitMs } from '../shared/connection/stall-limit.js';
 import { DeadConnections } from '../shared/sql/dead-connections.js';
 
 /** The normalized arguments of `mysql()`. */
-export type MysqlTarget = { readonly pool: MysqlPool } | ConnectionConfig;
+export type MysqlTarget = (SuppliedTarget & { readonly pool: MysqlPool }) | ConnectionConfig;
 
 const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
@@ -130,7 +131,10 @@ export class MysqlSession implements SqlSession {
     settings: ResolvedMysqlSettings,
     context: BackendContext,
   ): Promise<MysqlSession> {
-    if ('pool' in target) return new MysqlSession(target.pool, undefined, context, settings).start();
+    if ('pool' in target) {
+      for (const warning of target.warnings ?? []) reportWarning(context, warning);
+      return new MysqlSession(target.pool, undefined, context, settings).start();
+    }
     const connect = (connectionLimit?: number): Promise<MysqlPool> => createOwnPool(target, connectionLimit);
     return target.diagnostics.connect(context, async () =>
       new MysqlSession(await connect(), connect, context, settings).start(),

@@ -11,7 +11,7 @@ import { isUrlObject, parametersOf, splitUrl } from '../shared/connection/connec
 import { withValidPoolSize } from '../shared/sql/pool.js';
 import { resolveParameters } from './driver-internals.js';
 
-const SYNTAX: AddressSyntax = {
+const SYNTAX: AddressSyntax<'postgres'> = {
   factory: 'postgres',
   example: 'postgres://user:password@host:5432/database',
   foreignSchemes: /^(?:redis|valkey|mysql|mariadb|mongodb|http|prisma|sqlserver)/,

@@ -5,6 +5,8 @@
  */
 
 import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
+import { withoutLockSettings } from '../shared/sql/sql-settings.js';
+import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { differenceOf } from './migration.js';
@@ -64,7 +66,10 @@ export function postgres(
   checkTarget('postgres', 'postgres://app@localhost/shop', given);
   const [target, more] = given;
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
-  if (isPool(target)) return backendOf({ pool: target }, more);
+  if (isPool(target)) {
+    const warnings = ignoredBesideClient('postgres', more, withoutLockSettings(more));
+    return backendOf({ pool: target, warnings }, more);
+  }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(postgresConfig(target, more), settings);
 }

@@ -1,6 +1,7 @@
 /** Executes lock requests on PostgreSQL and owns the connections. */
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../../common/clock.js';
+import type { SuppliedTarget } from '../shared/connection/ignored-options.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
@@ -51,7 +52,7 @@ import { warmUp } from './warm-up.js';
 import { stallLimitMs } from '../shared/connection/stall-limit.js';
 
 /** The normalized arguments of `postgres()`. */
-export type PostgresTarget = { readonly pool: PostgresPool } | PostgresConfig;
+export type PostgresTarget = (SuppliedTarget & { readonly pool: PostgresPool }) | PostgresConfig;
 
 /** The source of the connections, with the URL and the pin that belong to its options. */
 type Source = PoolSource & Pick<LockLocation, 'pin' | 'fallbackPin'> & { readonly url?: string | undefined };
@@ -119,7 +120,10 @@ export class PostgresSession implements SqlSession {
     settings: ResolvedPostgresSettings,
     context: BackendContext,
   ): Promise<PostgresSession> {
-    if ('pool' in target) return PostgresSession.start(target, settings, context);
+    if ('pool' in target) {
+      for (const warning of target.warnings ?? []) reportWarning(context, warning);
+      return PostgresSession.start(target, settings, context);
+    }
     return target.diagnostics.connect(context, async () => {
       const { names, ...location } = await locateLocks(target, settings.names, (message) =>
         reportWarning(context, message),

@@ -5,6 +5,7 @@
  */
 
 import { checkTarget } from '../shared/connection/check-target.js';
+import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { RedisBackend } from './redis-backend.js';
 import { redisConfig } from './client/connection-config.js';
@@ -57,7 +58,8 @@ export function redis(
   const [target, more] = given;
   if (isSuppliedClient(target)) {
     assertSupportedVersion(target);
-    return new RedisBackend({ client: target }, lockSettingsOf(more));
+    const warnings = ignoredBesideClient('redis', more, withoutLockSettings(more));
+    return new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
   }
   assertNoClient(target);
   const config = redisConfig(target, more);

@@ -19,7 +19,7 @@ import {
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { outcomesAfter } from '../shared/renewal-parts.js';
-import { isCertificateError } from '../shared/connection/tls-error.js';
+import { isCertificateError, TLS_OPTION_REMEDY, withCaRemedy } from '../shared/connection/tls-error.js';
 import { nameOf } from './client/session.js';
 import { Code, isRejection } from './client/zookeeper-failure.js';
 import { collectionPath } from './documents/document-format.js';
@@ -196,7 +196,11 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
         isRejection(error, code),
       );
       const isUntrusted = this.settings.hosts.length === 1 && isCertificateError(message);
-      throw new BackendError(message, isConfigurationError || isUntrusted ? 'denied' : 'unknown', { cause });
+      throw new BackendError(
+        withCaRemedy(message, TLS_OPTION_REMEDY),
+        isConfigurationError || isUntrusted ? 'denied' : 'unknown',
+        { cause },
+      );
     }
   }
 }

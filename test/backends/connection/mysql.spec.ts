@@ -28,6 +28,12 @@ describe('a MariaDB server without TLS', () => {
     expect(await startError(mysql(`${server.url}?${query}`))).toMatch(/^denied: .*TLS was requested/);
   });
 
+  it('is used with a warning of each ignored option beside a pool', async () => {
+    const [pool, options] = [createPool(server.url), { prefix: 'shop', listen: server.url, create: true }];
+    const warnings = await useLock(mysql(pool, options)).finally(() => pool.end());
+    expect(warnings.match(/(?<=ignores `)\w+/g)).toEqual(['prefix', 'listen']);
+  });
+
   it('is accepted if TLS is disabled or optional', async () => {
     expect(await useLock(mysql(`${server.url}?ssl-mode=DISABLED`))).toBe('');
     expect(await useLock(mysql(`${server.url}?ssl-mode=PREFERRED`))).toContain('not encrypted');
@@ -87,7 +93,10 @@ describe('a MySQL server', () => {
     const ca = `ssl-ca=${String(folder)}/ca.pem`;
     expect(await useLock(mysql(`${url}?ssl-mode=REQUIRED`))).toBe('');
     expect(await useLock(mysql(`${url}?ssl-mode=VERIFY_CA&${ca}`))).toBe('');
-    expect(await startError(mysql(`${url}?sslaccept=strict`))).toMatch(/^denied: .*is not trusted/);
+    expect(await startError(mysql(`${url}?sslaccept=strict`))).toMatch(
+      /^denied: .*is not trusted.*supplies no CA, ssl-mode=REQUIRED/,
+    );
+    expect(await useLock(mysql(`${url}?sslaccept=strict`, { ssl: { rejectUnauthorized: false } }))).toBe('');
     expect(await startError(mysql(`${url}?ssl-mode=VERIFY_IDENTITY&${ca}`))).toMatch(
       /^denied: .*another host/,
     );

@@ -3,6 +3,7 @@ import { chown, readFile, stat, writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Pool } from 'pg';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { provideTable } from '../../../lib/storage/sql/schema/feature-table.js';
 import { runCommandLine } from '../../../lib/cli/run.js';
@@ -135,7 +136,7 @@ describe('?schema= in a PostgreSQL URL', () => {
 
 it.each([
   ['secure', '', /without TLS: add sslmode/],
-  ['secure', '?sslmode=verify-full', /certificate is not trusted/],
+  ['secure', '?sslmode=verify-full', /certificate is not trusted.*supplies no CA, sslmode=no-verify/],
   ['ann', '', /requires a password/],
   ['barred', '', /may not log in/],
   ['app', '', /USAGE, CREATE on the schema "public"/],
@@ -143,6 +144,20 @@ it.each([
   const error = await startError(postgres(server.urlOf(user) + query, { name: 'denied' }));
   expect(error).toMatch(/^denied: /);
   expect(error).toMatch(cause);
+});
+
+it('connects without a CA in both ways that the error names', async () => {
+  const url = server.urlOf('secure');
+  expect(await useLock(postgres(`${url}?sslmode=no-verify`))).toBe('');
+  expect(await useLock(postgres(`${url}?sslmode=verify-full`, { ssl: { rejectUnauthorized: false } }))).toBe(
+    '',
+  );
+});
+
+it('warns of an ignored option beside a URL or a pool', async () => {
+  const [pool, options] = [new Pool({ connectionString: server.url }), { prefix: 'shop', create: true }];
+  expect(await useLock(postgres(pool, options)).finally(() => pool.end())).toMatch(/^.*ignores `prefix`.*$/);
+  expect(await useLock(postgres(server.url, options))).toMatch(/^.*ignores `prefix`.*$/);
 });
 
 describe('default grants to API roles', () => {

@@ -30,6 +30,18 @@ it("keeps the locks in the URL's database, and warns of a conflicting option", a
   expect(warnings).toContain('ignores `db`');
 });
 
+it('warns that a blank db selects database 0, unless the URL names one', async () => {
+  const options = { db: '' as never, connectTimeout: '', family: ' ' };
+  expect(await useLock(redis(server.url, options))).toMatch(/^db is blank.*$/);
+  expect(await useLock(redis(`${server.url}/2`, options))).toBe('');
+});
+
+it('warns of each ignored option beside a client', async () => {
+  const [client, options] = [new Redis(server.url), { prefix: 'shop', db: 2, replicas: 0 }];
+  const warnings = await useLock(redis(client, options)).finally(() => client.disconnect());
+  expect(warnings.match(/(?<=ignores `)\w+/g)).toEqual(['prefix', 'db']);
+});
+
 it('warns of a client with the shape of ioredis 4', async () => {
   const client = Object.assign(new Redis(server.url), { isCluster: undefined as never });
   expect(await useLock(redis(client as Redis)).finally(() => client.disconnect())).toContain(

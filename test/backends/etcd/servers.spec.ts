@@ -126,7 +126,9 @@ describe('one member', () => {
       { state: 'up', role: 'leader', version: expect.any(String) },
     ]);
     await fixture.stopAll();
-    expect((await startFailure(etcd(server.url))).message).toMatch(/self-signed certificate/);
+    expect((await startFailure(etcd(server.url))).message).toMatch(
+      /self-signed certificate.*or the certificate itself/s,
+    );
     await certificate.remove();
   });
 });

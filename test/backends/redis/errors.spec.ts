@@ -196,7 +196,9 @@ describe('TLS to a Redis server', () => {
     try {
       const [port] = await freeTlsPort(fixture);
       const { message } = await failureOf(fixture.connect(redis(`rediss://localhost:${port}`)));
-      expect(message).toContain('its certificate is not trusted: pass the issuing CA in `tls: { ca }` (');
+      expect(message).toContain('its certificate is not trusted: pass the issuing CA in `tls: { ca }`;');
+      expect(message).toContain('supplies no CA, `tls: { rejectUnauthorized: false }`');
+      await fixture.connect(redis(`rediss://localhost:${port}`, { tls: { rejectUnauthorized: false } }));
       const ca = await certificate.read();
       const { backend } = await fixture.connect(redis({ host: 'localhost', port, tls: { ca } }));
       await granted(backend, fixture.claim());

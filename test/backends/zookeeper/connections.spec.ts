@@ -151,7 +151,7 @@ describe('with TLS', () => {
   });
 
   it.each([
-    ['a certificate that nobody vouches for', () => port, true, /self-signed certificate/],
+    ['a certificate that nobody vouches for', () => port, true, /self-signed certificate.*supplies no CA/],
     ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
     ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
   ])('%s is rejected with a descriptive error', async (_, portNow, tls, message) => {

@@ -1,7 +1,11 @@
 /** Turns driver and server errors into `BackendError`s with a remedy. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption } from '../../shared/connection/remedies.js';
-import { certificateProblemOf, UNTRUSTED_CERTIFICATE } from '../../shared/connection/tls-error.js';
+import {
+  certificateProblemOf,
+  UNTRUSTED_CERTIFICATE,
+  orWithoutCa,
+} from '../../shared/connection/tls-error.js';
 import type { DriverClient, TopologyDescription } from './driver.js';
 
 /** A driver error, or an entry of a reply's `writeErrors`. */
@@ -146,7 +150,9 @@ export function connectError(
       'MONGODB_LOGIN_FAILED',
     );
   if (UNTRUSTED_CERTIFICATE.test(serverMessage))
-    return unusable(`its certificate is not trusted (${serverMessage}): pass the issuing CA in tlsCAFile`);
+    return unusable(
+      `its certificate is not trusted (${serverMessage}): pass the issuing CA in tlsCAFile${orWithoutCa('tlsAllowInvalidCertificates=true')}`,
+    );
   const certificateProblem = certificateProblemOf(serverMessage);
   if (certificateProblem) return unusable(certificateProblem);
   if (/wire version/.test(serverMessage))

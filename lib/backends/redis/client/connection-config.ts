@@ -1,5 +1,6 @@
 /** Normalizes and validates the URL and options passed to `redis()`. */
 import { LockConfigurationError } from '../../../common/errors.js';
+import { ignoredByDriver, ignoredOptions } from '../../shared/connection/ignored-options.js';
 import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {
   checkEndpoint,
@@ -19,7 +20,7 @@ import {
 import { normalizeOptions, normalizeUrl } from './normalize-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 
-const SYNTAX: AddressSyntax = {
+const SYNTAX: AddressSyntax<'redis'> = {
   factory: 'redis',
   example: 'redis://user:password@host:6379',
   foreignSchemes: /^(?!(?:redis|valkey)s?(?:\+cluster|\+sentinel)?$|unix$)/,
@@ -34,6 +35,15 @@ const LOCATION: readonly string[] = ['host', 'port', 'path', 'db', 'keyPrefix', 
 const CREDENTIALS = ['username', 'password'];
 /** The options that a cluster client only reads from `redisOptions`. */
 const NODE_OPTIONS = [...CREDENTIALS, 'tls'];
+/** A cluster client skips these too, but works without them. */
+const NODE_TUNING = [
+  'commandTimeout',
+  'connectionName',
+  'connectTimeout',
+  'family',
+  'keepAlive',
+  'socketTimeout',
+];
 
 /** The normalized arguments of `redis()`, or a node of `redlock()`. */
 export interface RedisConfig extends ConnectionConfig {
@@ -46,6 +56,8 @@ export function redisConfig(target: unknown, more?: object): RedisConfig {
   const config = expandTopology(resolveConnection(SYNTAX, target, more));
   const { diagnostics } = config;
   const options: DriverOptions = normalizeOptions(checkNodes(config.options, diagnostics));
+  diagnostics.warn(...ignoredInTopology(options));
+  dropBlankDatabase(config.url ?? '', options, diagnostics);
   const { hosts, userInfo } = splitUrl(config.url ?? '');
   const hasEndpoint = ['host', 'path', 'sentinels', 'cluster', 'Connector'].some((name) => options[name]);
   if (!hasEndpoint && /^:?\d*$/.test(hosts) && !/^(?:\/|unix:)|[?&](?:path|host)=/.test(config.url ?? ''))
@@ -92,10 +104,32 @@ function checkNodes(given: DriverOptions, diagnostics: ConnectionDiagnostics): D
   if ([options['sentinels']].flat().some((node) => typeof node === 'string'))
     diagnostics.suspect('`sentinels` takes { host, port } objects, not strings');
   const nodeOptions = (options['redisOptions'] ?? {}) as DriverOptions;
-  for (const name of options['cluster'] ? NODE_OPTIONS : [])
+  for (const name of options['cluster'] ? [...NODE_OPTIONS, ...NODE_TUNING] : [])
     if (options[name] && !nodeOptions[name])
       diagnostics.warn(`redis() ignores \`${name}\` beside \`cluster\`. Move it into \`redisOptions\`.`);
   return options;
+}
+
+/** Names the options that only another topology reads, and the foreign ones among those of a cluster's nodes. */
+function ignoredInTopology({ cluster, sentinels, Connector, name, redisOptions }: DriverOptions): string[] {
+  const ofName = (): string =>
+    'It names the primary beside `sentinels`. To name a lock service, pass it to LockModule.';
+  const ofNodes = (): string => 'It applies only beside `cluster`; pass its options directly.';
+  return [
+    ...(sentinels || Connector ? [] : ignoredOptions('redis', { name }, ofName)),
+    ...(cluster
+      ? ignoredByDriver('redis', redisOptions as object | undefined, ' in `redisOptions`')
+      : ignoredOptions('redis', { redisOptions }, ofNodes)),
+  ];
+}
+
+function dropBlankDatabase(url: string, options: DriverOptions, diagnostics: ConnectionDiagnostics): void {
+  if (options['db'] !== '') return;
+  delete options['db'];
+  if (options['cluster'] || /^\/\d/.test(splitUrl(url).path) || parametersOf(url).has('db')) return;
+  diagnostics.warn(
+    'db is blank, so the locks are in Redis database 0, which other environments may share. Set it to a number, or omit it.',
+  );
 }
 
 /** The URL decides the location: an idle Redis database does not show whether running processes lock there. */

@@ -1,5 +1,6 @@
 /** Runs scripts over one ioredis or node-redis client, in any topology. */
 import { unlessAborted } from '../../../common/abort.js';
+import type { SuppliedTarget } from '../../shared/connection/ignored-options.js';
 import type { Clock } from '../../../common/clock.js';
 import type { BackendContext, NodeHealth, ServerDescription } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -41,7 +42,7 @@ const WRITE_BATCH_SIZE = 16;
 type Stream = NonNullable<RedisNode['stream']>;
 
 /** The argument of `redis()`. */
-export type RedisTarget = { readonly client: SuppliedClient } | RedisConfig;
+export type RedisTarget = (SuppliedTarget & { readonly client: SuppliedClient }) | RedisConfig;
 
 /** Owns startup checks, the subscription and error translation. Never leaves a command in an offline queue. */
 export class RedisConnection {
@@ -83,11 +84,13 @@ export class RedisConnection {
     replicas: number,
     signal?: AbortSignal,
   ): Promise<RedisConnection> {
-    if ('client' in target)
+    if ('client' in target) {
+      for (const warning of target.warnings ?? []) reportWarning(context, warning);
       return RedisConnection.start(
         new RedisConnection(adaptClient(target.client, context.clock), context, false, signal),
         replicas,
       );
+    }
     const { url, options, login, diagnostics } = target;
     const start = async (credentials?: object): Promise<RedisConnection> =>
       RedisConnection.start(

@@ -40,8 +40,8 @@ export class ConnectionDiagnostics {
     return this.suspicion?.reason;
   }
 
-  warn(message: string): void {
-    this.warnings.add(message);
+  warn(...messages: readonly string[]): void {
+    for (const message of messages) this.warnings.add(message);
   }
 
   /** Makes startup fail without connecting. Without a reason, the error advises escaping the password. */

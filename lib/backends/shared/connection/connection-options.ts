@@ -1,16 +1,18 @@
 /** Normalizes and validates the URL and options passed to a backend factory. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
+import { ignoredByDriver, ignoredInUrl, ignoredOptions } from './ignored-options.js';
 import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/option-values.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
 import { cleanUrl, isUrlObject, splitUrl, type UrlParts } from './connection-string.js';
 import { checkTarget } from './check-target.js';
+import type { DriverFactory } from './option-spellings.js';
 
 export type DriverOptions = Record<string, unknown>;
 
 /** The addresses that a backend's driver understands. */
-export interface AddressSyntax {
+export interface AddressSyntax<Factory extends string = string> {
   /** The function that receives them, such as `redis`. */
-  readonly factory: string;
+  readonly factory: Factory;
   readonly example: string;
   /** Schemes that indicate another kind of server. */
   readonly foreignSchemes: RegExp;
@@ -52,7 +54,11 @@ export function isPlaceholder({ scheme, hosts }: UrlParts): boolean {
 }
 
 /** Normalizes `(url, options)`, `(options)` and `({ url, ...options })`, and checks the address. */
-export function resolveConnection(syntax: AddressSyntax, target: unknown, more?: object): ConnectionConfig {
+export function resolveConnection(
+  syntax: AddressSyntax<DriverFactory>,
+  target: unknown,
+  more?: object,
+): ConnectionConfig {
   const diagnostics = new ConnectionDiagnostics(syntax.factory, syntax.example);
   const isUrl = typeof target === 'string' || isUrlObject(target);
   const options = coerceDriverOptions((isUrl ? more : target) ?? {});
@@ -64,6 +70,16 @@ export function resolveConnection(syntax: AddressSyntax, target: unknown, more?:
   let url: string | undefined;
   if (typeof address === 'string' || isUrlObject(address)) url = checkUrl(syntax, address, diagnostics);
   else if (address) diagnostics.reject(`the URL is ${show(address)}, not a string`);
+  diagnostics.warn(...ignoredByDriver(syntax.factory, options), ...ignoredInUrl(syntax.factory, url));
+  if (!isUrl)
+    diagnostics.warn(
+      ...ignoredOptions(
+        syntax.factory,
+        more,
+        () => 'Pass all options in one object.',
+        ' in its second argument',
+      ),
+    );
   return { url, options: checkEndpoint(options, diagnostics, url !== undefined), diagnostics };
 }
 

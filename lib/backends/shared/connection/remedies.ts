@@ -1,3 +1,5 @@
+import { TLS_OPTION_REMEDY } from './tls-error.js';
+
 /** Remedies that refer to the programmatic API, by error code. The CLI replaces them with its own. */
 export const REMEDIES = {
   REDIS_IS_CLUSTER: 'use redis({ cluster: [address] })',
@@ -7,7 +9,7 @@ export const REMEDIES = {
   REDIS_PASSWORD_REQUIRED: 'pass one to redis()',
   REDIS_PRIMARY_UNKNOWN: 'correct `name`',
   REDIS_TLS_UNSUPPORTED: 'use a redis:// address, without `tls`',
-  REDIS_TLS_UNTRUSTED: 'pass the issuing CA in `tls: { ca }`',
+  REDIS_TLS_UNTRUSTED: TLS_OPTION_REMEDY,
   SQL_DATABASE_REQUIRED: 'add one to the URL, or set `schema`',
   SQL_SCHEMA_MISSING: 'select another with `schema`',
   SQL_TABLES_MISSING: 'run the migration, or start once with `create: true`',

@@ -1,6 +1,6 @@
 import type { SqlKind } from '../../../storage/sql/dialect.js';
 
-import { certificateProblemOf, UNTRUSTED_CERTIFICATE } from '../connection/tls-error.js';
+import { certificateProblemOf, UNTRUSTED_CERTIFICATE, orWithoutCa } from '../connection/tls-error.js';
 
 export const PUBLIC_KEY_REMEDY =
   'add ssl-mode=VERIFY_IDENTITY to the URL, or allowPublicKeyRetrieval=true on a trusted network';
@@ -10,9 +10,9 @@ export const PUBLIC_KEY_REMEDY =
  * give these errors no code, and servers use the same one as for a wrong password.
  */
 export function loginProblemOf(message: string, factory: SqlKind): string | undefined {
-  const { mode, ca } = {
-    postgres: { mode: 'sslmode=verify-full', ca: 'sslrootcert' },
-    mysql: { mode: 'ssl-mode=VERIFY_IDENTITY', ca: 'ssl-ca' },
+  const { mode, ca, unverified } = {
+    postgres: { mode: 'sslmode=verify-full', ca: 'sslrootcert', unverified: 'sslmode=no-verify' },
+    mysql: { mode: 'ssl-mode=VERIFY_IDENTITY', ca: 'ssl-ca', unverified: 'ssl-mode=REQUIRED' },
   }[factory];
   const enableTls = `add ${mode} to the URL, or set the driver's ssl option`;
   const problems: readonly (readonly [RegExp, string])[] = [
@@ -32,7 +32,7 @@ export function loginProblemOf(message: string, factory: SqlKind): string | unde
     ],
     [
       UNTRUSTED_CERTIFICATE,
-      `its certificate is not trusted: name the CA file with ${ca}= in the URL, or set the driver's ssl.ca option`,
+      `its certificate is not trusted: name the CA file with ${ca}= in the URL, or set the driver's ssl.ca option${orWithoutCa(`${unverified} or \`ssl: { rejectUnauthorized: false }\``)}`,
     ],
     [/server's RSA public key/, `the login needs TLS or the server's public key: ${PUBLIC_KEY_REMEDY}`],
     [

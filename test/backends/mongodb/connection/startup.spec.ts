@@ -162,7 +162,10 @@ describe('the server', () => {
       '--tlsAllowConnectionsWithoutCertificates',
     );
     try {
-      expect(await openError(`${secure.url}?tls=true`)).toMatch(/^denied: .*not trusted.*tlsCAFile/);
+      expect(await openError(`${secure.url}?tls=true`)).toMatch(
+        /^denied: .*not trusted.*tlsCAFile.*no CA, tlsAllowInvalidCertificates=true/,
+      );
+      await (await open(`${secure.url}?tls=true&tlsAllowInvalidCertificates=true`))[Symbol.asyncDispose]();
       expect(await openError(`${url}?tls=true`)).toContain('check that `tls`');
       expect(await openError(secure.url, { tls: true, tlsCAFile: `${certificate.file}.missing` })).toMatch(
         /^denied: .*ENOENT/,
