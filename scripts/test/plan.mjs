@@ -47,6 +47,8 @@ const isExhaustive = matcher(
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,jobs/model/mutants,core/sharing-model/mutants,backends/redis/*-world}',
   'test/bench/{against,all-scenarios}',
+  // recipes of the manual under faults
+  'test/companions/recipe-faults',
   // demos that repeat a fault of other tests
   'test/sample/{ticket-shop,nightly-report,pipeline}',
 );

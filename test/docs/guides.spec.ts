@@ -169,6 +169,15 @@ test('webhook: concurrent and later deliveries are handled once', async () => {
   expect(allLines('Payment evt_9')).toHaveLength(1);
 });
 
+test('BullMQ: all jobs of one user complete', async () => {
+  await Promise.all(instances.map(({ url }) => post(`${url}/contacts/ada`)));
+
+  await until(
+    () => allLines('Contacts of ada').filter((line) => line.endsWith('ends')).length === 2,
+    'both jobs end',
+  );
+});
+
 test('double click: one request orders, and the other is refused as a duplicate', async () => {
   const clicks = instances.map(async ({ url }) => {
     const response = await fetch(`${url}/checkout/7`, { method: 'POST' });
