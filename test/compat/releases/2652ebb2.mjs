@@ -1,4 +1,4 @@
-import { HANDED_OFF_TICK } from './additions.mjs';
+import { HANDED_OFF_TICK, WITHOUT_TURNS } from './additions.mjs';
 import fourth from './e4ddc57.mjs';
 
 /** @type {import('./index.mjs').Release} */
@@ -57,6 +57,9 @@ export default {
       before: '{ cached }, fail)',
       now: '{ cached, wait: Infinity }, fail)',
     },
+    ...WITHOUT_TURNS,
+    // a blank option counts as unset
+    { file: 'e2e/testing-module.spec.ts', before: `.toThrow('version is ""')`, now: '.not.toThrow()' },
     // the metrics carry the current version
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
   ],
