@@ -2,10 +2,11 @@
 
 /** Removes the whitespace and quotes that env files and secret stores leave around a value. */
 export function unquote(text: string): string {
-  return text
-    .trim()
-    .replace(/^(["'`])(.*)\1$/s, '$2')
-    .trim();
+  const trimmed = text.trim();
+  // without a regular expression, because the options of every lock call pass through here
+  const first = trimmed.charAt(0);
+  const isQuote = first === '"' || first === "'" || first === '`';
+  return isQuote && trimmed.length > 1 && trimmed.endsWith(first) ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
 /** True for the value of a variable that is defined, but left empty. */
@@ -59,7 +60,6 @@ const NEVER_BLANK: ReadonlySet<string> = new Set([
 const NESTED: ReadonlySet<string> = new Set(['dedupe', 'leadership', 'retry']);
 /** Options whose values are options by the name of a group or queue. */
 const NESTED_BY_NAME: ReadonlySet<string> = new Set(['groups', 'queues']);
-const NEEDS_UNQUOTING = /^[\s"'`]|\s$/;
 
 export function isDurationOption(name: string): boolean {
   return KINDS.get(name) === 'duration';
@@ -81,7 +81,7 @@ function coerceValue(value: unknown, name: string): unknown {
   if (typeof value !== 'string') return value;
   const kind = KINDS.get(name);
   if (kind === undefined) return value;
-  const text = NEEDS_UNQUOTING.test(value) ? unquote(value) : value;
+  const text = unquote(value);
   if (text === '') return NEVER_BLANK.has(name) ? text : undefined;
   if (kind === 'integer') return text === 'Infinity' ? Infinity : coerceInteger(text);
   return kind === 'boolean' ? coerceBoolean(text) : text;

@@ -31,13 +31,13 @@ describe.each(
   class Seats {}
 
   it('names the class that it is on', () => {
-    expect(() => Reflect.apply(decorator, undefined, [Seats])).toThrow(
+    expect((): unknown => Reflect.apply(decorator, undefined, [Seats])).toThrow(
       `${name} is on the class Seats, but it applies only to methods;`,
     );
   });
 
   it('names the field that it is on', () => {
-    expect(() => Reflect.apply(decorator, undefined, [Seats.prototype, 'rows'])).toThrow(
+    expect((): unknown => Reflect.apply(decorator, undefined, [Seats.prototype, 'rows'])).toThrow(
       `${name} is on Seats.rows,`,
     );
   });
