@@ -16,7 +16,7 @@ import {
 import { LatchModule, LatchService } from 'nestjs-interlock/latches';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { SignalModule } from 'nestjs-interlock/signals';
-import { LockTestingModule } from 'nestjs-interlock/testing';
+import { LockDriver, LockTestingModule } from 'nestjs-interlock/testing';
 import * as etcd from '../../lib/backends/etcd/etcd-settings.js';
 import * as mongodb from '../../lib/backends/mongodb/mongodb-settings.js';
 import * as mysql from '../../lib/backends/mysql/mysql-settings.js';
@@ -235,4 +235,19 @@ it('converts the options of calls, but not their keys', async () => {
   expect(message).toMatchObject({ data: '1', key: '"7"' });
   expect(await locks.singleFlight('k', { cached: () => undefined, ttl: '' }, () => 1)).toBe(1);
   await expect(queues.redrive('mail', { max: env('') })).rejects.toThrow('max is ""');
+});
+
+it('applies a quoted onUnavailable to a single flight', async () => {
+  const app = await (
+    await Test.createTestingModule({ imports: [LockTestingModule.driven()] }).compile()
+  ).init();
+  const driver = app.get(LockDriver);
+  driver.goDown();
+  const flight = driver.locks.singleFlight(
+    'k',
+    { cached: () => undefined, onUnavailable: env('"run"') },
+    () => 1,
+  );
+
+  await Promise.all([expect(flight).resolves.toBe(1), driver.advance('3s')]).finally(() => app.close());
 });

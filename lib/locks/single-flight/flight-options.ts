@@ -2,7 +2,7 @@
 import type { Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
-import { readOptions, type GuardOptions, type LockDefaults } from '../../core/input/options.js';
+import { assertKnownKeys, type GuardOptions, type LockDefaults } from '../../core/input/options.js';
 import { checkFallback, type OnUnavailable } from '../invocation/fallback.js';
 
 /** Short, so that a killed loader is replaced within five seconds. A running one renews it. */
@@ -69,7 +69,7 @@ export function flightLockOptions(
     throw new LockConfigurationError(
       `cached of singleFlight is ${show(cached)}; pass a function that reads the stored value, as in { cached: () => cache.get(id) }.`,
     );
-  options = readOptions('option of singleFlight', options, NAMES);
+  assertKnownKeys('option of singleFlight', options, NAMES);
   if (typeof load !== 'function')
     throw new LockConfigurationError(
       'singleFlight has nothing to load; pass a function as its last argument.',

@@ -1,5 +1,6 @@
 /** Executes the calls of `LockService.singleFlight`. */
 import { CombinedSignal, unlessAborted } from '../../common/abort.js';
+import { coerceOptions } from '../../common/option-values.js';
 import { LockError, quote } from '../../common/errors.js';
 import { checkKey } from '../../common/key.js';
 import { limitedLeases } from '../../core/context/context.js';
@@ -38,11 +39,12 @@ export class SingleFlights {
 
   async run(
     key: string,
-    options: SingleFlightOptions<unknown>,
+    given: SingleFlightOptions<unknown>,
     load: Load<unknown>,
     origin: LockCall,
   ): Promise<unknown> {
     checkKey(key);
+    const options = coerceOptions(given);
     const terms = this.steps.terms(flightLockOptions(options, load, this.context.server.settings));
     const input = inputWarningsOf(this.context);
     input.checkDurations('singleFlight()', options);
