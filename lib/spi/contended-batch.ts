@@ -1,7 +1,7 @@
-/** An extension of `LockBackend.tryBatch` between the core and the built-in backends. It is not public. */
+/** Extensions of `LockBackend.tryBatch` between the core and the built-in backends. They are not public. */
 import type { Claim, Grant, PendingClaim } from './lock-backend.js';
 
-/** Any attempt to acquire an exclusive lock, or its release without `minHold`. */
+/** Any attempt to acquire a lock, or its release without `minHold`. */
 export type ContendedEntry =
   | {
       readonly type: 'claim';
@@ -10,6 +10,10 @@ export type ContendedEntry =
       readonly place?: PendingClaim | undefined;
     }
   | { readonly type: 'release'; readonly grant: Grant };
+
+export function claimOf(entry: ContendedEntry): Claim {
+  return entry.type === 'claim' ? entry.claim : entry.grant.claim;
+}
 
 /**
  * An applied entry has the result of `claim`, `retry` or `release`. The other two had no effect: a `skipped` entry must
@@ -20,10 +24,22 @@ export type ContendedResult = Grant | PendingClaim | 'released' | 'skipped' | 'p
 /** In entry order. A result that follows later, such as a release after its notifications, does not delay the others. */
 export type ContendedResults = readonly (ContendedResult | Promise<ContendedResult>)[];
 
-/** A backend whose batches can also join wait queues and hand locks off. */
+/** A backend whose batches of exclusive locks can also join wait queues and hand locks off. */
 export interface ContendedBatching {
   /** While false, the batches receive only the entries that `tryBatch` would. */
   readonly batchesContendedKeys: boolean;
   /** Replaces `tryBatch`, and has its contract for failures. No entry may wait for another transaction. */
   tryContendedBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults>;
+}
+
+/** A backend that can apply many requests for one key with one request and one commit. */
+export interface KeyBatching {
+  /** The maximum number of entries; 1 while the server cannot combine requests. */
+  readonly keyBatchSize: number;
+  /**
+   * The entries are releases of shared and semaphore leases, and then claims of any mode. Each has the effect that it
+   * would have on its own, or is skipped, as the release of a lease that is gone always is. The batch may wait for other
+   * requests for its key. It has the contract of `tryBatch` for failures.
+   */
+  tryKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults>;
 }

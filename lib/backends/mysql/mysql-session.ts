@@ -16,7 +16,9 @@ import type { ConnectionConfig } from '../shared/connection/connection-options.j
 import { untestedDriver } from '../shared/connection/driver-version.js';
 import {
   type ContendedRow,
+  type KeyBatchRequest,
   type SqlValue,
+  claimColumns,
   describeRequest,
   isLockRequest,
   parametersOf,
@@ -61,6 +63,8 @@ export type MysqlTarget = (SuppliedTarget & { readonly pool: MysqlPool }) | Conn
 
 const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
+/** The procedure works entry by entry, while the requests of other processes wait for the key's row. */
+const KEY_BATCH_SIZE = 32;
 /** Runs once per owned connection, for the fast path. On other connections, the procedures apply these themselves. */
 const SET_UP = [
   'SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED)',
@@ -202,6 +206,23 @@ export class MysqlSession implements SqlSession {
   get contendedBatch(): SqlSession['contendedBatch'] {
     const isAvailable = this.names.version >= 9 && this.procedures.isAvailable('batch');
     return isAvailable ? this.applyContended : undefined;
+  }
+
+  get keyBatchSize(): number {
+    return this.names.version >= 10 && this.procedures.isAvailable('batch_key') ? KEY_BATCH_SIZE : 1;
+  }
+
+  async executeKeyBatch(request: KeyBatchRequest): Promise<readonly string[]> {
+    const { key, released, lockDelayMs } = request;
+    // A release has only an owner, and 0 in the other columns.
+    const columns = claimColumns(request).map((column, nth) => [
+      ...released.map((owner) => (nth === 0 ? owner : 0)),
+      ...column,
+    ]);
+    const reply = await this.withRetries(`acquire or release ${key}`, () =>
+      this.procedures.callBatch('batch_key', [...columns, key, lockDelayMs]),
+    );
+    return reply.split('\n');
   }
 
   async renewGuarded({ key, owner, ttlMs }: Claim, waitS: number): Promise<string> {

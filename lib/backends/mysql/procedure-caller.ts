@@ -10,7 +10,7 @@ import { namedIn, procedureName, type MysqlNames } from './mysql-names.js';
 import type { MysqlStatement } from './mysql-request.js';
 
 /** Locks work without these, one request at a time. */
-type BatchProcedure = 'batch' | 'batch_uncontended';
+type BatchProcedure = 'batch' | 'batch_key' | 'batch_uncontended';
 export type Procedure = SqlRoutine | BatchProcedure | 'enter' | 'leave' | 'rejoin' | 'renew_guarded' | 'wake';
 
 /** How often to check whether a migration has added a missing batch procedure. */

@@ -2,11 +2,13 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
 /** Incremented when a function changes, so that two releases can share one schema. */
-const VERSION = 7;
+const VERSION = 8;
 /** They have the same parameters, and serve a process that cannot install the current functions. Newest first. */
-const PREVIOUS_VERSIONS = [6, 5] as const;
+const PREVIOUS_VERSIONS = [7, 6, 5] as const;
 /** The first version that has the guard trigger, and marks releases for it. */
 const GUARD_TRIGGER_VERSION = 6;
+/** The first version that has `batch`, and the current names. */
+const BATCH_VERSION = 7;
 
 export const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as const;
 
@@ -14,6 +16,7 @@ export const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as c
 const FUNCTIONS = [
   'abandon',
   'batch',
+  'batch_key',
   'claim',
   'clean_up',
   'delete_orphans',
@@ -26,7 +29,7 @@ const FUNCTIONS = [
   'wait_for_guards',
 ] as const;
 
-/** The names that differ in the previous versions, which also lack `batch`. */
+/** The names that differ before {@link BATCH_VERSION}. */
 const PREVIOUS_NAMES: Readonly<Record<string, string>> = {
   clean_up: 'free',
   delete_orphans: 'orphan',
@@ -42,6 +45,7 @@ export interface PostgresNames extends Names {
   readonly version: number;
   /** Whether the functions are those of an older release. */
   readonly isPrevious: boolean;
+  readonly hasBatch: boolean;
   readonly hasGuardTrigger: boolean;
 }
 
@@ -57,10 +61,18 @@ export function previousNames({ schema, name }: PostgresNames): readonly Postgre
 
 function namesOf(schema: string, name: string, version: number): PostgresNames {
   const isPrevious = version !== VERSION;
-  const names = { schema, name, version, isPrevious, hasGuardTrigger: version >= GUARD_TRIGGER_VERSION };
+  const hasBatch = version >= BATCH_VERSION;
+  const names = {
+    schema,
+    name,
+    version,
+    isPrevious,
+    hasBatch,
+    hasGuardTrigger: version >= GUARD_TRIGGER_VERSION,
+  };
   const all = [
     ...TABLES.map((table) => [table, namedIn(names, table)]),
-    ...FUNCTIONS.map((part) => [part, functionName(names, (isPrevious && PREVIOUS_NAMES[part]) || part)]),
+    ...FUNCTIONS.map((part) => [part, functionName(names, (!hasBatch && PREVIOUS_NAMES[part]) || part)]),
   ];
   return { ...names, ...(Object.fromEntries(all) as Names) };
 }

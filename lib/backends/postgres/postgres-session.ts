@@ -27,6 +27,8 @@ import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.
 import { SET_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import {
   type BatchRow,
+  claimColumns,
+  type KeyBatchRequest,
   describeRequest,
   isLockRequest,
   parametersOf,
@@ -63,6 +65,8 @@ const DDL = /^\s*CREATE\s+(?:OR REPLACE\s+|UNLOGGED\s+)?(?:TABLE|SEQUENCE|FUNCTI
 const MAX_FAST_HOLD_MS = 1;
 /** In the order of the parameters of `routines/batch.sql`. */
 const BATCH_COLUMNS = ['key', 'owner', 'ttlMs', 'queue', 'channel'] as const;
+/** Bounds how long the requests of other processes wait for the key's row. */
+const KEY_BATCH_SIZE = 64;
 /** How long shutdown waits for the notifications of its last releases. */
 const FLUSH_LIMIT_MS = 250;
 
@@ -231,7 +235,7 @@ export class PostgresSession implements SqlSession {
   }
 
   get contendedBatch(): ContendedBatch | undefined {
-    return this.names.isPrevious ? undefined : this.callBatch;
+    return this.names.hasBatch ? this.callBatch : undefined;
   }
 
   private readonly callBatch: ContendedBatch = async (rows, lockDelayMs) => {
@@ -243,6 +247,20 @@ export class PostgresSession implements SqlSession {
     );
     return replies.split('\t').map((reply) => this.notifyFrom(reply));
   };
+
+  get keyBatchSize(): number {
+    return this.names.isPrevious ? 1 : KEY_BATCH_SIZE;
+  }
+
+  async executeKeyBatch(request: KeyBatchRequest): ReturnType<ContendedBatch> {
+    const { key, released, lockDelayMs } = request;
+    const values = [key, ...[released, ...claimColumns(request)].map(arrayLiteral), lockDelayMs];
+    await this.rows.beforeWrite(key);
+    const [replies = ''] = await this.runner.withRetries(`acquire or release ${key}`, () =>
+      this.runner.send(this.statements.batch_key, values),
+    );
+    return replies.split('\t').map((reply) => this.notifyFrom(reply));
+  }
 
   /** A batch counts as a write to one of its rows. */
   private beforeBatch(rows: readonly BatchRow[]): Promise<void> | undefined {

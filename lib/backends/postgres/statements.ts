@@ -18,7 +18,7 @@ export interface Statement {
 }
 
 /** An eviction takes several statements, which `eviction.ts` builds. */
-export type Statements = Readonly<Record<Exclude<SqlVerb, 'evict'> | 'batch_call', Statement>>;
+export type Statements = Readonly<Record<Exclude<SqlVerb, 'evict'> | 'batch_call' | 'batch_key', Statement>>;
 
 /** Recognizes the call of a function, by its quoted name, with only parameters as arguments. */
 export function isFunctionCall(text: string): boolean {
@@ -58,6 +58,7 @@ export function statementsOf(names: PostgresNames, limited: boolean): Statements
       ...calls,
       ['batch', batchSql(names)],
       ['batch_call', `SELECT ${names.batch}($1, $2, $3, $4, $5, $6)`],
+      ['batch_key', `SELECT ${names.batch_key}($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`],
       ['keys', keys(names)],
       ['list', list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3')],
       ['inspect', list(names, 'l.key = ANY ($1::text[])')],

@@ -15,6 +15,7 @@ import {
   type ServerDescription,
   type HolderId,
 } from '../../spi/lock-backend.js';
+import type { ContendedEntry, ContendedResults, KeyBatching } from '../../spi/contended-batch.js';
 import type { RedisLink } from '../../spi/server-link.js';
 import { BackendUsers } from '../shared/backend-users.js';
 import { handoffGrant } from '../shared/handoff.js';
@@ -37,6 +38,7 @@ import { failoverMsOf } from './servers/failover-time.js';
 import { ClaimFormat } from './operations/claim-format.js';
 import { ClaimOperations } from './operations/claim-operations.js';
 import { KeepAlive, MAX_POLL_MS, POLL_MS, STANDBY_POLL_MS } from './operations/keep-alive.js';
+import { KEY_BATCH_SIZE } from './operations/key-batch.js';
 import { lockName } from './operations/key-names.js';
 import { scanKeys, scanLocks } from './operations/lock-scan.js';
 import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
@@ -57,8 +59,9 @@ interface Running {
 }
 
 /** Each operation is one Lua script, and therefore atomic. */
-export class RedisBackend implements LockBackend, QueueEntryHost {
+export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
   readonly traits: BackendTraits;
+  readonly keyBatchSize = KEY_BATCH_SIZE;
 
   private readonly users = new BackendUsers('redis');
   private opening: Promise<RedisConnection> | undefined;
@@ -160,6 +163,10 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
     return followed && claim.mode === 'exclusive' && lingerMs === 0
       ? this.releases.defer(claim, send)
       : send();
+  }
+
+  tryKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
+    return rejectOnThrow(() => this.opened.claims.applyKeyBatch(entries));
   }
 
   reserve(grant: Grant, count: number): Promise<bigint | undefined> {

@@ -16,6 +16,10 @@ export interface QueueEntryHost {
   takeOver?(claim: Claim, fence: bigint, heartbeatAtMs: number): Grant | undefined;
 }
 
+export function queueEntryOf(place: PendingClaim | undefined): QueueEntry | undefined {
+  return place instanceof QueueEntry ? place : undefined;
+}
+
 /** Represents a server-side queue entry across all retries of its claim. */
 export class QueueEntry implements PendingClaim, WakeupListener {
   private wake: (() => void) | undefined;

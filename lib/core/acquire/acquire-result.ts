@@ -1,6 +1,6 @@
 import type { Certainty } from '../../spi/backend-error.js';
 import type { Busy, Grant } from '../../spi/lock-backend.js';
-import type { Progress } from '../requests/request-limiter.js';
+import type { Progress } from '../requests/request-backlog.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
 
 /** The result of a request for one key. */

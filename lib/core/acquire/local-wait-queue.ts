@@ -128,6 +128,16 @@ export class LocalWaitQueue {
     return (this.head ? 1 : 0) + (this.followers?.size ?? 0);
   }
 
+  /** How many callers are acquiring the key, including single attempts. */
+  get claimants(): number {
+    return this.pending;
+  }
+
+  /** Whether a holder is the key's only user in this process. */
+  isSoleUser({ take }: Claim): boolean {
+    return this.pending === 0 && this.held <= take;
+  }
+
   get isAwaited(): boolean {
     return this.head !== undefined;
   }

@@ -9,7 +9,8 @@ import {
 } from '../../spi/lock-backend.js';
 import type { ContendedResult } from '../../spi/contended-batch.js';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { QueuedRequest, RequestLimiter, QueueTicket } from '../requests/request-limiter.js';
+import type { QueuedRequest, QueueTicket } from '../requests/request-backlog.js';
+import type { Limiter, RequestLimiter } from '../requests/request-limiter.js';
 import type { Timer } from '../../common/clock.js';
 import { deadlineOf } from '../lease/held-lock.js';
 import { handoffWindowMs, type HandoffOffer } from '../lease/handoff-window.js';
@@ -24,7 +25,7 @@ import {
 import type { LocalWaitQueue, LocalWaiter, WaiterRole } from './local-wait-queue.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { failureOf, type Call, type Failure, type Outcome } from '../requests/outcome.js';
-import type { GroupCommit } from '../requests/group-commit.js';
+import type { Batch, GroupCommit } from '../requests/group-commit.js';
 import type { Waiter } from './heartbeat.js';
 import { RetryBackoff } from './retry-backoff.js';
 import type { AcquireResult } from './acquire-result.js';
@@ -67,7 +68,9 @@ export class PendingAcquire
   private settled = false;
   /** A request was sent or is queued in the limiter. */
   private inFlight = false;
-  private readonly limiter: RequestLimiter;
+  private readonly server: RequestLimiter;
+  /** The limiter of the current request: that of the server or of the key. */
+  private limiter: Limiter;
   /** Set while the request is queued in the limiter, unsent. */
   private ticket: QueueTicket | undefined;
   /** A notification arrived during the request, so its response may be stale. */
@@ -94,7 +97,7 @@ export class PendingAcquire
     private readonly waitMs: number,
     readonly listener: AcquireListener,
   ) {
-    this.limiter = context.limiters.of(waitQueue.key);
+    this.limiter = this.server = context.limiters.of(waitQueue.key);
   }
 
   get mode(): LockMode {
@@ -226,7 +229,23 @@ export class PendingAcquire
     return takesContendedKeys || (!this.isContended && !this.waitQueue.isHeld);
   }
 
-  dispatchInBatch(batch: GroupCommit, nowMs: number): void {
+  get joinsKeyBatch(): boolean {
+    return !this.sendsSingly && !this.failure && this.claimsConcurrently;
+  }
+
+  /** Whether other local callers may claim the key at the same time. Exclusive waiters take turns. */
+  private get claimsConcurrently(): boolean {
+    return this.mode !== 'exclusive' || this.waitMs === 0;
+  }
+
+  private selectLimiter(): Limiter {
+    const { limiters } = this.context;
+    const { waitQueue } = this;
+    const isOneOfMany = this.claimsConcurrently && waitQueue.claimants > 1;
+    return isOneOfMany || limiters.isLimiting(waitQueue.key) ? limiters.ofKey(waitQueue.key) : this.server;
+  }
+
+  dispatchInBatch(batch: Batch, nowMs: number): void {
     this.beginAttempt(nowMs);
     const call: Call<ContendedResult> = {
       send: () => batch.add({ type: 'claim', claim: this.claim, place: this.place }),
@@ -315,6 +334,7 @@ export class PendingAcquire
     if (grant) return this.handleOutcome({ ok: true, value: grant });
     if (this.ticket) return;
     const { retryTimer } = this;
+    this.limiter = this.selectLimiter();
     this.ticket = this.limiter.enter(this, this.place !== undefined, nowMs);
     retryTimer?.clear();
   }
@@ -353,7 +373,7 @@ export class PendingAcquire
     const nowMs = this.context.clock.now();
     if (grant.sentAtMs > nowMs + CLOCK_TOLERANCE_MS) return this.onFailure(FUTURE_GRANT);
     if (nowMs < deadlineOf(grant.sentAtMs, ttlMs)) {
-      this.context.requests.succeeded(this.limiter, this.name);
+      this.context.requests.succeeded(this.server, this.name);
       this.settle({ kind: 'granted', grant, uncertain: this.uncertain });
       this.context.fences?.granted(this.name, grant, this.startMs, nowMs);
       return;
@@ -365,7 +385,7 @@ export class PendingAcquire
   }
 
   private onPlace(place: PendingClaim): void {
-    this.context.requests.succeeded(this.limiter, this.name);
+    this.context.requests.succeeded(this.server, this.name);
     if (this.waitMs === 0) return this.settle({ kind: 'busy', busy: place.busy });
     const isFirst = !this.wasBusy;
     this.wasBusy = this.hadToWait = true;
@@ -445,7 +465,7 @@ export class PendingAcquire
   }
 
   private recordFailure({ message }: Error): void {
-    this.context.requests.failed(this.limiter, message, this.name);
+    this.context.requests.failed(this.server, message, this.name);
   }
 
   private onFailure(failure: Failure): void {

@@ -29,6 +29,7 @@ export interface WorkUnit {
 
 /** The local waiters for the same key. */
 interface LocalWaiters {
+  isSoleUser(holder: Claim): boolean;
   readonly isAwaited: boolean;
   freed(claim: Claim): void;
   passOn(offer: HandoffOffer): boolean;
@@ -128,6 +129,11 @@ export class HeldLock implements Link<HeldLock> {
     const { waitQueue } = this;
     this.waitQueue = undefined;
     waitQueue?.freed(this.grant.claim);
+  }
+
+  /** Whether no other caller in this process holds or acquires the key. False once the lock has ended locally. */
+  get isSoleUser(): boolean {
+    return this.waitQueue?.isSoleUser(this.grant.claim) === true;
   }
 
   /** Whether local and server state agree and no request in flight could change that. */

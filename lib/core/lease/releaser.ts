@@ -8,13 +8,14 @@ import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
 import { LockUnavailableError, quote, type LossReason } from '../../common/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
-import type { QueuedRequest, RequestLimiter } from '../requests/request-limiter.js';
+import type { QueuedRequest } from '../requests/request-backlog.js';
+import type { Limiter } from '../requests/request-limiter.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import { subjectOf, type HeldLock } from './held-lock.js';
 import type { LeaseRenewer } from './lease-renewer.js';
 import type { LocalHandoff } from './local-handoff.js';
 import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../requests/outcome.js';
-import type { GroupCommit } from '../requests/group-commit.js';
+import type { Batch, GroupCommit } from '../requests/group-commit.js';
 
 const RETRY_BACKOFF = { initialMs: 20, maxMs: Infinity };
 
@@ -26,6 +27,7 @@ interface ReleaseHost {
   readonly backend: LockBackend;
   readonly clock: Clock;
   readonly calls: CallRunner;
+  readonly limiters: RequestLimiters;
   settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void;
 }
 
@@ -33,6 +35,7 @@ interface ReleaseHost {
 class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
   wasBatched = false;
   private sendsSingly = false;
+  private limiter: Limiter | undefined;
 
   constructor(
     readonly hold: HeldLock,
@@ -40,8 +43,21 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     public startMs: number,
     readonly done: (release: ReleaseResult) => void,
     private readonly host: ReleaseHost,
-    private readonly limiter: RequestLimiter,
   ) {}
+
+  get isRelease(): boolean {
+    return true;
+  }
+
+  /** Sends or queues the request. A key has only one exclusive holder, whose release needs no limit of its own. */
+  enter(nowMs: number): void {
+    const { limiters } = this.host;
+    const { claim } = this.hold.grant;
+    const isOneOfMany =
+      claim.mode !== 'exclusive' && (limiters.isLimiting(claim.key) || !this.hold.isSoleUser);
+    this.limiter = isOneOfMany ? limiters.ofKey(claim.key) : limiters.of(claim.key);
+    this.limiter.enter(this, true, nowMs);
+  }
 
   dispatch(nowMs: number): void {
     this.startMs = nowMs;
@@ -57,7 +73,11 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     return takesContendedKeys || !isAwaited;
   }
 
-  dispatchInBatch(batch: GroupCommit, nowMs: number): void {
+  get joinsKeyBatch(): boolean {
+    return !this.sendsSingly && this.hold.lingerMs === 0;
+  }
+
+  dispatchInBatch(batch: Batch, nowMs: number): void {
     this.startMs = nowMs;
     this.wasBatched = true;
     const response = batch.add({ type: 'release', grant: this.hold.grant });
@@ -69,7 +89,7 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     if (!outcome.ok) return this.host.settleFirst(this, outcome);
     if (outcome.value === 'released') return this.host.settleFirst(this, { ok: true, value: 'released' });
     this.sendsSingly = outcome.value !== 'postponed';
-    this.limiter.enter(this, true, this.host.clock.now());
+    this.enter(this.host.clock.now());
   }
 
   send(): Promise<'released' | 'gone'> {
@@ -78,7 +98,7 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
   }
 
   onOutcome(outcome: Outcome<'released' | 'gone'>): void {
-    this.limiter.leave(outcome);
+    this.limiter?.leave(outcome);
     this.host.settleFirst(this, outcome);
   }
 
@@ -104,7 +124,7 @@ export class Releaser implements ReleaseHost {
     readonly backend: LockBackend,
     readonly clock: Clock,
     readonly calls: CallRunner,
-    private readonly limiters: RequestLimiters,
+    readonly limiters: RequestLimiters,
     private readonly renewer: LeaseRenewer,
     private readonly cleanups: CleanupQueue,
     private readonly events: LockEvents,
@@ -230,8 +250,7 @@ export class Releaser implements ReleaseHost {
 
   private send(hold: HeldLock, done: (release: ReleaseResult) => void): void {
     const startMs = this.clock.now();
-    const limiter = this.limiters.of(hold.grant.claim.key);
-    limiter.enter(new ReleaseRequest(hold, startMs, done, this, limiter), true, startMs);
+    new ReleaseRequest(hold, startMs, done, this).enter(startMs);
   }
 
   settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void {
@@ -293,10 +312,10 @@ export class Releaser implements ReleaseHost {
     }
   }
 
-  /** The entries of a batch fail together. Their retries are throttled, or they would delay renewals. */
+  /** The entries of a batch fail together, as do the holders of one key. Unthrottled, their retries would delay renewals. */
   private resend(hold: HeldLock, wasBatched: boolean): Promise<'released' | 'gone'> {
     const send = (): Promise<'released' | 'gone'> => this.backend.release(hold.grant, hold.lingerMs);
-    if (!wasBatched) return send();
+    if (!wasBatched && hold.grant.claim.mode === 'exclusive') return send();
     return this.limiters.outcome(hold.grant.claim.key, send).then((outcome) => {
       if (!outcome.ok) throw outcome.error;
       return outcome.value;

@@ -7,6 +7,7 @@ import type {
   ContendedEntry,
   ContendedResult,
   ContendedResults,
+  KeyBatching,
 } from '../../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, LockBackend } from '../../spi/lock-backend.js';
 import type { CallRunner, Outcome } from './outcome.js';
@@ -15,6 +16,9 @@ import type { CallRunner, Outcome } from './outcome.js';
 const MAX_BATCH_SIZE = 64;
 /** Enough to overlap client, network and server time. Other connections stay free for renewals. */
 const MAX_BATCHES = 4;
+
+/** An open batch, as a request sees it. */
+export type Batch = Pick<GroupCommit, 'add'>;
 
 /**
  * The batches of one server. A batch is open until it is full or the current work ends, and occupies one slot of the
@@ -83,10 +87,7 @@ export class GroupCommit {
       this.entries -= entries.length;
       this.onBatchEnd(outcome);
     });
-    if (outcome?.ok) return outcome.value;
-    if (outcome?.certainty === 'unknown') throw outcome.error;
-    // Sending the entries of a denied batch singly confines the error to those that cause it.
-    return entries.map(() => 'skipped');
+    return resultsOf(entries, outcome);
   }
 
   private async execute(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
@@ -99,11 +100,30 @@ export class GroupCommit {
 }
 
 /**
+ * Turns the outcome of a batch, if it was sent, into the results of its entries.
+ *
+ * @throws if the outcome is unknown
+ */
+export function resultsOf(
+  entries: readonly ContendedEntry[],
+  outcome: Outcome<ContendedResults> | undefined,
+): ContendedResults {
+  if (outcome?.ok) return outcome.value;
+  if (outcome?.certainty === 'unknown') throw outcome.error;
+  // Sending the entries of a denied batch singly confines the error to those that cause it.
+  return entries.map(() => 'skipped');
+}
+
+/**
  * Whether `tryBatch` was defined for the backend's current `claim` and `release`. A subclass, proxy or patch that
  * replaces one of them and merely inherits `tryBatch` would be bypassed by batches, and could grant a key twice.
  */
 export function supportsBatches(backend: LockBackend): boolean {
   return backend.tryBatch !== undefined && isDefinedWith(backend, 'tryBatch', ['claim', 'release']);
+}
+
+export function supportsKeyBatches(backend: LockBackend): backend is LockBackend & KeyBatching {
+  return isDefinedWith(backend, 'tryKeyBatch', ['claim', 'release']);
 }
 
 function supportsContendedBatches(backend: LockBackend): backend is LockBackend & ContendedBatching {

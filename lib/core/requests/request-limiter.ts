@@ -1,59 +1,20 @@
 /** Limits the concurrent requests to one lock server. */
-import { AsyncResource } from 'node:async_hooks';
-import { BackendError } from '../../spi/backend-error.js';
-import type { Clock, Timer } from '../../common/clock.js';
-import { LinkedList, type Link } from '../../common/linked-list.js';
-import { TIMEOUT_DEFERRAL_MS, type Failure, type Outcome } from './outcome.js';
+import type { Clock } from '../../common/clock.js';
+import type { Failure, Outcome } from './outcome.js';
 import type { GroupCommit } from './group-commit.js';
-
-/** Congestion is reported at this queue length and at each doubling. */
-const CONGESTION_THRESHOLD = 1_000;
-/** Deadlines closer together than this are handled in one pass. */
-const TIMER_RESOLUTION_MS = 5;
+import {
+  notSent,
+  RequestBacklog,
+  type Progress,
+  type QueuedRequest,
+  type QueueTicket,
+} from './request-backlog.js';
 
 /** Without further requests, an outage counts as known for this long. Pending cleanups are retried more often. */
 const OUTAGE_MEMORY_MS = 2_500;
 
-/** A request that passes through a {@link RequestLimiter}. */
-export interface QueuedRequest {
-  /** Sends the request synchronously. The limiter's `leave` must be called with its outcome. */
-  dispatch(nowMs: number): void;
-  /** Called if the request will never be sent. */
-  reject(failure: Failure): void;
-  /** How long it may stay queued. Default: as long as the server makes progress. */
-  readonly deadlineMs?: number;
-  /** Called once the deadline has passed. */
-  expireIfDue?(): void;
-  /** Whether it can be a batch entry at this moment. */
-  isBatchable?(batch: GroupCommit): boolean;
-  /** Replaces `dispatch` and adds one entry to the batch. The batch owns the slot, so `leave` must not be called. */
-  dispatchInBatch?(batch: GroupCommit, nowMs: number): void;
-  /** True if a batch has skipped it, so that it has already waited in the queue once. */
-  readonly wasSkipped?: boolean;
-}
-
-/** The progress of a request in the local request queue. */
-export interface Progress {
-  /** How many of the requests ahead of it have started. */
-  readonly begun: number;
-  readonly ahead: number;
-}
-
-/** A queue entry, which resumes its request in the caller's async context. */
-export class QueueTicket extends AsyncResource implements Link<QueueTicket> {
-  before: QueueTicket | undefined;
-  after: QueueTicket | undefined;
-
-  constructor(
-    readonly request: QueuedRequest,
-    readonly queue: LinkedList<QueueTicket>,
-    readonly sinceMs: number,
-    readonly begunBefore: number,
-    readonly ahead: number,
-  ) {
-    super('nestjs-interlock.turn');
-  }
-}
+/** The limiter of a server or of a key, as a request sees it. */
+export type Limiter = Pick<RequestLimiter, 'enter' | 'leave' | 'withdraw' | 'progressOf'>;
 
 /**
  * Bounds the requests in flight to one server and queues the rest locally, where they can still be cancelled or
@@ -68,16 +29,9 @@ export class RequestLimiter {
   private isUnresponsive = false;
   /** Set until the server next responds. */
   private outage: { readonly error: Error; readonly atMs: number } | undefined;
-  private begun = 0;
   private lastSuccessAtMs = -Infinity;
   private denial: Failure | undefined;
-  private readonly priorityQueue = new LinkedList<QueueTicket>();
-  private readonly skippedQueue = new LinkedList<QueueTicket>();
-  private readonly normalQueue = new LinkedList<QueueTicket>();
-  private readonly queues = [this.priorityQueue, this.skippedQueue, this.normalQueue];
-  private timer: Timer | undefined;
-  private timerAtMs = Infinity;
-  private threshold = CONGESTION_THRESHOLD;
+  private readonly backlog: RequestBacklog;
 
   /**
    * @param capacity the maximum number of requests in flight
@@ -86,16 +40,22 @@ export class RequestLimiter {
    */
   constructor(
     private readonly clock: Clock,
-    private readonly capacity: number,
+    readonly capacity: number,
     private readonly limitMs: number,
-    private readonly onCongestion: (waiting: number, capacity: number) => void,
+    onCongestion: (waiting: number, capacity: number) => void,
     createGroupCommit: (limiter: RequestLimiter) => GroupCommit | undefined,
   ) {
     this.groupCommit = createGroupCommit(this);
+    this.backlog = new RequestBacklog(clock, limitMs, {
+      progressAtMs: () => this.lastSuccessAtMs,
+      onStall: (sinceMs) =>
+        this.reject(notSent(`the lock server has completed no request for ${limitMs} ms`), sinceMs),
+      onCongestion: (waiting) => onCongestion(waiting, capacity),
+    });
   }
 
   get waiting(): number {
-    return this.priorityQueue.size + this.skippedQueue.size + this.normalQueue.size;
+    return this.backlog.size;
   }
 
   /** The error of a recent request without a response, unless the server has responded since. */
@@ -118,21 +78,19 @@ export class RequestLimiter {
    */
   enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
     const batch = this.batchFor(request);
-    const wouldOvertake = batch && (hasPriority ? this.priorityQueue.size : this.waiting) > 0;
+    const wouldOvertake = batch && (hasPriority ? this.backlog.prioritySize : this.waiting) > 0;
     if (!wouldOvertake && this.hasRoom(batch, this.capacity)) {
       this.dispatch(request, batch, nowMs);
       return undefined;
     }
-    const claims = request.wasSkipped ? this.skippedQueue : this.normalQueue;
-    const queue = hasPriority ? this.priorityQueue : claims;
-    const ticket = new QueueTicket(request, queue, nowMs, this.begun, claims.size);
-    queue.add(ticket);
-    this.wakeBy(Math.min(nowMs + this.limitMs, request.deadlineMs ?? Infinity), nowMs);
-    if (this.waiting >= this.threshold) {
-      this.threshold *= 2;
-      this.onCongestion(this.waiting, this.capacity);
-    }
-    return ticket;
+    return this.backlog.add(request, hasPriority, nowMs);
+  }
+
+  /** Takes a slot for a single request, if one is free. */
+  tryEnter(): boolean {
+    if (this.inFlight >= this.capacity) return false;
+    this.inFlight++;
+    return true;
   }
 
   /** Frees the slot of a completed request, or without an outcome, of one that was not sent after all. */
@@ -152,18 +110,16 @@ export class RequestLimiter {
 
   /** Cancels a queued request. */
   withdraw(ticket: QueueTicket): void {
-    ticket.queue.delete(ticket);
-    if (this.waiting === 0) this.reset();
+    this.backlog.delete(ticket);
   }
 
-  progressOf({ begunBefore, ahead }: QueueTicket): Progress {
-    return { begun: Math.min(ahead, this.begun - begunBefore), ahead };
+  progressOf(ticket: QueueTicket): Progress {
+    return this.backlog.progressOf(ticket);
   }
 
-  /** Fails all queued requests. */
-  close(): void {
-    this.rejectQueued(Infinity, 'the lock service is shutting down');
-    this.reset();
+  /** Fails the requests that were queued up to `sinceMs`. A denial of the last request explains more than `failure`. */
+  reject(failure: Failure, sinceMs = Infinity): void {
+    this.backlog.reject(this.denial ?? failure, sinceMs);
   }
 
   /** Returns undefined if the request should be sent on its own. */
@@ -187,60 +143,11 @@ export class RequestLimiter {
   }
 
   private dispatchQueued(capacity: number, nowMs: number): void {
-    for (;;) {
-      const ticket = this.priorityQueue.first ?? this.skippedQueue.first ?? this.normalQueue.first;
-      const batch = ticket && this.batchFor(ticket.request);
-      if (!ticket || !this.hasRoom(batch, capacity)) break;
-      ticket.queue.delete(ticket);
-      if (ticket.queue === this.normalQueue) this.begun++;
-      ticket.runInAsyncScope(() => this.dispatch(ticket.request, batch, nowMs));
-    }
-    if (this.waiting === 0) this.reset();
-  }
-
-  private reset(): void {
-    this.threshold = CONGESTION_THRESHOLD;
-    this.timer?.clear();
-    this.timerAtMs = Infinity;
-  }
-
-  private wakeBy(atMs: number, nowMs: number): void {
-    if (atMs >= this.timerAtMs) return;
-    this.timer?.clear();
-    this.timerAtMs = atMs;
-    this.timer = this.clock.setTimer(this.wake, atMs - nowMs);
-  }
-
-  private readonly wake = (): void => {
-    const nowMs = this.clock.now();
-    this.timer = this.clock.setTimer(() => this.expire(nowMs), TIMEOUT_DEFERRAL_MS);
-  };
-
-  private expire(nowMs: number): void {
-    const { limitMs } = this;
-    if (nowMs - this.lastSuccessAtMs >= limitMs)
-      this.rejectQueued(nowMs - limitMs, `the lock server has completed no request for ${limitMs} ms`);
-    let nextMs = Infinity;
-    for (const { first } of this.queues)
-      if (first) nextMs = Math.min(nextMs, Math.max(first.sinceMs, this.lastSuccessAtMs) + limitMs);
-    for (const { request } of this.skippedQueue.toArray().concat(this.normalQueue.toArray())) {
-      const { deadlineMs = Infinity } = request;
-      if (deadlineMs <= nowMs) request.expireIfDue?.();
-      else nextMs = Math.min(nextMs, deadlineMs);
-    }
-    this.timerAtMs = Infinity;
-    if (this.waiting > 0) this.wakeBy(Math.max(nextMs, nowMs + TIMER_RESOLUTION_MS), this.clock.now());
-  }
-
-  private rejectQueued(sinceMs: number, why: string): void {
-    const error = new BackendError(`it was not sent, because ${why}`, 'denied');
-    const failure = this.denial ?? { ok: false, certainty: 'denied', error };
-    for (const queue of this.queues) {
-      for (const ticket of queue.toArray()) {
-        if (ticket.sinceMs > sinceMs) break;
-        // The failure handler of an earlier request may have withdrawn it.
-        if (queue.delete(ticket)) ticket.runInAsyncScope(() => ticket.request.reject(failure));
-      }
+    const { backlog } = this;
+    for (let ticket = backlog.first; ticket; ticket = backlog.first) {
+      const batch = this.batchFor(ticket.request);
+      if (!this.hasRoom(batch, capacity)) break;
+      backlog.start(ticket, (request) => this.dispatch(request, batch, nowMs));
     }
   }
 }

@@ -1,16 +1,19 @@
-/** Keeps one request limiter per lock server. */
+/** Keeps one request limiter per lock server, and one per key that has concurrent requests. */
 import type { Clock } from '../../common/clock.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { maxConcurrencyOf } from '../../spi/renamed-members.js';
-import { RequestLimiter } from './request-limiter.js';
+import { RequestLimiter, type Limiter } from './request-limiter.js';
 import type { CallRunner, Outcome } from './outcome.js';
-import { GroupCommit, supportsBatches } from './group-commit.js';
+import { GroupCommit, supportsBatches, supportsKeyBatches } from './group-commit.js';
+import { KeyLimiter } from './key-limiter.js';
+import { notSent } from './request-backlog.js';
 
 /** For a remote backend without the `maxConcurrency` trait. */
 const DEFAULT_CAPACITY = 256;
 
 export class RequestLimiters {
   private readonly byServer = new Map<unknown, RequestLimiter>();
+  private readonly byKey = new Map<string, KeyLimiter>();
   private readonly probed = new Set<RequestLimiter>();
 
   /** @param onCongestion called each time a long queue doubles */
@@ -25,6 +28,7 @@ export class RequestLimiters {
   get waiting(): number {
     let waiting = 0;
     for (const limiter of this.byServer.values()) waiting += limiter.waiting;
+    for (const limiter of this.byKey.values()) waiting += limiter.waiting;
     return waiting;
   }
 
@@ -45,9 +49,31 @@ export class RequestLimiters {
     return limiter;
   }
 
+  /** Returns the limiter for a request that may be one of many for its key. The request must enter it at once. */
+  ofKey(key: string): Limiter {
+    const existing = this.byKey.get(key);
+    const server = this.of(key);
+    // A failover or a slot migration moves a key to another server.
+    if (existing?.context.server === server) return existing;
+    if (server.capacity === Infinity) return server;
+    const { backend, calls, clock, onCongestion } = this;
+    const batching = supportsKeyBatches(backend) ? backend : undefined;
+    const onIdle = (): void => {
+      if (this.byKey.get(key) === limiter) this.byKey.delete(key);
+    };
+    const limiter = new KeyLimiter({ clock, calls, server, batching, onCongestion, onIdle });
+    this.byKey.set(key, limiter);
+    return limiter;
+  }
+
+  /** Whether the key's own limiter has requests, which a later claim should follow. */
+  isLimiting(key: string): boolean {
+    return this.byKey.size > 0 && this.byKey.has(key);
+  }
+
   /** Sends a priority request and resolves with its outcome. Never rejects. */
   outcome<T>(key: string, send: () => Promise<T>): Promise<Outcome<T>> {
-    const limiter = this.of(key);
+    const limiter = this.ofKey(key);
     return new Promise((resolve) => {
       const onOutcome = (outcome: Outcome<T>): void => {
         limiter.leave(outcome);
@@ -80,6 +106,7 @@ export class RequestLimiters {
   }
 
   close(): void {
-    for (const limiter of this.byServer.values()) limiter.close();
+    const failure = notSent('the lock service is shutting down');
+    for (const limiter of [...this.byKey.values(), ...this.byServer.values()]) limiter.reject(failure);
   }
 }

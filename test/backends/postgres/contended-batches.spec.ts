@@ -217,7 +217,7 @@ describe('a PostgreSQL batch of contended keys', () => {
   ])('waits for the disk unless it writes %s', async (_, entries, mode) => {
     await granted(other, claim('', { key: 'held', owner: 'holder' }));
     await busy(other, claim('', { key: 'held' }));
-    const client = await transaction(`SELECT interlock_batch_v7(${entries}, 0)`);
+    const client = await transaction(`SELECT interlock_batch_v8(${entries}, 0)`);
     expect((await client.query('SHOW synchronous_commit')).rows).toEqual([{ synchronous_commit: mode }]);
   });
 

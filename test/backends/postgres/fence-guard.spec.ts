@@ -184,7 +184,7 @@ describe('[47] a write with fenceGuard on PostgreSQL', () => {
       await client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
       const row = 'SELECT FROM interlock_lock WHERE key = $1 FOR NO KEY UPDATE NOWAIT';
       await expect(pool.query(row, [lease.serverKey])).rejects.toThrow('could not obtain lock');
-      const claim = `SELECT interlock_claim_v7($1, 'other', 'e', 1, 1, 1000, 0, true, '') AS reply`;
+      const claim = `SELECT interlock_claim_v8($1, 'other', 'e', 1, 1, 1000, 0, true, '') AS reply`;
       expect((await pool.query(claim, [lease.serverKey])).rows).toEqual([
         { reply: expect.stringMatching(/^w \d+/) },
       ]);

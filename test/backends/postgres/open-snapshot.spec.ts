@@ -36,13 +36,13 @@ describe.each([
     await client.query(STEADY_PLANS);
     // Each owner queues and acquires after its predecessor.
     await client.query(`DO $$ BEGIN
-      PERFORM interlock_claim_v7(${claimArguments('owner0')});
+      PERFORM interlock_claim_v8(${claimArguments('owner0')});
       FOR n IN 1..${HAND_OFFS} LOOP
-        PERFORM interlock_claim_v7('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
-        PERFORM interlock_release_v7('trial:key', 'owner' || n - 1, 0);
-        PERFORM interlock_claim_v7('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
+        PERFORM interlock_claim_v8('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
+        PERFORM interlock_release_v8('trial:key', 'owner' || n - 1, 0);
+        PERFORM interlock_claim_v8('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
       END LOOP;
-      PERFORM interlock_release_v7('trial:key', 'owner${HAND_OFFS}', 0);
+      PERFORM interlock_release_v8('trial:key', 'owner${HAND_OFFS}', 0);
     END $$`);
     await client.query(`${look}; DISCARD PLANS`);
   });
@@ -71,35 +71,35 @@ describe.each([
   const given = (text: string, ...values: readonly string[]): string =>
     text.replaceAll(/\$(\d)/g, (_, nth: string) => `'${values[Number(nth) - 1]}'`);
   const take = given(claim, 'a', '60000000', '60000000', 'trial:key', 'x');
-  const held = `SELECT interlock_claim_v7(${claimArguments('a')})`;
-  const waitedFor = `${held}; SELECT interlock_claim_v7(${claimArguments('b')})`;
+  const held = `SELECT interlock_claim_v8(${claimArguments('a')})`;
+  const waitedFor = `${held}; SELECT interlock_claim_v8(${claimArguments('b')})`;
 
   it.each([
     ['a claim', take],
     ['a release', given(release, 'trial:key', 'a'), take],
     ['a lock that is passed on', given(pass, 'b', '60000000', '60000000', 'trial:key', 'a', 'x'), take],
     ['a claim by the function', held],
-    ['a release by the function', `SELECT interlock_release_v7('trial:key', 'a', 0)`, held],
-    ['a renewal', `SELECT interlock_renew_v7(ARRAY['trial:key'], ARRAY['a'], ARRAY[60000])`, held],
-    ['joining the wait queue', `SELECT interlock_claim_v7(${claimArguments('b')})`, held],
-    ['a retry', `SELECT interlock_claim_v7(${claimArguments('b')})`, waitedFor],
-    ['a heartbeat', `SELECT interlock_stay_v7(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
-    ['a poll', `SELECT interlock_turn_v7(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
-    ['a release to a waiter', `SELECT interlock_release_v7('trial:key', 'a', 0)`, waitedFor],
+    ['a release by the function', `SELECT interlock_release_v8('trial:key', 'a', 0)`, held],
+    ['a renewal', `SELECT interlock_renew_v8(ARRAY['trial:key'], ARRAY['a'], ARRAY[60000])`, held],
+    ['joining the wait queue', `SELECT interlock_claim_v8(${claimArguments('b')})`, held],
+    ['a retry', `SELECT interlock_claim_v8(${claimArguments('b')})`, waitedFor],
+    ['a heartbeat', `SELECT interlock_stay_v8(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
+    ['a poll', `SELECT interlock_turn_v8(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
+    ['a release to a waiter', `SELECT interlock_release_v8('trial:key', 'a', 0)`, waitedFor],
     [
       'the claim of the first waiter',
-      `SELECT interlock_claim_v7(${claimArguments('b')})`,
-      `${waitedFor}; SELECT interlock_release_v7('trial:key', 'a', 0)`,
+      `SELECT interlock_claim_v8(${claimArguments('b')})`,
+      `${waitedFor}; SELECT interlock_release_v8('trial:key', 'a', 0)`,
     ],
     [
       'a batch that releases to a waiter and queues another',
-      `SELECT interlock_batch_v7('{trial:key,trial:key}', '{a,c}', '{0,60000}', '{false,true}', '{x,x}', 0)`,
+      `SELECT interlock_batch_v8('{trial:key,trial:key}', '{a,c}', '{0,60000}', '{false,true}', '{x,x}', 0)`,
       waitedFor,
     ],
     [
       'a second abandon',
-      `SELECT interlock_abandon_v7('trial:key', 'b', 60000)`,
-      `${waitedFor}; SELECT interlock_abandon_v7('trial:key', 'c', 60000)`,
+      `SELECT interlock_abandon_v8('trial:key', 'b', 60000)`,
+      `${waitedFor}; SELECT interlock_abandon_v8('trial:key', 'c', 60000)`,
     ],
   ])('%s reads few pages after thousands of handoffs', async (_, step, ...before) => {
     expect(await pagesOf(step, ...before)).toBeLessThan(FEW_PAGES);

@@ -44,7 +44,7 @@ describe('lock rows on PostgreSQL', () => {
   });
 
   it.each([
-    { what: 'were looked at by the sweep', harm: "SELECT interlock_sweep_v7('', 100)" },
+    { what: 'were looked at by the sweep', harm: "SELECT interlock_sweep_v8('', 100)" },
     { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
   ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
     const { backend } = await trial.connect();
@@ -66,7 +66,7 @@ describe('lock rows on PostgreSQL', () => {
     const client = new pg.Client({ connectionString: trial.server.url });
     await client.connect();
     await client.query('BEGIN');
-    await client.query(`SELECT interlock_abandon_v7('trial:key', $1, 60000)`, [late.owner]);
+    await client.query(`SELECT interlock_abandon_v8('trial:key', $1, 60000)`, [late.owner]);
     const claiming = failureOf(backend.claim(late));
     const waiting = `SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'UPDATE%'`;
     await until(
@@ -93,10 +93,10 @@ describe('lock rows on PostgreSQL', () => {
       return rows[0];
     };
     const claimArguments = `'trial:key', 'next', 'e', 1, 1, 1000, 0, true, ''`;
-    expect(await commitOf(`interlock_pass_v7('${claim.owner}', ${claimArguments})`)).toEqual({
+    expect(await commitOf(`interlock_pass_v8('${claim.owner}', ${claimArguments})`)).toEqual({
       synchronous_commit: 'on',
     });
-    expect(await commitOf(`interlock_pass_v7('nobody', ${claimArguments})`)).toEqual({
+    expect(await commitOf(`interlock_pass_v8('nobody', ${claimArguments})`)).toEqual({
       synchronous_commit: 'off',
     });
     await client.end();
@@ -167,7 +167,7 @@ describe('lock rows on PostgreSQL', () => {
     expect(next.fence).toBeGreaterThan(first.fence);
     await backend.release(next);
     await shift(-2n * HOUR_US);
-    await trial.server.query(`SELECT interlock_sweep_v7('', 100)`);
+    await trial.server.query(`SELECT interlock_sweep_v8('', 100)`);
     expect(await trial.server.query('SELECT fence FROM interlock_floor')).toEqual([
       { fence: String(next.fence - 2n * HOUR_US) },
     ]);
@@ -178,7 +178,7 @@ describe('lock rows on PostgreSQL', () => {
     const grant = await granted(backend, trial.claim());
     await backend.release(grant);
     await shift(-2n * HOUR_US);
-    await trial.server.query(`SELECT interlock_sweep_v7('', 100)`);
+    await trial.server.query(`SELECT interlock_sweep_v8('', 100)`);
     const [floor] = await trial.server.query('SELECT fence FROM interlock_floor');
     expect(floor).toEqual({ fence: String(grant.fence - 2n * HOUR_US) });
     expect(await count('lock')).toBe(0);
@@ -207,8 +207,8 @@ describe('lock rows on PostgreSQL', () => {
       );
       return rows[0]?.['QUERY PLAN'][0].Plan['Shared Hit Blocks'] ?? NaN;
     };
-    const claim = `interlock_claim_v7('trial:7', 'w7', 'e', 1, 1, 1000, 0, true, '')`;
-    const stay = `interlock_stay_v7(array_agg('trial:' || n), array_agg('w' || n), 0) FROM generate_series(1, ${count}) AS n`;
+    const claim = `interlock_claim_v8('trial:7', 'w7', 'e', 1, 1, 1000, 0, true, '')`;
+    const stay = `interlock_stay_v8(array_agg('trial:' || n), array_agg('w' || n), 0) FROM generate_series(1, ${count}) AS n`;
     // Warms the catalog cache.
     for (const call of [claim, stay]) await pagesOf(call);
     expect(await pagesOf(claim)).toBeLessThan(25);

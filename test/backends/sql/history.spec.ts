@@ -121,7 +121,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
 
   it('[48] a sweep uses the key index', async () => {
     plans.length = 0;
-    await pool.query(`SELECT interlock_sweep_v7($1, 200)`, [keyOf(300_000)]);
+    await pool.query(`SELECT interlock_sweep_v8($1, 200)`, [keyOf(300_000)]);
     expect(planned('DELETE FROM "public"."interlock_lock"')).toHaveLength(1);
     expect(planned('interlock_lock_pkey').length).toBeGreaterThan(0);
     expect(planned('Seq Scan on interlock_lock')).toEqual([]);
@@ -180,7 +180,7 @@ describe.each(MYSQL_FLAVORS)('a million keys that were locked once, in a databas
     };
     const length = await count();
     const before = await rowsScanned();
-    await trial.server.query(`CALL interlock_sweep_v9('${keyOf(300_000)}', 200)`);
+    await trial.server.query(`CALL interlock_sweep_v10('${keyOf(300_000)}', 200)`);
     expect((await rowsScanned()) - before).toBeLessThan(HISTORY / 10);
     expect(await count()).toBe(length - 200);
   });

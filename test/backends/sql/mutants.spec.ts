@@ -210,12 +210,12 @@ interface Database {
 const POSTGRES = {
   open: () => PostgresFixture.open(),
   statements: (name: string) => [migration({ name })],
-  sweep: (name: string) => `SELECT ${name}_sweep_v7('', 100)`,
+  sweep: (name: string) => `SELECT ${name}_sweep_v8('', 100)`,
 };
 const MARIADB = {
   open: () => MysqlFixture.open(),
   statements: (name: string) => migrationStatements({ name }),
-  sweep: (name: string) => `CALL ${name}_sweep_v9('', 100)`,
+  sweep: (name: string) => `CALL ${name}_sweep_v10('', 100)`,
 };
 
 const DATABASES: readonly Database[] = [

@@ -1,8 +1,11 @@
 -- Decides any claim, and replies as `claim` does. A claim is granted if it is compatible with all holders and all
 -- earlier waiters, so that a later arrival never delays a waiter and readers do not wait for each other.
+--
+-- `p_followers` are the owners of further claims with the same terms. If a shared or semaphore claim is granted and nobody
+-- waits, the leading followers that fit are granted too, and their replies follow, separated by tabs.
 CREATE OR REPLACE FUNCTION {{claim_slow_path}}(
   p_key text, p_owner text, p_mode text, p_take integer, p_permits integer,
-  p_ttl_ms integer, p_delay_ms integer, p_queue boolean, p_channel text
+  p_ttl_ms integer, p_delay_ms integer, p_queue boolean, p_channel text, p_followers text[] DEFAULT '{}'
 ) RETURNS text LANGUAGE plpgsql {{planner_settings}} AS $$
 #variable_conflict use_column
 DECLARE
@@ -21,6 +24,7 @@ DECLARE
   v_seen_at timestamptz;
   v_retry_at timestamptz;
   v_holder text := '';
+  v_followers integer := 0;
   v_reply text;
   v_notifications text := '';
 BEGIN
@@ -120,19 +124,32 @@ BEGIN
        WHERE {{is_latest(l, p_key)}};
       RETURN 'g ' || v_lock.fence;
     END IF;
+    IF cardinality(p_followers) > 0 AND v_ahead.total = 0 AND v_ticket IS NULL THEN
+      -- A follower that repeats its claim or was abandoned needs a call of its own.
+      SELECT least(cardinality(p_followers), min(f.nth) - 1,
+               CASE WHEN p_mode = 'p' THEN (least(p_permits, v_holders.permits) - v_holders.taken) / p_take - 1 END)
+        INTO v_followers FROM unnest(p_followers) WITH ORDINALITY AS f (owner, nth)
+       WHERE (SELECT true FROM {{holders}} AS h WHERE h.key = p_key AND h.owner = f.owner)
+          OR (SELECT true FROM {{tombstones}} AS t WHERE t.key = p_key AND t.owner = f.owner);
+    END IF;
     -- `count_holders` describes the summary in `owner`.
     UPDATE {{locks}} AS l
        SET owner = concat_ws(' ', '{{summary_prefix}}', p_mode, least(p_permits, v_holders.permits),
-             v_holders.taken + p_take, v_holders.total + 1,
+             v_holders.taken + p_take * (1 + v_followers), v_holders.total + 1 + v_followers,
              CASE WHEN v_holders.total = 0 OR v_holders.permits = p_permits THEN v_holders.counted_at ELSE 0 END),
-           fence = v_lock.fence, lease_until = '-infinity', closed_until = '-infinity', crowded = true
+           fence = v_lock.fence + v_followers, lease_until = '-infinity', closed_until = '-infinity', crowded = true
      WHERE {{is_latest(l, p_key)}};
     INSERT INTO {{holders}} (key, owner, mode, take, permits, fence, lease_until, closed_until, channel)
-    VALUES (p_key, p_owner, p_mode, p_take, p_permits, v_lock.fence, {{lease_end}}, {{closed_end}}, p_channel);
+    SELECT p_key, e.owner, p_mode, p_take, p_permits, v_lock.fence + e.nth - 1, {{lease_end}}, {{closed_end}}, p_channel
+      FROM unnest(p_owner || p_followers[1 : v_followers]) WITH ORDINALITY AS e (owner, nth);
     IF v_expired > 0 THEN
       v_notifications := {{wake_waiters}}(p_key);
     END IF;
-    RETURN 'g ' || v_lock.fence || v_notifications;
+    v_reply := 'g ' || v_lock.fence || v_notifications;
+    FOR v_nth IN 1..v_followers LOOP
+      v_reply := v_reply || chr(9) || 'g ' || (v_lock.fence + v_nth);
+    END LOOP;
+    RETURN v_reply;
   END IF;
 
   -- The claim has to wait. A queue entry need not survive a crash of the server, so its commit does not wait for the disk.

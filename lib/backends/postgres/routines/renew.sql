@@ -26,7 +26,26 @@ BEGIN
     v_digits[v_nth] := '1';
   END LOOP;
 
-  -- The others are shared leases, have a locked row, or are gone. The wait is short, because many rows are now locked.
+  -- A second one does the same for shared leases. In the loop below, each would take a transaction ID of its own.
+  FOR v_nth IN
+    WITH locked AS MATERIALIZED (
+      SELECT e.nth, e.ttl_ms * interval '1 millisecond' AS ttl, own.row_id
+        FROM unnest(p_keys, p_owners, p_ttls_ms, v_digits) WITH ORDINALITY AS e (key, owner, ttl_ms, digit, nth)
+       CROSS JOIN LATERAL (
+         SELECT h.ctid AS row_id FROM {{holders}} AS h
+          WHERE h.key = e.key AND h.owner = e.owner LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED) AS own
+       WHERE e.digit = '0'
+    )
+    UPDATE {{holders}} AS h
+       SET lease_until = clock_timestamp() + e.ttl,
+           closed_until = clock_timestamp() + e.ttl + (h.closed_until - h.lease_until)
+      FROM locked AS e WHERE h.ctid = e.row_id AND NOT h.lingers AND h.lease_until > clock_timestamp()
+    RETURNING e.nth
+  LOOP
+    v_digits[v_nth] := '1';
+  END LOOP;
+
+  -- The others have a locked row, or are gone. The wait is short, because many rows are now locked.
   {{shorten_lock_waits}}
   FOR v_nth IN SELECT n FROM generate_subscripts(v_digits, 1) AS n WHERE v_digits[n] = '0' ORDER BY p_keys[n] LOOP
     v_ttl := p_ttls_ms[v_nth] * interval '1 millisecond';

@@ -1,13 +1,21 @@
 /** Acquires and releases locks, merging a release with the claim that directly follows it. */
 import { BackendError } from '../../../spi/backend-error.js';
+import { claimOf, type ContendedEntry, type ContendedResults } from '../../../spi/contended-batch.js';
 import { isGrant, type Claim, type Grant, type PendingClaim } from '../../../spi/lock-backend.js';
 import { abandoned, assertPossible } from '../../shared/denied-claim.js';
 import type { PendingRelease, PendingReleases } from '../../shared/pending-releases.js';
-import { QueueEntry, type QueueEntryHost } from '../../shared/queue-entry.js';
+import { QueueEntry, queueEntryOf, type QueueEntryHost } from '../../shared/queue-entry.js';
 import type { RedisConnection } from '../client/redis-connection.js';
-import { claimScript, releaseAndClaimScript, releaseScript, reserveScript } from '../scripts/redis-script.js';
+import {
+  batchKeyScript,
+  claimScript,
+  releaseAndClaimScript,
+  releaseScript,
+  reserveScript,
+} from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';
 import type { ClaimFormat } from './claim-format.js';
+import { keyBatchArguments } from './key-batch.js';
 import { lockName } from './key-names.js';
 import { readBusy } from './redis-reply.js';
 import { ScriptKeys } from './script-keys.js';
@@ -62,6 +70,42 @@ export class ClaimOperations {
       keys,
       args: lingerMs > 0 ? [owner, String(lingerMs)] : [owner],
       parse: (reply, wasResent) => releaseOutcome(reply, key, wasResent()),
+    });
+  }
+
+  /** Implements `KeyBatching.tryKeyBatch`. */
+  applyKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
+    const { connection } = this;
+    const [first] = entries;
+    if (!first) return Promise.resolve([]);
+    const { key } = claimOf(first);
+    for (const entry of entries) if (entry.type === 'claim') assertPossible(entry.claim);
+    this.releases.flush();
+    const write = this.replication?.prepare(key);
+    const sentAtMs = connection.clock.now();
+    const resultOf = (
+      entry: ContendedEntry,
+      reply: unknown,
+      wasResent: boolean,
+    ): ContendedResults[number] => {
+      if (entry.type === 'release')
+        return releaseOutcome(reply, key, wasResent) === 'released' ? 'released' : 'skipped';
+      if (reply === 0 || reply === '0') return 'skipped';
+      const answer = this.answer(entry.claim, reply, sentAtMs, queueEntryOf(entry.place));
+      if (!write || !isGrant(answer)) return answer;
+      const confirmed = write.confirmGrant(answer).then(() => answer);
+      // Nothing awaits the results of a batch that has timed out.
+      confirmed.catch(() => undefined);
+      return confirmed;
+    };
+    return connection.run({
+      verb: 'acquire or release',
+      key,
+      script: batchKeyScript,
+      keys: this.lockAndFence.of(key),
+      args: keyBatchArguments(entries, this.format),
+      parse: (replies, wasResent) =>
+        entries.map((entry, nth) => resultOf(entry, (replies as unknown[])[nth], wasResent())),
     });
   }
 

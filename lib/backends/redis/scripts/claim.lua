@@ -86,21 +86,10 @@ if not free then
       end
     end
     if kind ~= 'e' then
+      include('add-holders')
+
       joinGroup = function(fence)
-        local take, of = string.match(kind, '^p,(%d+),(%d+)$')
-        if not mode then
-          call('DEL', held, group, limits)
-        end
-        call('ZADD', held, now + (ARGV[5] or ttl), owner)
-        call('HSET', group, '#mode', string.sub(kind, 1, 1), '#used', used + (take or 1), '#seen', now,
-          owner, (take or '1') .. '|' .. (of or '0') .. '|' .. fence .. '|' .. request)
-        if ARGV[5] then
-          call('HSET', group, '#delay', '1')
-        end
-        if of then
-          call('ZADD', limits, of, owner)
-        end
-        extendGroup(ARGV[5] or ttl)
+        addHolders({ owner }, fence, request, ARGV[5] or ttl, mode, used)
         if anyRemoved then
           wake()
         end

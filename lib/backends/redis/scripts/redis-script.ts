@@ -9,6 +9,9 @@ const fragments = new Map<string, string>([
   ['check-owner', scripts.checkOwner],
   ['release-lock', scripts.releaseLock],
   ['handoff', scripts.handoff],
+  ['add-holders', scripts.addHolders],
+  ['claim', scripts.claim],
+  ['release', scripts.release],
   ['snapshot', scripts.snapshot],
 ]);
 
@@ -50,6 +53,7 @@ export class RedisScript {
 export const claimScript = new RedisScript(scripts.claim);
 export const releaseScript = new RedisScript(scripts.release);
 export const releaseAndClaimScript = new RedisScript(scripts.releaseAndClaim);
+export const batchKeyScript = new RedisScript(scripts.batchKey);
 export const reserveScript = new RedisScript(scripts.reserve);
 export const renewScript = new RedisScript(scripts.renew);
 export const heartbeatScript = new RedisScript(scripts.heartbeat);
@@ -66,6 +70,7 @@ export const allScripts: readonly RedisScript[] = [
   claimScript,
   releaseScript,
   releaseAndClaimScript,
+  batchKeyScript,
   reserveScript,
   renewScript,
   heartbeatScript,

@@ -61,17 +61,20 @@ local function extendGroup(ttl)
   call('PEXPIRE', limits, longest)
 end
 
--- Removes a holder, and the group with its last holder.
-local function removeHolder(holder)
-  local take = string.match(call('HGET', group, holder) or '', '^%d+')
-  call('ZREM', held, holder)
-  call('ZREM', limits, holder)
-  call('HDEL', group, holder)
+-- Removes holders that have `taken` permits in total, and the group with its last holder.
+local function removeHolders(taken, ...)
+  call('ZREM', held, ...)
+  call('ZREM', limits, ...)
+  call('HDEL', group, ...)
   if call('EXISTS', held) == 0 then
     call('DEL', group)
   else
-    call('HINCRBY', group, '#used', -(take or 0))
+    call('HINCRBY', group, '#used', 0 - taken)
   end
+end
+
+local function removeHolder(holder)
+  removeHolders(string.match(call('HGET', group, holder) or '', '^%d+') or 0, holder)
 end
 
 -- After the server clock was set back, restores each lease's remaining time as of the last grant. Otherwise leases

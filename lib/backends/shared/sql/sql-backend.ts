@@ -1,7 +1,12 @@
 /** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
 import { chunksOf } from '../../../common/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import type { ContendedBatching, ContendedEntry, ContendedResults } from '../../../spi/contended-batch.js';
+import type {
+  ContendedBatching,
+  ContendedEntry,
+  ContendedResults,
+  KeyBatching,
+} from '../../../spi/contended-batch.js';
 import { withLegacyTraits } from '../../../spi/renamed-members.js';
 import { SqlReportStore } from '../../../storage/reports/sql-report-store.js';
 import { BackendUsers } from '../backend-users.js';
@@ -56,7 +61,7 @@ export interface SqlTraits extends Pick<BackendTraits, 'name' | 'wakeUp' | 'maxC
 }
 
 /** Stores locks in database tables. Each operation is one atomic statement. */
-export class SqlBackend implements LockBackend, ContendedBatching {
+export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   readonly traits: BackendTraits & SqlTraits;
   private readonly users: BackendUsers;
   private opening: Promise<SqlSession> | undefined;
@@ -169,6 +174,14 @@ export class SqlBackend implements LockBackend, ContendedBatching {
   tryContendedBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
     const execute = this.session?.contendedBatch;
     return execute ? this.batches.applyContended(entries, execute) : this.tryBatch(entries);
+  }
+
+  get keyBatchSize(): number {
+    return this.session?.keyBatchSize ?? 1;
+  }
+
+  tryKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
+    return this.batches.applyToKey(entries);
   }
 
   async reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
@@ -309,9 +322,13 @@ export class SqlBackend implements LockBackend, ContendedBatching {
 
   private async sendRelease(claim: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
     const [reply] = await this.send({ verb: 'release', claim, lingerMs });
-    // A shared lock usually still has other holders.
-    if (claim.mode === 'exclusive') this.poller?.freed(claim.key);
+    this.onReleased(claim);
     return reply === '1' ? 'released' : 'gone';
+  }
+
+  private onReleased({ key, mode }: Claim): void {
+    // A shared lock usually still has other holders.
+    if (mode === 'exclusive') this.poller?.freed(key);
   }
 
   /** Sends a deferred release and a claim as one statement, and returns the claim's reply. */
@@ -371,7 +388,7 @@ export class SqlBackend implements LockBackend, ContendedBatching {
       onClaimSent: (claim) => this.countUnanswered(claim, 1),
       onClaimSkipped: (claim) => this.countUnanswered(claim, -1),
       onClaimReply: (claim, reply, sentAtMs, place) => this.toOutcome(claim, reply, sentAtMs, place),
-      onReleased: ({ key }) => this.poller?.freed(key),
+      onReleased: (claim) => this.onReleased(claim),
     });
     return this.createdBatches;
   }

@@ -1,7 +1,13 @@
 /** Translates the batches of the core into requests of an SQL session, and its replies into results. */
-import type { ContendedEntry, ContendedResult, ContendedResults } from '../../../spi/contended-batch.js';
+import {
+  claimOf,
+  type ContendedEntry,
+  type ContendedResult,
+  type ContendedResults,
+} from '../../../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, Claim, Grant, PendingClaim } from '../../../spi/lock-backend.js';
-import { QueueEntry } from '../queue-entry.js';
+import { assertPossible } from '../denied-claim.js';
+import { queueEntryOf, type QueueEntry } from '../queue-entry.js';
 import { readBatch } from './sql-reply.js';
 import type { BatchRow, ContendedRow } from './sql-request.js';
 import type { ContendedBatch, SqlSession } from './sql-session.js';
@@ -14,7 +20,7 @@ const MAX_POSTPONEMENTS = 3;
 /** The reply for an entry whose row was locked. */
 const LOCKED = 'l';
 /** The replies for a claim that was granted or refused. */
-const DECIDED = /^[gb] /;
+const DECIDED = /^[gbw] /;
 
 /** The state that batches share with single requests. */
 export interface BatchHost {
@@ -73,11 +79,37 @@ export class SqlBatches {
     const replies = await host.send(() => execute(rows, host.lockDelayMs));
     const results = entries.map((): ContendedResults[number] => 'skipped');
     sent.forEach(([index, entry], nth) => {
-      const reply = replies[nth] ?? '';
-      const resultOf = (text: string): ContendedResult => this.resultOf(entry, text, sentAtMs);
-      results[index] = typeof reply === 'string' ? resultOf(reply) : reply.then(resultOf);
+      results[index] = this.whenReplied(entry, replies[nth], sentAtMs);
     });
     return results;
+  }
+
+  /** Implements `KeyBatching.tryKeyBatch`. */
+  async applyToKey(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
+    const { host } = this;
+    const [first] = entries;
+    if (!first) return [];
+    const session = host.session();
+    const sentAtMs = session.clock.now();
+    const claiming = entries.filter((entry) => entry.type === 'claim');
+    for (const { claim } of claiming) assertPossible(claim);
+    const request = {
+      key: claimOf(first).key,
+      released: entries.filter((entry) => entry.type === 'release').map(({ grant }) => grant.claim.owner),
+      claims: claiming.map((entry) => ({ claim: entry.claim, channel: this.prepare(entry).channel })),
+      lockDelayMs: host.lockDelayMs,
+    };
+    const replies = await host.send(() => session.executeKeyBatch(request));
+    return entries.map((entry, nth) => this.whenReplied(entry, replies[nth], sentAtMs));
+  }
+
+  private whenReplied(
+    entry: ContendedEntry,
+    reply: string | Promise<string> | undefined,
+    sentAtMs: number,
+  ): ContendedResults[number] {
+    if (typeof reply === 'object') return reply.then((text) => this.resultOf(entry, text, sentAtMs));
+    return this.resultOf(entry, reply ?? '', sentAtMs);
   }
 
   private prepare(entry: ContendedEntry): ContendedRow {
@@ -110,17 +142,9 @@ export class SqlBatches {
   }
 }
 
-function claimOf(entry: BatchEntry): Claim {
-  return entry.type === 'claim' ? entry.claim : entry.grant.claim;
-}
-
 function rowOf(entry: BatchEntry): BatchRow {
   const { key, owner, ttlMs } = claimOf(entry);
   return { key, owner, ttlMs: entry.type === 'claim' ? ttlMs : 0 };
-}
-
-function queueEntryOf(place: PendingClaim | undefined): QueueEntry | undefined {
-  return place instanceof QueueEntry ? place : undefined;
 }
 
 /** By key, so that the inserts of two batches cannot deadlock. A key's releases precede its claims. */

@@ -30,6 +30,27 @@ export interface ContendedRow extends BatchRow {
   readonly channel: string;
 }
 
+/** The requests for one key that share a transaction. */
+export interface KeyBatchRequest {
+  readonly key: string;
+  /** The owners of shared or semaphore leases. */
+  readonly released: readonly string[];
+  readonly claims: readonly Omit<ClaimTerms, 'lockDelayMs'>[];
+  readonly lockDelayMs: number;
+}
+
+/** Returns the terms of the claims as columns, in the order of the routine `batch_key`. */
+export function claimColumns({ claims }: KeyBatchRequest): (string | number)[][] {
+  return [
+    claims.map(({ claim }) => claim.owner),
+    claims.map(({ claim }) => letterOf(claim)),
+    ...(['take', 'of', 'ttlMs', 'queue'] as const).map((name) =>
+      claims.map(({ claim }) => Number(claim[name])),
+    ),
+    claims.map(({ channel }) => channel),
+  ];
+}
+
 /** One atomic operation. Most verbs are the names of stored routines: `stay` is a heartbeat and `turn` a poll. */
 export type SqlRequest =
   | LockRequest

@@ -3,7 +3,7 @@ import type { NotificationRouter } from '../notification-router.js';
 import type { BackendContext, Claim, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { WakeupSource } from '../polling/wakeup-source.js';
-import type { ContendedRow, SqlRequest } from './sql-request.js';
+import type { ContendedRow, KeyBatchRequest, SqlRequest } from './sql-request.js';
 import type { FastPath } from './fast-path.js';
 
 /**
@@ -47,6 +47,13 @@ export interface SqlSession {
   renewGuarded?(claim: Claim, waitS: number): Promise<string>;
   /** Undefined while the database lacks the routine. */
   readonly contendedBatch?: ContendedBatch | undefined;
+  /** The maximum number of entries of {@link executeKeyBatch}; 1 while the database lacks the routine. */
+  readonly keyBatchSize: number;
+  /**
+   * Applies the releases and then the claims in one transaction, and replies in that order, as a {@link ContendedBatch}
+   * does. Unlike that, it waits for the key's row.
+   */
+  executeKeyBatch(request: KeyBatchRequest): ReturnType<ContendedBatch>;
   /** Absent if the connections do not allow it. */
   readonly fastPath: Pick<FastPath, 'isContended'> | undefined;
   /** A substitute for notifications on databases that have none. */
