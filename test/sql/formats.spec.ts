@@ -13,8 +13,8 @@ const fingerprintOf = (text: string): string => createHash('sha256').update(text
 
 describe('the tables and routines of a database', () => {
   it.each([
-    ['PostgreSQL', postgres, 'v7', '18e0cf119df3aa2b'],
-    ['MySQL and MariaDB', mysql, 'v9', 'f8ffb64e961941d5'],
+    ['PostgreSQL', postgres, 'v8', '32d82afa37cd3ce3'],
+    ['MySQL and MariaDB', mysql, 'v10', '20c7f5c1146d3aae'],
   ])(
     'of %s change only with their version, because existing objects are never replaced',
     (_, migration, number, fingerprint) => {

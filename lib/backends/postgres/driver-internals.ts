@@ -117,15 +117,18 @@ type Callback = (error: Error | undefined, rows: readonly string[]) => void;
  * pg-cursor does, because pg's own query requests a row description each time, which costs more than the result.
  */
 export class PreparedQuery {
-  private readonly rows: string[] = [];
-
-  /** @param callback wrapped by pg when a query timeout is set */
+  /**
+   * @param name '' to parse the statement each time
+   * @param callback wrapped by pg when a query timeout is set
+   * @param rows receives the result, also if an error follows it
+   */
   constructor(
     readonly name: string,
     readonly text: string,
     private readonly values: readonly string[],
     readonly query_timeout: number,
     public callback: Callback,
+    private readonly rows: string[] = [],
   ) {}
 
   /** Called by pg, as are the handlers below. */
@@ -136,7 +139,7 @@ export class PreparedQuery {
     try {
       if ((parsedStatements[name] ?? submittedNamedStatements[name]) === undefined) {
         wire.parse({ name, text });
-        submittedNamedStatements[name] = text;
+        if (name !== '') submittedNamedStatements[name] = text;
       }
       wire.bind({ statement: name, values });
       wire.execute({});

@@ -19,6 +19,7 @@ const FUNCTIONS = [
   'batch_key',
   'claim',
   'clean_up',
+  'commit_and_notify',
   'delete_orphans',
   'pass',
   'release',

@@ -30,6 +30,8 @@ export interface ConnectionTraits {
   readonly relayed: boolean;
   /** The functions to call. */
   readonly names: PostgresNames;
+  /** Whether the user may call `commit_and_notify`, which `GRANT … ON ALL FUNCTIONS` omits. */
+  readonly hasProcedure: boolean;
   /** The table changes that remain pending. Locks are exclusive without them. */
   readonly skipped: readonly TableChange[];
 }
@@ -107,12 +109,14 @@ async function checkVersion(
     refuse(
       `the user is not allowed to read and write ${missing.join(', ')}: GRANT SELECT, INSERT, UPDATE, DELETE`,
     );
-  if (!(await mayExecute(connection, names)))
+  const [hasFunctions, hasProcedure] = await mayExecute(connection, names);
+  if (!hasFunctions)
     refuse(
       `the user is not allowed to execute the functions "${names.schema}"."${names.name}_*": GRANT EXECUTE`,
     );
   return {
     names,
+    hasProcedure,
     skipped,
     relayed: typeof connection.processID === 'number' && connection.processID !== state.process,
   };
@@ -196,10 +200,14 @@ async function missingPrivileges(
   )) as readonly string[];
 }
 
-/** Checks one function, since all are created together. */
-async function mayExecute(connection: PostgresConnection, names: PostgresNames): Promise<boolean> {
-  const text = `SELECT has_function_privilege(${lastOf(names)}, 'EXECUTE')::text`;
-  return (await queryJson(connection, text)) as boolean;
+/** Checks one function, since all are created together, and the procedure. */
+async function mayExecute(connection: PostgresConnection, names: PostgresNames): Promise<[boolean, boolean]> {
+  const routines = [lastOf(names), `to_regprocedure('${names.commit_and_notify}(text, text)')`];
+  const checks = routines.map((routine) => `has_function_privilege(${routine}, 'EXECUTE') IS TRUE`);
+  return (await queryJson(connection, `SELECT json_build_array(${checks.join(', ')})::text`)) as [
+    boolean,
+    boolean,
+  ];
 }
 
 async function queryJson(connection: PostgresConnection, text: string, values?: unknown[]): Promise<unknown> {

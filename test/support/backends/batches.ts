@@ -1,5 +1,10 @@
 /** Helpers for tests of `LockBackend.tryBatch` and of contended batches. */
-import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../lib/spi/contended-batch.js';
+import type {
+  ContendedBatching,
+  ContendedEntry,
+  ContendedResult,
+  KeyBatching,
+} from '../../../lib/spi/contended-batch.js';
 import {
   isGrant,
   type BatchEntry,
@@ -11,7 +16,9 @@ import {
 } from '../../../lib/spi/lock-backend.js';
 
 /** A claim, the retry of a queued claim, or the release of a grant. */
-type ContendedItem = Claim | { readonly claim: Claim; readonly place: PendingClaim } | Grant;
+export type ContendedItem = Claim | { readonly claim: Claim; readonly place: PendingClaim } | Grant;
+
+type BatchMethod = 'tryContendedBatch' | 'tryKeyBatch';
 
 export function times<T>(length: number, create: (index: number) => T): T[] {
   return Array.from({ length }, (_, index) => create(index));
@@ -43,12 +50,13 @@ export async function grantedInBatch(backend: LockBackend, claim: Claim): Promis
 export async function contendedBatch(
   backend: LockBackend,
   items: readonly ContendedItem[],
+  method: BatchMethod = 'tryContendedBatch',
 ): Promise<readonly ContendedResult[]> {
   const entries = items.map((item): ContendedEntry => {
     if ('fence' in item) return { type: 'release', grant: item };
     return 'place' in item ? { type: 'claim', ...item } : { type: 'claim', claim: item };
   });
-  const results = await (backend as LockBackend & ContendedBatching).tryContendedBatch(entries);
+  const results = await (backend as LockBackend & ContendedBatching & KeyBatching)[method](entries);
   return Promise.all(results.map(async (result) => result));
 }
 
@@ -56,8 +64,9 @@ export async function contendedBatch(
 export async function contendedOutcomes(
   backend: LockBackend,
   items: readonly ContendedItem[],
+  method?: BatchMethod,
 ): Promise<string[]> {
-  return (await contendedBatch(backend, items)).map((result) => {
+  return (await contendedBatch(backend, items, method)).map((result) => {
     if (typeof result === 'string') return result;
     return isGrant(result) ? 'granted' : 'busy';
   });
