@@ -112,6 +112,27 @@ function describeRelease(release: string, server: SharedServer, isNewest: boolea
           }
         });
 
+      if (kind === 'redis' || kind === 'postgres' || kind === 'mysql')
+        it('bursts on one semaphore take exactly its permits, combined or not', async () => {
+          const terms = { permits: MANY, ttl: 60_000, wait: 0 };
+          for (const [near, far] of ways()) {
+            const attempts = [near, far].flatMap((who) =>
+              Array.from({ length: MANY - 10 }, async () => ({
+                who,
+                ...(await who.do('hold', 'rush', terms)),
+              })),
+            );
+            const held = (await Promise.allSettled(attempts)).flatMap((attempt) => {
+              if (attempt.status === 'fulfilled') return attempt.value;
+              if (!String(attempt.reason).includes('LockTimeoutError')) throw attempt.reason;
+              return [];
+            });
+            expect([held.length, new Set(held.map(({ fence }) => fence)).size]).toEqual([MANY, MANY]);
+            expect(await Promise.all(held.map(({ who, id }) => who.do('release', id)))).not.toContain(false);
+            await until(async () => (await far.do('inspect', 'rush')) === null, 'all are gone');
+          }
+        });
+
       it('a release wakes a waiter of the other version', async () => {
         for (const [holder, waiter] of ways())
           await until(() => isNotifiedOfRelease(holder, waiter), 'a notification arrives before the poll');

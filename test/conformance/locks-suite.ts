@@ -256,6 +256,7 @@ export function describeLocks(name: string, options: LocksSuiteOptions): void {
     if (options.otherModes) exclusiveOnly(scenario, options.otherModes);
     else sharing(scenario);
     several(scenario);
+    slowKey(scenario, options);
     holders(scenario, options);
     processes(scenario, options);
   });
@@ -996,6 +997,37 @@ function exclusiveOnly(scenario: Scenario, { absent }: Absent): void {
       await expect(locks.acquire('k', options)).rejects.toThrow(absent);
     expect(backend.calls).toHaveLength(before);
   });
+}
+
+function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
+  scenario(
+    'acquires, renews and releases other keys while the claims of one key get no response',
+    async (fixture) => {
+      const { locks, backend } = await fixture.service({ ttl: '20s', callTimeout: '5s' });
+      // The only connection of a pool is busy for as long as any request takes.
+      if (backend.traits.maxConcurrency === 1) backend.plan = [];
+      else
+        backend.plan = ({ method, key }) =>
+          method === 'claim' && key?.endsWith(':slow') ? 'hang' : undefined;
+      const controller = new AbortController();
+      const terms = {
+        mode: options.otherModes ? 'exclusive' : 'shared',
+        wait: 0,
+        signal: controller.signal,
+      } as const;
+      let settled = 0;
+      const crowd = Array.from({ length: 300 }, () =>
+        locks
+          .using('slow', terms, () => undefined)
+          .catch(() => undefined)
+          .finally(() => settled++),
+      );
+      await locks.using('free', (lease) => lease.extend('20s'));
+      expect(settled).toBeLessThan(20);
+      controller.abort();
+      await Promise.all(crowd);
+    },
+  );
 }
 
 function several(scenario: Scenario): void {

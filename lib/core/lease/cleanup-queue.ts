@@ -48,7 +48,7 @@ export class CleanupQueue {
   schedule(name: string, key: string, ttlMs: number, run: () => Promise<unknown>): void {
     if (this.closed) return;
     const cleanup: Cleanup = { name, key, untilMs: this.clock.now() + ttlMs, run, round: this.round };
-    if (this.inFlight.size < MAX_CONCURRENCY) return void this.run(cleanup);
+    if (this.hasRoomFor(key)) return void this.run(cleanup);
     cleanup.round = -1;
     this.pending.add(cleanup);
   }
@@ -69,6 +69,13 @@ export class CleanupQueue {
     this.timer?.clear();
     if (this.size > 0) this.events.alert({ type: 'cleanups-left', count: this.size });
     this.pending.clear();
+  }
+
+  /** The cleanups of one slow key can fill the limit, so a few other keys may each exceed it by one. */
+  private hasRoomFor(key: string): boolean {
+    if (this.inFlight.size < MAX_CONCURRENCY) return true;
+    const keys = new Set(Array.from(this.inFlight, (cleanup) => cleanup.key));
+    return keys.size < MAX_CONCURRENCY && !keys.has(key);
   }
 
   private startRound(concurrency: number): void {
