@@ -5,6 +5,7 @@ import { etcdctl, onEtcd } from './etcd.js';
 import { onMongodb } from './mongodb.js';
 import { onQuorum } from './quorum.js';
 import { safeties } from './safeties.js';
+import { sharedOnPostgres, sharedOnRedis } from './shared-key.js';
 import { onZookeeper, watch } from './zookeeper.js';
 
 export const interlock: LockLibrary = {
@@ -99,6 +100,8 @@ const allLibraries = [
   watch,
   etcdctl,
   ...safeties,
+  ...sharedOnRedis,
+  ...sharedOnPostgres,
   ...onDurableRedis,
   ...onDurablePostgres,
   ...onDurableMariadb,

@@ -64,6 +64,9 @@ export type Release = () => Promise<unknown>;
 /** The TTL for all libraries. */
 export const TTL_MS = 30_000;
 
+/** The size of a semaphore: more than any scenario has callers. */
+export const PERMITS = 500;
+
 /** The poll interval of libraries that poll; a typical value. A shorter one trades server load for latency. */
 export const RETRY_MS = 50;
 

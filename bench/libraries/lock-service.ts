@@ -1,14 +1,18 @@
-import { LockService, type LockBackend, type LockSettings } from 'nestjs-interlock';
+import { LockService, type LockBackend, type LockOptions, type LockSettings } from 'nestjs-interlock';
 import type { OpenLocks } from './library.js';
 
 /** Uses `LockService` without a Nest application. */
-export function through(backendAt: (url: string) => LockBackend, settings: LockSettings = {}): OpenLocks {
+export function through(
+  backendAt: (url: string) => LockBackend,
+  settings: LockSettings = {},
+  options?: LockOptions,
+): OpenLocks {
   return async (url, ttlMs) => {
     const locks = new LockService(backendAt(url), { ttl: ttlMs, wait: Infinity, ...settings });
     await locks.start();
     return {
       async acquire(key) {
-        const lease = await locks.acquire(key);
+        const lease = await locks.acquire(key, options);
         return () => lease.release();
       },
       close: () => locks.stop(),

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:against -- commit [--only name,name --sets n --rounds n --quick]`: alternates between the library of
+ * `npm run bench:against -- commit [--release --only name,name --sets n --rounds n --quick]`: alternates between the library of
  * the working tree and that of a commit, using the current benchmarks.
  */
 import { rmSync } from 'node:fs';
@@ -16,10 +16,23 @@ import { changesOf } from './changes.js';
 import { Side } from './side.js';
 import { commitOf, makeTree } from './trees.js';
 
+/** The fast paths that every release compares with its predecessor. `hot-key` includes local handoff. */
+const RELEASE_SCENARIOS = [
+  'sequential',
+  'callers',
+  'hand-off-across',
+  'hot-key',
+  'shared-key',
+  'decorator',
+  'durable-postgres-contended',
+  'durable-postgres-shared-key',
+];
+
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     only: { type: 'string', multiple: true, default: [] },
+    release: { type: 'boolean', default: false },
     sets: { type: 'string', default: '2' },
     rounds: { type: 'string', default: '5' },
     quick: { type: 'boolean', default: false },
@@ -30,7 +43,7 @@ if (name === undefined || another !== undefined)
   throw new Error('Name one commit to compare with, as in `npm run bench:against -- HEAD`.');
 const sets = countOf('--sets', options.sets);
 const rounds = countOf('--rounds', options.rounds);
-const chosen = choiceOf(options.only);
+const chosen = choiceOf([...(options.release ? RELEASE_SCENARIOS : []), ...options.only]);
 const commit = await commitOf(name);
 
 await ensure();

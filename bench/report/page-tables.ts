@@ -131,6 +131,21 @@ export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
       ['× free key', 'read-write', '× free key'],
     ],
   },
+  'shared-key': {
+    heading: 'Redis',
+    columns: [
+      ['Locks/s', 'shared-key', 'locks/s'],
+      ['× redis-semaphore', 'shared-key', '× redis-semaphore, semaphore'],
+    ],
+    labels: { 'interlock, semaphore': 'interlock', 'redis-semaphore, semaphore': 'redis-semaphore' },
+  },
+  'durable-postgres-shared-key': {
+    heading: 'PostgreSQL',
+    columns: [
+      ['Locks/s', 'durable-postgres-shared-key', 'locks/s'],
+      ['× advisory locks', 'durable-postgres-shared-key', '× pg_advisory_lock_shared'],
+    ],
+  },
   'schedules-idle': {
     heading: 'Library',
     columns: [

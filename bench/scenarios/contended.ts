@@ -17,7 +17,7 @@ const NO_COLLISIONS = 'interlock, no collisions';
 
 /** The callers of all processes, and the target as a multiple of the better of advisory locks and polling. */
 const LOADS = [
-  { callers: 40, keys: 20, target: 0.85 },
+  { callers: 40, keys: 20, target: 1 },
   { callers: 200, keys: 200, target: 2 },
   { callers: 200, keys: 2_000, target: 3.5 },
 ] as const;

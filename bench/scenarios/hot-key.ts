@@ -26,7 +26,7 @@ const evenness: Target = {
 };
 
 export const hotKeys: readonly Scenario[] = [
-  hotKey('hot-key', { processes: 1, callers: 16 }, 10),
+  hotKey('hot-key', { processes: 1, callers: 16 }, 17),
   hotKey('hot-key-across', { processes: 4, callers: 8 }, 3, evenness),
 ];
 

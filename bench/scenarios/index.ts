@@ -21,6 +21,7 @@ import { renewals } from './renewal.js';
 import { safety } from './safety.js';
 import { schedules } from './schedules.js';
 import { keysInTurn, sequential } from './sequential.js';
+import { sharedKeys } from './shared-key.js';
 import { signal } from './signal.js';
 import { start, startNest } from './start.js';
 import { telemetry } from './telemetry.js';
@@ -57,5 +58,6 @@ export const scenarios: readonly Scenario[] = [
   ...schedules,
   ...durable,
   readWrite,
+  ...sharedKeys,
   ...idle,
 ];

@@ -36,7 +36,7 @@ export async function lockRandomKeys(terms: RandomKeyTerms): Promise<RandomKeyRe
       const askedAtMs = monotonicMs();
       const release = await locks.acquire(`${prefix}:${key}`);
       waitsMs.push(monotonicMs() - askedAtMs);
-      await sleep(workMs);
+      if (workMs > 0) await sleep(workMs);
       if ((await release()) === false) throw new Error('A lock was lost before its release.');
       if (monotonicMs() < endAtMs) completed++;
     }

@@ -143,6 +143,11 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ['durable-postgres-contended', ['interlock', 'bare', 'pg_advisory_lock', 'interlock, no collisions']],
     ['durable-queue', ['interlock', 'interlock, prefetch', 'graphile-worker', 'pg-boss']],
     ['read-write', ['behind a writer', 'free key']],
+    ['shared-key', ['interlock, semaphore', 'redis-semaphore, semaphore']],
+    [
+      'durable-postgres-shared-key',
+      ['interlock, read lock', 'interlock, semaphore', 'pg_advisory_lock_shared'],
+    ],
     ...['idle', 'mongodb-idle', 'pgbouncer-idle', 'postgres-idle'].map((name) => [name, ['interlock']]),
   ]);
   for (const section of sections) {

@@ -1,4 +1,5 @@
 import { postgres } from 'nestjs-interlock/postgres';
+import { PERMITS } from '../library.js';
 import { through } from '../lock-service.js';
 import './count.js';
 
@@ -6,3 +7,7 @@ export const openInterlock = through((url) => postgres(url));
 
 /** Three pooled connections, and one for notifications. */
 export const openSmallPool = through((url) => postgres(url, { max: 3 }));
+
+export const openReadLock = through((url) => postgres(url), {}, { mode: 'shared' });
+
+export const openSemaphore = through((url) => postgres(url), {}, { permits: PERMITS });
