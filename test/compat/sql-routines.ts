@@ -11,8 +11,6 @@ import { AppProcess, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
-/** The release whose lock routines the working tree still uses, if any, by backend. */
-const CURRENT_ROUTINES: Readonly<Record<string, string>> = { postgres: '2652ebb2', mysql: '2652ebb2' };
 
 /**
  * Checks current guards against the statements of each release, and the current backend on a release's routines.
@@ -67,9 +65,7 @@ export function describeSqlRoutines(
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        expect(reports.map(({ message }) => message)).toEqual(
-          CURRENT_ROUTINES[server.kind] === release ? [] : [expect.stringContaining('Run the migration')],
-        );
+        expect(reports.map(({ message }) => message)).toEqual([expect.stringContaining('Run the migration')]);
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
         // That release had no batch procedure on MySQL.

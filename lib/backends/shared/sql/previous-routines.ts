@@ -3,5 +3,5 @@ import { migrationCommand } from '../../../storage/sql/schema/migration-command.
 
 /** Explains the fallback to the lock routines of an older release. */
 export function previousRoutinesWarning(server: string, link: Pick<SqlLink, 'kind' | 'nameOf'>): string {
-  return `${server} has only the lock routines of an older release for this user. Locks are correct, but contended keys are slower, and with the routines of 0.1 guarded transactions delay other requests. Run the migration (the output of ${migrationCommand(link)}), grant EXECUTE on the new routines, and restart.`;
+  return `${server} has only the lock routines of an older release for this user. Locks are correct, but contended and shared keys are slower, and with the routines of 0.1 guarded transactions delay other requests. Run the migration (the output of ${migrationCommand(link)}), grant EXECUTE on the new routines, and restart.`;
 }
