@@ -1003,10 +1003,9 @@ function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
   scenario(
     'acquires, renews and releases other keys while the claims of one key get no response',
     async (fixture) => {
-      const { locks, backend } = await fixture.service({ ttl: '20s', callTimeout: '5s' });
+      const { locks, backend } = await fixture.service({ ttl: '20s' });
       // The only connection of a pool is busy for as long as any request takes.
-      if (backend.traits.maxConcurrency === 1) backend.plan = [];
-      else
+      if (backend.traits.maxConcurrency !== 1)
         backend.plan = ({ method, key }) =>
           method === 'claim' && key?.endsWith(':slow') ? 'hang' : undefined;
       const controller = new AbortController();
@@ -1023,7 +1022,8 @@ function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
           .finally(() => settled++),
       );
       await locks.using('free', (lease) => lease.extend('20s'));
-      expect(settled).toBeLessThan(20);
+      // Unanswered claims settle at the call timeout.
+      checkTiming(() => expect(settled).toBeLessThan(20));
       controller.abort();
       await Promise.all(crowd);
     },

@@ -158,7 +158,9 @@ export class KeyLimiter implements Limiter {
     return {
       isRelease: this.backlog.first?.request.isRelease === true,
       dispatch: (nowMs) => {
-        if (this.slotRequests.delete(hasPriority) && !this.failure) this.progressAtMs = nowMs;
+        // Time spent waiting for a slot, or for a blocked event loop, does not count against the key.
+        const hasWaited = this.slotRequests.delete(hasPriority) || this.inFlight === 0;
+        if (hasWaited && !this.failure) this.progressAtMs = nowMs;
         this.useSlot(hasPriority, nowMs);
       },
       reject: (failure) => {
