@@ -8,6 +8,7 @@ import { lockName } from '../../../lib/backends/redis/operations/key-names.js';
 import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
 import { messagesShareAConnection } from '../../support/backends/ioredis-version.js';
+import { contendedBatch, contendedOutcomes, times } from '../../support/backends/batches.js';
 import { listed } from '../../support/backends/listed.js';
 import { loopMsOf } from '../../support/event-loop-monitor.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
@@ -48,6 +49,14 @@ describe('locks on a Redis cluster', () => {
     await primary.call('SET', floor?.name ?? '', String(ahead), 'PX', 60_000);
     const grant = await granted(backend, fixture.claim({ key: 'trial:7' }));
     expect(grant.fence).toBe(ahead + 1n);
+  });
+
+  it('acquires and releases the permits of one key in a batch', async () => {
+    const { backend } = await connect();
+    const claims = (count: number) => times(count, () => fixture.claim({ mode: 'permits', of: 2 }));
+    const grants = (await contendedBatch(backend, claims(2), 'tryKeyBatch')) as Grant[];
+    const outcomes = await contendedOutcomes(backend, [...grants, ...claims(3)], 'tryKeyBatch');
+    expect(outcomes.join()).toBe('released,released,granted,granted,busy');
   });
 
   it('[22] does not block one primary while another is unresponsive', async () => {

@@ -3,6 +3,7 @@ import { Redis } from 'ioredis';
 import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { Locks } from '../../../lib/core/locks.js';
+import { contendedOutcomes, times } from '../../support/backends/batches.js';
 import { loopMsOf } from '../../support/event-loop-monitor.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { busy, failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
@@ -98,6 +99,19 @@ describe('locks that replicas have to acknowledge', () => {
       expect(await reconnected.release(grant, 600_000)).toBe('released');
     },
   );
+
+  it('[46] are granted in a batch only once they are acknowledged', async () => {
+    const { backend } = await fixture.connect(one());
+    const batch = () =>
+      contendedOutcomes(
+        backend,
+        times(2, () => fixture.claim({ mode: 'shared' })),
+        'tryKeyBatch',
+      );
+    expect(await batch()).toEqual(['granted', 'granted']);
+    replica.freeze();
+    expect(await failureOf(batch())).toMatchObject({ certainty: 'unknown' });
+  });
 
   it('[46] are waited for no longer than the ttl allows', async () => {
     const { backend } = await fixture.connect(one({ replicaTimeout: '1m' }));
