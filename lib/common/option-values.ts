@@ -36,8 +36,8 @@ const NAMES_BY_KIND = {
     renew requestScope spans startWithoutServer strict strictPayloads tls write`,
   integer: `concurrency count max maxDead maxDeliveries maxLength parties permits prefetch replicas
     shards take times`,
-  duration: `atMost backoff callTimeout delay every failoverTime keep keepDead localHandoff lockDelay maxAge maxTtl
-    minHold nodeTimeout pollInterval remember renewDeadline replicaTimeout requestTimeout retry shutdownTimeout
+  duration: `atMost backoff callTimeout delay every failoverTime keep keepDead localHandoff lockDelay maxAge maxBackoff
+    maxTtl minHold nodeTimeout pollInterval remember renewDeadline replicaTimeout requestTimeout retry shutdownTimeout
     startTimeout stepDownTimeout timeout ttl turns visibility wait within`,
   text: `address collection csrfHeader folder group holdUntil identity listen misfire mode name onBusy onCrash
     onDuplicate onFollower onLost onUnavailable order overlap path place prefix priority probe recipe schema version`,

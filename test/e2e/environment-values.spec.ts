@@ -214,7 +214,7 @@ it("admits three callers with permits: '3'", async () => {
 
 it.each([
   ['@OncePerKey', OncePerKey('key', { within: '"1h"', wait: '', onDuplicate: env('') })],
-  ['@OncePerTick', OncePerTick({ retry: { times: env('3'), backoff: '' } })],
+  ['@OncePerTick', OncePerTick({ retry: { times: env('3'), backoff: '', maxBackoff: '' } })],
   ['@JobHandler', JobHandler('mail', { concurrency: env('3') })],
   ['@Consumes', Consumes('mail', { concurrency: env('3'), prefetch: env('0'), timeout: '', backoff: '' })],
   ['@LeaderOnly', LeaderOnly('g', { onFollower: env('') })],
