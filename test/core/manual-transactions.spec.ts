@@ -298,8 +298,7 @@ describe('a tracked transaction', () => {
   });
 
   it('stays synchronous', () => {
-    const source = { ...DATABASE, isSynchronous: true };
-    expect(runTransaction(source, (call) => call.run({}, () => activeTransactions().length))).toBe(1);
+    expect(runTransaction(DATABASE, (call) => call.run({}, () => activeTransactions().length))).toBe(1);
   });
 
   it('is one transaction across layers, so a commit hook of the lowest can lock its key', async () => {
@@ -378,6 +377,26 @@ describe('a tracked transaction', () => {
     const copies = reads.mock.calls.length;
     reads.mockRestore();
     expect(copies).toBeLessThan(20);
+  });
+
+  it('does not make a call wait behind its own listener, which waits for the end of the request', async () => {
+    const { rig, call, finish, request } = setUpManual();
+    const inTransaction = (work: () => Promise<void>): Promise<void> =>
+      trackTransaction({ ...DATABASE, transaction: (run) => run({}) }, work);
+    let listener: Promise<void> | undefined;
+    const emitThenCall = (): Promise<void> => {
+      listener = dispatchDetached(() => call('listener'));
+      return rig.sleep(1).then(() => call('emitter', undefined, { wait: 500 }));
+    };
+    const elsewhere = rig.locks.using('k', () => rig.sleep(20));
+    const retainInRequest = (): Promise<void> => call('sibling', undefined, { holdUntil: 'request' });
+    const handled = request(() => Promise.all([retainInRequest, emitThenCall].map(inTransaction)));
+    expect(
+      await finish(
+        elsewhere,
+        handled.then(() => listener),
+      ),
+    ).toBe('sibling, emitter, listener');
   });
 
   it('asks the server once for parallel calls on one key', async () => {

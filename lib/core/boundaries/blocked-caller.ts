@@ -17,8 +17,13 @@ const AWAITED_EMITTER_MS = 5_000;
 type Result = HeldLease | AcquireFailure;
 
 /**
- * Ends an unlimited wait for an emitter whose `emitAsync` is awaited. It cannot end at once, because the code that
- * awaits may run beside the holder, which then releases the key.
+ * Runs `obtain`, and fails it as busy if the caller is a listener that would wait forever for a key of its emitter.
+ * The check runs every few seconds instead of at once, because the `await` may be in background work of the emitter.
+ *
+ * @example
+ * await locks.using('a', async () => {
+ *   await events.emitAsync('paid'); // a listener locks 'a' with wait: Infinity
+ * });
  */
 export async function limitListenerWait(
   service: object,
@@ -28,8 +33,8 @@ export async function limitListenerWait(
   obtain: (options: ResolvedLockOptions) => Promise<Result>,
 ): Promise<Result> {
   const { options } = caller;
-  if (options.waitMs !== Infinity || emittersOf(caller).every(({ state }) => state === undefined))
-    return obtain(options);
+  const isInEmitAsync = emittersOf(caller).some(({ state }) => state !== undefined);
+  if (options.waitMs !== Infinity || !isInEmitAsync) return obtain(options);
   const startMs = clock.now();
   const deadlock = new AbortController();
   let blocked: NamedKey | undefined;
@@ -54,7 +59,10 @@ export async function limitListenerWait(
   }
 }
 
-/** Adds the reason why the holder may be waiting for this caller. Call in the caller's async context. */
+/**
+ * Adds a likely cause to a failure, for its error message: a holder that may itself be waiting for the caller, or else
+ * the keys that the caller held while it waited. Call in the caller's async context.
+ */
 export function explainFailure(
   service: object,
   failure: AcquireFailure,
@@ -63,23 +71,24 @@ export function explainFailure(
 ): AcquireFailure {
   const { name, verdict } = failure;
   const { transactions = [], suspended = [] } = caller.context ?? {};
-  const retains = (owners: readonly Transaction[]): boolean =>
+  const haveKey = (owners: readonly Transaction[]): boolean =>
     keysOf(service, boundariesOf(owners)).includes(name);
   if (isStrict && keysOfEmitters(service, caller, emittersOf(caller)).has(name))
     return { ...failure, blockedBy: 'emitter' };
-  if (retains([...suspended, ...transactions.filter(({ isActive }) => !isActive)]))
+  if (haveKey([...suspended, ...transactions.filter(({ isActive }) => !isActive)]))
     return { ...failure, blockedBy: 'suspended-transaction' };
+  // The key may be with one of several helper transactions, whose locks the caller could not share.
   const retained = keysOf(service, caller.boundaries);
-  if (!retained.includes(name) && retains(caller.inferred.candidates.map(({ transaction }) => transaction)))
+  if (!retained.includes(name) && haveKey(caller.inferred.candidates.map(({ transaction }) => transaction)))
     return { ...failure, blockedBy: 'manual-transaction' };
   const others = retained.filter((key) => key !== name);
-  // It waited for its turn at a lock that it may share, so it is not its own obstacle.
+  // A caller that only waited for its turn at a shared lock was not blocked by the calls around it.
   const isLocalWait = failure.heldLocally && verdict.kind === 'busy' && verdict.busy.holder === undefined;
   const enclosing = isLocalWait ? [] : keysHeldByCaller(service);
   return { ...failure, callerHolds: [...new Set([...enclosing, ...others])] };
 }
 
-/** The keys that these emitters hold, or the transactions that the caller is detached from. */
+/** The keys that a listener must wait for: those of its emitters' locked calls, requests and transactions. */
 function keysOfEmitters(service: object, caller: Caller, emitters: readonly Emitter[]): Set<string> {
   const scopes = emitters.flatMap((emitter) => emitter.scopes);
   const inherited = [
@@ -96,15 +105,17 @@ function keysOfEmitters(service: object, caller: Caller, emitters: readonly Emit
   ]);
 }
 
+/** All boundaries of those transactions that are still open. */
 function boundariesOf(transactions: readonly Transaction[]): AnyBoundary[] {
   return transactions.flatMap((one) => (one.isOpen ? TransactionBoundaries.of(one).all : []));
 }
 
+/** The keys that the boundaries retain, as their callers wrote them. */
 function keysOf(service: object, boundaries: readonly AnyBoundary[]): string[] {
   return boundaries.flatMap((one) => [...(one.holdsOf(service)?.values() ?? [])].map(({ name }) => name));
 }
 
-/** Innermost first. */
+/** The emitter of the running listener, followed by the emitters of the unsettled `emitAsync` calls around it. */
 function emittersOf({ context }: Caller): Emitter[] {
   const emitters: Emitter[] = [];
   for (let next = context?.emitter; next; next = next.outer) emitters.push(next);

@@ -12,7 +12,7 @@ export abstract class Boundary {
   /** By service, then by canonical key. */
   private holds: Map<object, Map<string, HeldLock>> | undefined;
 
-  /** Whether it can still retain leases. */
+  /** Whether the boundary can still retain leases. */
   abstract get isOpen(): boolean;
 
   get holdsLocks(): boolean {
@@ -29,6 +29,7 @@ export abstract class Boundary {
     this.retained.push(lease.share());
   }
 
+  /** The retained locks of one lock service, by canonical key. */
   holdsOf(service: object): ReadonlyMap<string, HeldLock> | undefined {
     return this.holds?.get(service);
   }

@@ -18,11 +18,14 @@ export class CallSite {
       .split('\n')
       .slice(1)
       .map((line) => line.trim());
-    const ownFolder = /([^\s(]+[\\/](?:lib|dist))[\\/]/.exec(frames[0] ?? '')?.[1]?.replace('file://', '');
-    const isForeign = (frame: string): boolean =>
+    // The first frame is the constructor above, so its path shows where this package is installed.
+    const packageFolder = /([^\s(]+[\\/](?:lib|dist))[\\/]/
+      .exec(frames[0] ?? '')?.[1]
+      ?.replace('file://', '');
+    const isLibraryFrame = (frame: string): boolean =>
       /node_modules|node:|<anonymous>\)$|\(index \d+\)$/.test(frame) ||
-      (ownFolder !== undefined && frame.includes(ownFolder));
-    const own = frames.filter((frame) => !isForeign(frame)).slice(0, MAX_FRAMES);
-    return (own.length > 0 ? own : frames).join(', ') || 'at an unknown call site';
+      (packageFolder !== undefined && frame.includes(packageFolder));
+    const appFrames = frames.filter((frame) => !isLibraryFrame(frame)).slice(0, MAX_FRAMES);
+    return (appFrames.length > 0 ? appFrames : frames).join(', ') || 'at an unknown call site';
   }
 }

@@ -17,10 +17,13 @@ export interface Emitter {
   readonly outer?: Emitter | undefined;
 }
 
-/** A callback transaction whose library has not called the application's callback yet. */
+/**
+ * Offers a new transaction to the library beneath the one that opens it. TypeORM's `transaction()`, for example, calls
+ * `startTransaction()`, and both calls must be tracked as one transaction.
+ */
 export interface Opening {
   readonly transaction: Transaction;
-  /** Whether a tracked library beneath has taken it as its own, or it is too late for that. */
+  /** True once a library beneath has accepted the offer, or the application's callback has started. */
   isJoined: boolean;
   /** The further transactions that the library has begun: manual ones, and those of retries. */
   readonly others: Transaction[];
@@ -32,7 +35,7 @@ export interface CallerContext {
   readonly transactions: readonly Transaction[];
   /** Enclosing transactions that a newer one on the same connection has replaced. */
   readonly suspended: readonly Transaction[];
-  /** The transactions that were open when the caller was detached. They do not share their locks with it. */
+  /** The transactions that were open when the caller was detached. The caller waits for their locks. */
   readonly inherited?: readonly Transaction[] | undefined;
   /** The requests and handlers with open manual transactions that the caller was detached from. */
   readonly detachedFrom?: readonly RequestScope[] | undefined;
@@ -50,10 +53,12 @@ export function callerContext(): CallerContext | undefined {
   return contextStorage.getStore();
 }
 
+/** A copy of the caller's context, or an empty context. */
 export function copyOfContext(): CallerContext {
   return { transactions: [], suspended: [], ...contextStorage.getStore() };
 }
 
+/** Runs the listeners of an event, with a record of the code that emitted it. */
 export function runWithEmitter<T>(emitter: Emitter, body: () => T): T {
   return contextStorage.run({ ...copyOfContext(), emitter }, body);
 }
@@ -62,7 +67,10 @@ export function stillOpen(transactions: readonly Transaction[] = []): Transactio
   return transactions.filter(({ isOpen }) => isOpen);
 }
 
-/** Returns the context of code inside the transaction. A manual one never suspends one that has a callback. */
+/**
+ * Returns the context of code inside the transaction. The transaction suspends the enclosing ones on its connection, as
+ * `REQUIRES_NEW` does. As an exception, a manual transaction never suspends a callback transaction.
+ */
 export function contextInside(transaction: Transaction, outer: CallerContext | undefined): CallerContext {
   const enclosing = stillOpen(outer?.transactions).filter((one) => one !== transaction);
   const replaced = enclosing.filter(

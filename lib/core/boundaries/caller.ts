@@ -3,22 +3,23 @@ import type { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { callerContext } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
+import { ManualTransaction } from './manual-transaction.js';
 import { findRequestScope, enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
 /**
- * The locked calls and boundaries around one acquisition. They are captured from the async context when it starts, and
- * each counts only while it is open.
+ * The locked calls and boundaries around one acquisition. They are captured from the async context when the
+ * acquisition starts, and each counts only while it is open.
  */
 export class Caller {
   readonly context = callerContext();
-  /** The transactions in its async context, without the suspended ones and those of code that it is detached from. */
+  /** The transactions in the async context, except the suspended ones and those that detached work has inherited. */
   readonly transactions: readonly Transaction[];
   readonly inferred: InferredTransactions;
-  /** The boundary of its `holdUntil: 'request'`. */
+  /** The boundary that the call asks for with `holdUntil: 'request'`. */
   readonly request: RequestScope | undefined;
-  /** The boundaries that retain its lease from the moment it is granted. */
+  /** The boundaries that retain the caller's lease from the moment of the grant. */
   readonly retainers: readonly AnyBoundary[];
   private readonly scopes: readonly Scope[];
   private readonly enclosing: readonly AnyBoundary[];
@@ -37,6 +38,7 @@ export class Caller {
     this.inferred = new InferredTransactions(requests, this.context, isStrict);
     this.request = options.holdUntil === 'request' ? findRequestScope() : undefined;
 
+    // Transactions are boundaries only with `strict`. Detached work gets just one boundary of an inherited transaction.
     const own = isStrict ? this.transactions.map((one) => TransactionBoundaries.of(one)) : [];
     const detached = isStrict ? inherited.map((one) => TransactionBoundaries.of(one).detached) : [];
     this.enclosing = [...requests, ...own.flatMap(({ all }) => all), ...detached];
@@ -46,12 +48,12 @@ export class Caller {
     ];
   }
 
-  /** The boundaries whose locks it may share. */
+  /** The open boundaries whose locks the caller may share. */
   get boundaries(): AnyBoundary[] {
     return [...this.enclosing, ...this.inferred.boundaries].filter(({ isOpen }) => isOpen);
   }
 
-  /** The locks that the running calls and the boundaries around it keep. */
+  /** The locks that the running calls and the boundaries around the caller keep. */
   get holds(): HeldLock[] {
     return [
       ...this.scopes.flatMap(({ open, lease }) => (open ? [...lease.holdsByKey.values()] : [])),
@@ -59,28 +61,43 @@ export class Caller {
     ];
   }
 
-  /** The boundaries whose locks it may share now or later. */
+  /** The boundaries whose locks the caller may share now, or once more is known about its helper transactions. */
   get possibleBoundaries(): AnyBoundary[] {
     return [...this.enclosing, ...this.inferred.possibleBoundaries];
   }
 
-  /** The running calls around it that hold the key, innermost first. */
-  holdersOf(key: string): Scope[] {
+  /** The manual transactions that the caller is in or may be in. */
+  get manualTransactions(): ManualTransaction[] {
+    return [
+      ...this.transactions.flatMap((one) => ManualTransaction.of(one) ?? []),
+      ...this.inferred.candidates,
+    ];
+  }
+
+  /** The running calls around the caller that hold the key, innermost first. */
+  callsHolding(key: string): Scope[] {
     return this.scopes.filter((scope) => scope.open && isUsable(holdOf(scope, key)));
   }
 
-  /** The lock on the key that it can share, because a call or a boundary around it has it. */
+  /** The lock on the key that the caller can share: that of a call around the caller, or else that of a boundary. */
   sharedHold(key: string): HeldLock | undefined {
-    const [holder] = this.holdersOf(key);
-    if (holder) return this.options.reentrant ? holdOf(holder, key) : undefined;
+    const [parent] = this.callsHolding(key);
+    if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
     return this.boundaries.map((boundary) => boundary.holdsOf(this.service)?.get(key)).find(isUsable);
   }
 
-  /** Whether a boundary between it and the call around it retains the key, or is about to. */
-  hasBoundaryInside(holder: Scope, key: string): boolean {
+  /**
+   * Whether a boundary that began inside the parent call retains the key, or will retain it for this caller.
+   *
+   * @example
+   * locks.using('a', () =>                           // the parent
+   *   db.transaction(() => locks.using('a', work)),  // the boundary, and the caller
+   * );
+   */
+  hasBoundaryInside(parent: Scope, key: string): boolean {
     return this.boundaries.some(
       (boundary) =>
-        !contains(boundary, holder) &&
+        !contains(boundary, parent) &&
         (this.retainers.includes(boundary) ||
           this.inferred.boundaries.includes(boundary) ||
           boundary.holdsOf(this.service)?.has(key)),
@@ -88,11 +105,12 @@ export class Caller {
   }
 }
 
+/** The lock that a call holds on the key. The call's map of locks is built on first use. */
 function holdOf(scope: Scope, key: string): HeldLock | undefined {
   return (scope.holds ??= scope.lease.holdsByKey).get(key);
 }
 
-/** A lost lock counts, so that sharing it reports the loss. */
+/** Whether the lock can be shared. A lost lock counts, so that the call which shares it learns of the loss. */
 function isUsable(hold: HeldLock | undefined): boolean {
   return hold !== undefined && hold.state !== 'released';
 }

@@ -26,6 +26,7 @@ export function runAsHandler<T>(handler: () => T): T {
     result = scope.enter(handler);
     return isPromise(result) ? (result.finally(end) as T) : result;
   } finally {
+    // The handler has thrown, or has returned synchronously.
     if (!isPromise(result)) end();
   }
 }

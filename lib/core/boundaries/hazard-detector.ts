@@ -3,17 +3,12 @@ import { setImmediate } from '../../common/native-scheduling.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
-import type { Attempt } from './attempt.js';
+import type { AcquirePass } from './acquire-pass.js';
 import { Boundary } from './boundary.js';
 import { CallSite } from './call-site.js';
 import type { Caller } from './caller.js';
 import { onEscapedStatement } from './escaped-client.js';
-import {
-  currentHandler,
-  manualTransactionOf,
-  unscopedManualTransactions,
-  type ManualTransaction,
-} from './manual-transaction.js';
+import { currentHandler, ManualTransaction, unscopedManualTransactions } from './manual-transaction.js';
 import type { SharingWarnings } from './sharing-warnings.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
 import { activeTransactions } from './transaction-tracking.js';
@@ -28,8 +23,8 @@ export class HazardDetector {
   private readonly children = new WeakMap<HeldLease, Map<HeldLease, ResolvedLockOptions>>();
 
   /** The leases whose release needs no check, or no further one. */
-  private readonly settled = new WeakSet<HeldLease>();
-  /** The decorated method of a lease, for when a library has queued a statement and its stack shows no caller. */
+  private readonly exempt = new WeakSet<HeldLease>();
+  /** The decorated method of each lease. A warning names it, because the stack of a queued statement shows no caller. */
   private readonly methods = new WeakMap<HeldLease, string>();
 
   constructor(
@@ -40,97 +35,109 @@ export class HazardDetector {
     onEscapedStatement(service, (lease, transaction) => this.watchEscaped(lease, transaction));
   }
 
-  /** Call when an acquisition starts. */
+  /** Without `strict`, warns if a listener shares its emitter's lock or request. Call when an acquisition starts. */
   checkCall(wanted: KeyList, caller: Caller): void {
     const { options, request } = caller;
     const emitter = caller.context?.emitter;
     if (this.settings.strict || !emitter) return;
     for (const { key, name } of options.reentrant ? wanted : []) {
-      const [holder] = caller.holdersOf(key);
-      if (holder && emitter.scopes.includes(holder) && holder.holds?.get(key)?.mode === 'exclusive')
+      const [parent] = caller.callsHolding(key);
+      if (parent && emitter.scopes.includes(parent) && parent.holds?.get(key)?.mode === 'exclusive')
         this.warnings.listenerShares(name, options);
     }
     if (request && emitter.boundary === request) this.warnings.listenerBoundary(wanted[0].name, options);
   }
 
-  /** Call in the caller's async context when a lease is granted, before any boundary retains it. */
-  watchLease(lease: HeldLease, attempt: Attempt, caller: Caller): void {
-    for (const { lease: parent, open, serial } of attempt.parents)
+  /** Starts all checks of a new lease. Call in the caller's async context, before any boundary retains the lease. */
+  watchLease(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
+    for (const { lease: parent, open, serial } of pass.parents)
       if (open && !serial) this.watchChild(parent, lease, caller.options);
-    if (caller.options.holdUntil === 'return') return void this.settled.add(lease);
+    // With `holdUntil: 'return'`, the caller has asked for a release before the commit.
+    if (caller.options.holdUntil === 'return') return void this.exempt.add(lease);
     if (caller.options.site !== undefined) this.methods.set(lease, caller.options.site);
-    this.checkSnapshots(lease, attempt, caller);
+    this.checkSnapshots(lease, pass, caller);
     this.watchRelease(lease, caller);
     this.checkRivals(lease, caller);
     this.watchBranch(lease, caller);
-    for (const transaction of caller.transactions) {
-      const manual = manualTransactionOf(transaction);
-      if (manual) this.watchOutliving(manual, lease.key);
-    }
-    for (const manual of caller.inferred.candidates) this.watchOutliving(manual, lease.key);
+    for (const manual of caller.manualTransactions) this.watchOutliving(manual, lease.key);
   }
 
-  private watchChild(parent: HeldLease, child: HeldLease, options: ResolvedLockOptions): void {
+  /** Warns if a nested call is still running when the call around it ends, which means that it was not awaited. */
+  private watchChild(parent: HeldLease, child: HeldLease, childOptions: ResolvedLockOptions): void {
     const known = this.children.get(parent);
     const running = known ?? new Map<HeldLease, ResolvedLockOptions>();
-    running.set(child, options);
+    running.set(child, childOptions);
     child.onEnd(() => running.delete(child));
     if (known) return;
     this.children.set(parent, running);
     parent.onEnd(() => {
       // Deferred, because a stream or Observable that both calls return ends them in no fixed order.
       if (running.size > 0)
-        setImmediate(() => running.forEach((terms, { key }) => this.warnings.outlivedParent(key, terms)));
+        setImmediate(() => running.forEach((options, { key }) => this.warnings.outlivedParent(key, options)));
     });
   }
 
-  /** A key is new to a transaction if it came from the server, or from a sibling transaction that had to commit first. */
-  private checkSnapshots(lease: HeldLease, { claimed, awaited }: Attempt, caller: Caller): void {
-    const check = (transaction: Transaction): (() => void) | undefined => {
-      if (!transaction.isOpen || !transaction.mayHaveStaleSnapshot) return undefined;
-      const { all } = TransactionBoundaries.of(transaction);
-      const isNew = (key: string): boolean => !all.some((one) => one.holdsOf(this.service)?.has(key));
-      const first = claimed[0] ?? (this.settings.strict ? awaited.find(({ key }) => isNew(key)) : undefined);
-      if (!first || !transaction.mayHaveStaleSnapshot()) return undefined;
-      return () => this.warnings.staleSnapshot(first.name, caller.options);
-    };
-    for (const transaction of caller.transactions) check(transaction)?.();
-    for (const manual of caller.inferred.candidates) {
-      const warn = check(manual.transaction);
-      if (warn) lease.onEnd(() => manual.isUsedBy(lease) && warn());
+  /**
+   * Warns if a transaction took its snapshot before it got the lock, and so misses the previous holder's writes.
+   *
+   * @example
+   * await tx.query('SELECT …'); // takes the snapshot under REPEATABLE READ
+   * await locks.using('a', () => tx.query('SELECT stock …'));
+   */
+  private checkSnapshots(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
+    for (const transaction of caller.transactions) {
+      const name = this.keyAfterSnapshot(transaction, pass);
+      if (name) this.warnings.staleSnapshot(name, caller.options);
+    }
+    // A helper's transaction matters only if the call turns out to use it.
+    for (const { transaction } of caller.inferred.candidates) {
+      const name = this.keyAfterSnapshot(transaction, pass);
+      if (name)
+        lease.onEnd(() => transaction.isUsedBy(lease) && this.warnings.staleSnapshot(name, caller.options));
     }
   }
 
-  /** Warns if the lock becomes free while a transaction that the call used, or may have used, is open. */
-  private watchRelease(lease: HeldLease, caller: Caller): void {
+  /** If the transaction has a snapshot, returns a key of the pass that another holder may have had since. */
+  private keyAfterSnapshot(transaction: Transaction, { claimed, awaited }: AcquirePass): string | undefined {
+    if (!transaction.mayHaveStaleSnapshot?.()) return undefined;
+    const { all } = TransactionBoundaries.of(transaction);
+    // The key came either from the server, or from a parallel transaction of this process that had to commit first.
+    const fromSibling = awaited.find(({ key }) => !all.some((one) => one.holdsOf(this.service)?.has(key)));
+    return (claimed[0] ?? (this.settings.strict ? fromSibling : undefined))?.name;
+  }
+
+  /** Warns if the lock becomes free while a transaction that the call used, or may have used, is still open. */
+  private watchRelease(lease: HeldLease, { options, request, inferred, context }: Caller): void {
     const { strict } = this.settings;
-    const { options, request, inferred, context } = caller;
-    const own = strict ? [] : (context?.transactions.filter(({ isActive }) => isActive) ?? []);
-    const scoped = [...inferred.candidates, ...inferred.inherited];
+    // With `strict`, the transactions in the async context retain the lock, so they need no check.
+    const inContext = strict ? [] : (context?.transactions.filter(({ isActive }) => isActive) ?? []);
     const unscoped = unscopedManualTransactions();
-    if (own.length + scoped.length + unscoped.length === 0) return;
+    const ofHelpers = [...inferred.candidates, ...inferred.inherited, ...unscoped];
+    if (inContext.length + ofHelpers.length === 0) return;
     const handler = currentHandler();
     const check = (): void => {
       const name = releasedKeyOf(lease);
       if (name === undefined) return;
-      if (own.some(({ isOpen }) => isOpen)) this.warnings.releasedEarly(name, options);
-      for (const manual of [...scoped, ...unscoped].filter(({ transaction }) => transaction.isOpen)) {
+      if (inContext.some(({ isOpen }) => isOpen)) this.warnings.releasedEarly(name, options);
+      for (const manual of ofHelpers.filter(({ transaction }) => transaction.isOpen)) {
+        // The first warning recommends `scope()`, and the second `strict`.
         const warn = (): void =>
           strict || unscoped.includes(manual)
             ? this.warnings.unprotectedHelper(name, manual.site)
             : this.warnings.releasedEarly(name, options);
-        if (manual.isUsedBy(lease)) warn();
-        else manual.suspect(handler, warn);
+        if (manual.transaction.isUsedBy(lease)) warn();
+        else manual.warnIfCommittedBy(handler, warn);
       }
     };
     lease.onEnd(() => (request ? request.onRelease(check) : check()));
   }
 
+  /** Called for an escaped statement under the lease. Warns if the lock becomes free before that transaction ends. */
   private watchEscaped(lease: HeldLease, transaction: Transaction): void {
-    if (this.settled.has(lease)) return;
-    this.settled.add(lease);
+    if (this.exempt.has(lease)) return;
+    this.exempt.add(lease);
     const site = this.methods.get(lease) ?? new CallSite();
-    // The transaction of an older copy of the package is no boundary.
+    // Other transactions around the call may keep the lock longer. Those of an older copy of the package never do.
     const retainers = activeTransactions().filter((one) => one instanceof Boundary);
     const check = (): void => {
       const name = releasedKeyOf(lease);
@@ -142,51 +149,59 @@ export class HazardDetector {
     });
   }
 
-  /** Warns if the call shares a lock that one of several helper transactions may need for itself. */
+  /**
+   * Warns if parallel helper transactions may have shared a lock. That happens when an earlier call ran no statement, so
+   * that all of them retain its lock in their `assumed` boundary.
+   *
+   * @example
+   * await Promise.all(orders.map(async () => {
+   *   const tx = await beginInHelper(); await locks.using('a', changeEntities); await tx.commit();
+   * }));
+   */
   private checkRivals(lease: HeldLease, { inferred }: Caller): void {
     if (!this.settings.strict) return;
     for (const manual of inferred.candidates) {
       if (!manual.transaction.isOpen || !inferred.hasRival(manual)) continue;
-      const assumed = TransactionBoundaries.of(manual.transaction).assumed.holdsOf(this.service);
-      const name = [...lease.holdsByKey].find(([key]) => assumed?.has(key))?.[1].name;
-      if (name !== undefined)
-        manual.suspect(currentHandler(), () => this.warnings.ambiguousHelpers(name, manual.site));
+      const assumed = manual.boundaries.assumed.holdsOf(this.service);
+      const [, shared] = [...lease.holdsByKey].find(([key]) => assumed?.has(key)) ?? [];
+      if (!shared) continue;
+      const warn = (): void => this.warnings.ambiguousHelpers(shared.name, manual.site);
+      manual.warnIfCommittedBy(currentHandler(), warn);
     }
   }
 
   /**
-   * Warns if the call shares a key that a manual transaction has used, and runs none of its statements. It may be a
-   * parallel branch, which nothing else tells from the transaction's own code, and then misses the uncommitted writes.
+   * Warns if the call shares a key under which a manual transaction has written, but runs no statement in that
+   * transaction. Such a call may be a parallel branch, which cannot see the uncommitted writes.
+   *
+   * @example
+   * await Promise.all([
+   *   begin().then((tx) => locks.using('a', () => tx.update(stock))),
+   *   locks.using('a', () => pool.update(stock)),
+   * ]);
    */
   private watchBranch(lease: HeldLease, caller: Caller): void {
-    if (!this.settings.strict) return;
-    const own = caller.transactions.map(manualTransactionOf);
-    const manuals = [...own, ...caller.inferred.candidates].filter((one) => one !== undefined);
-    if (manuals.length === 0) return;
-    const holds = [...lease.holdsByKey].filter(([, { mode }]) => mode === 'exclusive');
-    const [first] = manuals.flatMap((manual) => {
-      const used = manual.transaction.isOpen ? manual.usedKeys.get(this.service) : undefined;
-      const shared = holds.find(([key]) => used?.has(key) && caller.holdersOf(key).length === 0);
-      return shared ? [{ name: shared[1].name, began: manual.site }] : [];
-    });
-    const counts = manuals.map(({ statements }) => statements);
+    const manuals = caller.manualTransactions;
+    if (!this.settings.strict || manuals.length === 0) return;
+    const exclusive = [...lease.holdsByKey].filter(([, { mode }]) => mode === 'exclusive');
+    const notNested = exclusive.filter(([key]) => caller.callsHolding(key).length === 0);
+    const [shared] = manuals.flatMap((manual) =>
+      notNested
+        .filter(([key]) => manual.transaction.isOpen && manual.usedKeysOf(this.service).has(key))
+        .map(([, { name }]) => ({ name, began: manual.site })),
+    );
+    // The call may use a callback transaction instead, whose statements are not attributed to leases.
+    const mayWarn = caller.transactions.every((transaction) => ManualTransaction.of(transaction));
+    const findUsed = watchUse(manuals, lease, caller.options);
     lease.onEnd(() => {
-      // Any statement may be that of a bare lease's holder.
-      const isBare = caller.options.call?.hasCallback === false;
-      const usedOnes = manuals.filter((one, index) =>
-        isBare ? one.statements !== counts[index] : one.isUsedBy(lease),
-      );
-      for (const { usedKeys } of usedOnes) {
-        const keys = usedKeys.get(this.service) ?? new Set<string>();
-        for (const [key] of holds) keys.add(key);
-        usedKeys.set(this.service, keys);
-      }
-      // The statements of a transaction with a callback are not attributed to leases.
-      if (first && usedOnes.length === 0 && !own.includes(undefined))
-        this.warnings.parallelBranch(first.name, first.began, caller.options);
+      const used = findUsed();
+      for (const manual of used) for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
+      if (shared && mayWarn && used.length === 0)
+        this.warnings.parallelBranch(shared.name, shared.began, caller.options);
     });
   }
 
+  /** Warns of a forgotten commit or rollback: the transaction is still open shortly after its handler has ended. */
   private watchOutliving(manual: ManualTransaction, name: string): void {
     const { transaction, site } = manual;
     manual.onOutlived(() => {
@@ -196,6 +211,14 @@ export class HazardDetector {
       transaction.onEnd(() => timer.clear());
     });
   }
+}
+
+/** Returns a function that lists the transactions in which the lease's call has run a statement. */
+function watchUse(manuals: ManualTransaction[], lease: HeldLease, { call }: ResolvedLockOptions) {
+  if (call?.hasCallback !== false) return () => manuals.filter((one) => one.transaction.isUsedBy(lease));
+  // A lease from `acquire()` has no async context, so every statement from now on counts.
+  const countsBefore = manuals.map(({ statements }) => statements);
+  return () => manuals.filter(({ statements }, index) => statements !== countsBefore[index]);
 }
 
 /** The first key of an ended lease that no other lease or boundary holds. */

@@ -2,13 +2,20 @@ import type { HeldLease } from '../lease/lease.js';
 import type { CallerContext } from './caller-context.js';
 import { manualTransactionsIn, type ManualTransaction } from './manual-transaction.js';
 import type { RequestScope } from './request-scope.js';
-import { TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
+import type { AnyBoundary } from './transaction-boundaries.js';
 
-/** The manual transactions that are not in a caller's async context, but that a helper may have begun for it. */
+/**
+ * The manual transactions that are not in a caller's async context, but that a helper may have begun for the caller.
+ *
+ * @example
+ * const tx = await beginInHelper(); // awaits a connection first, so its async context ends with it
+ * await locks.using('a', () => tx.update(stock)); // 'a' must stay locked until the next line
+ * await tx.commit();
+ */
 export class InferredTransactions {
-  /** Those of its own request, job or handler. */
+  /** The transactions that began in the caller's own request, job or handler. */
   readonly candidates: readonly ManualTransaction[];
-  /** Those of the request that it is detached from. */
+  /** For a listener or other detached work, the transactions of the request that started the work. */
   readonly inherited: readonly ManualTransaction[];
 
   /** @param isStrict whether transactions retain leases */
@@ -17,69 +24,76 @@ export class InferredTransactions {
     context: CallerContext | undefined,
     private readonly isStrict: boolean,
   ) {
-    const own = [...(context?.transactions ?? []), ...(context?.suspended ?? [])].filter((one) => one.isOpen);
-    this.candidates = manualTransactionsIn(requests, own);
-    this.inherited = manualTransactionsIn(context?.detachedFrom ?? [], own, true);
+    this.candidates = manualTransactionsIn(requests).filter((one) => one.mayCoverCaller());
+    this.inherited = manualTransactionsIn(context?.detachedFrom ?? []).filter(
+      (one) => !one.isDecidedByContext(),
+    );
   }
 
-  /** The candidates that no other one on the same connection rivals. */
-  get certain(): ManualTransaction[] {
+  /** The open candidates without a rival. */
+  get unambiguous(): ManualTransaction[] {
     return open(this.candidates).filter((one) => !this.hasRival(one));
   }
 
-  /** The boundaries whose locks the caller may share. With rivals, it waits for a lock that is known to be another's. */
+  /** The boundaries whose locks the caller may share. */
   get boundaries(): AnyBoundary[] {
-    return this.boundariesOf(false);
+    if (!this.isStrict) return [];
+    const { unambiguous } = this;
+    const provenHelpers = [...unambiguous, ...open(this.inherited)].filter(({ hasEscaped }) => hasEscaped);
+    return [
+      ...open(this.candidates).map((one) => one.boundaries.assumed),
+      // A confirmed lock protects writes of one transaction, so a caller that may be in a rival waits for the lock.
+      ...unambiguous.map((one) => one.boundaries.confirmed),
+      // The locks of a transaction's listeners are shared only once a statement has proved that a helper began it.
+      ...provenHelpers.map((one) => one.boundaries.detached),
+    ];
   }
 
+  /** All boundaries that `boundaries` can come to include, as rivals end and statements run. */
   get possibleBoundaries(): AnyBoundary[] {
-    return this.boundariesOf(true);
+    if (!this.isStrict) return [];
+    return [
+      ...open(this.candidates).flatMap((one) => one.boundaries.indirect),
+      ...open(this.inherited).map((one) => one.boundaries.detached),
+    ];
   }
 
-  /** Whether the caller may as well be in another transaction on the same connection. */
-  hasRival(one: ManualTransaction): boolean {
-    return this.candidates.some(
-      (other) =>
-        other !== one &&
-        other.transaction.isOpen &&
-        other.connection === one.connection &&
-        !other.hasDirectCaller,
-    );
+  /**
+   * Whether another helper's transaction is open on the candidate's connection, so that the caller could be in either.
+   *
+   * @example
+   * await Promise.all(orders.map(async () => {
+   *   const tx = await beginInHelper(); await locks.using('a', () => tx.update(stock)); await tx.commit();
+   * }));
+   */
+  hasRival(candidate: ManualTransaction): boolean {
+    const others = open(this.candidates).filter((other) => other !== candidate);
+    return others.some((other) => other.connection === candidate.connection && !other.hasDirectCaller);
   }
 
-  /** The boundaries that retain a lease whose call has finished, according to the statements that it ran. */
+  /**
+   * The boundaries that retain a lease whose call has finished. A transaction that the call has used retains the lease.
+   * If the call used no transaction on a connection, every helper's transaction there does, because writes may follow.
+   *
+   * @example
+   * const em = await beginInHelper();
+   * await locks.using('a', () => product.stock--); // runs no statement
+   * await em.commit(); // writes the change
+   */
   retainersOf(lease: HeldLease): AnyBoundary[] {
-    const used = this.candidates.filter((one) => one.isUsedBy(lease));
+    const isUsed = ({ transaction }: ManualTransaction): boolean => transaction.isUsedBy(lease);
+    const used = this.candidates.filter(isUsed);
     const assumed = this.candidates.filter(
       (one) => !one.hasDirectCaller && !used.some(({ connection }) => connection === one.connection),
     );
-    const inherited = this.inherited.filter((one) => one.isUsedBy(lease));
     return [
-      ...open(used).map((one) => partsOf(one).confirmed),
-      ...open(assumed).map((one) => partsOf(one).assumed),
-      ...open(inherited).map((one) => partsOf(one).detached),
-    ];
-  }
-
-  /** @param isPossible whether to include those that the caller may share only once more is known */
-  private boundariesOf(isPossible: boolean): AnyBoundary[] {
-    if (!this.isStrict) return [];
-    const certain = isPossible ? open(this.candidates) : this.certain;
-    return [
-      ...open(this.candidates).map((one) => partsOf(one).assumed),
-      ...certain.map((one) => partsOf(one).confirmed),
-      // Until a statement shows that a helper began it, its listeners may be no business of this caller.
-      ...[...certain, ...open(this.inherited)]
-        .filter((one) => isPossible || one.hasEscaped)
-        .map((one) => partsOf(one).detached),
+      ...open(used).map((one) => one.boundaries.confirmed),
+      ...open(assumed).map((one) => one.boundaries.assumed),
+      ...open(this.inherited.filter(isUsed)).map((one) => one.boundaries.detached),
     ];
   }
 }
 
-function open(manual: readonly ManualTransaction[]): ManualTransaction[] {
-  return manual.filter(({ transaction }) => transaction.isOpen);
-}
-
-function partsOf({ transaction }: ManualTransaction): TransactionBoundaries {
-  return TransactionBoundaries.of(transaction);
+function open(manuals: readonly ManualTransaction[]): ManualTransaction[] {
+  return manuals.filter(({ transaction }) => transaction.isOpen);
 }

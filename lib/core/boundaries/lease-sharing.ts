@@ -1,32 +1,31 @@
-import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
 import type { KeyList } from '../../common/key.js';
 import { replyOf, type AcquireFailure, type AcquireReply } from '../acquire/acquire-failure.js';
 import type { Acquirer } from '../acquire/acquirer.js';
-import { currentScope, holdInScope, type Scope } from '../context/context.js';
+import { currentScope, holdInScope } from '../context/context.js';
 import { HeldLease } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import { withCallSite, type UsageWarnings } from '../input/usage-warnings.js';
-import { Attempt, type AttemptContext } from './attempt.js';
+import { AcquirePass, type PassContext } from './acquire-pass.js';
 import { explainFailure, limitListenerWait } from './blocked-caller.js';
 import { callerContext } from './caller-context.js';
 import { Caller } from './caller.js';
 import { HazardDetector } from './hazard-detector.js';
 import { LockOwners } from './lock-owners.js';
-import { manualTransactionOf, unscopedManualTransactions } from './manual-transaction.js';
+import { ManualTransaction, unscopedManualTransactions } from './manual-transaction.js';
 import { enclosingRequestScopes, findRunningScope } from './request-scope.js';
 import { SharingWarnings } from './sharing-warnings.js';
-import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
+import { contains, type AnyBoundary } from './transaction-boundaries.js';
 
 type Result = HeldLease | AcquireFailure;
 
 /**
- * Acquires keys for callers inside a locked call or a boundary: shares the locks that those have, in turn, and hands
- * each new lease to the boundaries that retain it. See docs/contributing/boundaries.md.
+ * Acquires keys for callers inside a locked call or a boundary: lets callers take turns at the locks held there, and
+ * hands each new lease to the boundaries that retain it. See docs/contributing/boundaries.md.
  */
 export class LeaseSharing {
-  private readonly context: AttemptContext;
+  private readonly context: PassContext;
   private readonly hazards: HazardDetector;
 
   constructor(
@@ -40,146 +39,129 @@ export class LeaseSharing {
     this.hazards = new HazardDetector(service, settings, warnings);
   }
 
+  /** Acquires the keys. A call outside any lock, request and transaction goes straight to the acquirer. */
   obtain(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
     const isAlone =
       options.holdUntil === undefined &&
       !(currentScope() ?? findRunningScope() ?? callerContext()) &&
       unscopedManualTransactions().length === 0;
     if (isAlone || options.lasting) return this.acquirer.obtain(wanted, options);
-    return this.obtainInside(wanted, options);
+    return this.obtainInside(wanted, this.mayWarn(wanted) ? withCallSite(options, this.service) : options);
   }
 
-  private async obtainInside(wanted: KeyList, given: ResolvedLockOptions): Promise<AcquireReply> {
+  /** Whether the call is in a transaction or listener, or is nested. Only then can a warning need its costly call site. */
+  private mayWarn(wanted: KeyList): boolean {
+    if (callerContext() || wanted.some(({ key }) => holdInScope(this.service, key))) return true;
+    return enclosingRequestScopes().some(({ manualTransactions }) => manualTransactions?.size);
+  }
+
+  /** Captures the calls and boundaries around the caller, acquires the keys, and explains a failure. */
+  private async obtainInside(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
     const { service } = this;
     const { clock, strict } = this.settings;
-    const mayWarn =
-      callerContext() !== undefined ||
-      enclosingRequestScopes().some(({ manualTransactions }) => manualTransactions?.size) ||
-      wanted.some(({ key }) => holdInScope(service, key));
-    const options = mayWarn ? withCallSite(given, service) : given;
     const caller = new Caller(service, options, strict);
+    // Holder reports show which locks a waiting call already has.
     if (options.call) options.call.enclosing = caller;
-    // A transaction outside any request is a sufficient boundary.
+    // `holdUntil: 'request'` needs a request or, failing that, a transaction.
     if (options.holdUntil === 'request' && caller.retainers.length + caller.inferred.boundaries.length === 0)
       throw noRequestScope(wanted[0].name);
     this.noteTransactions(wanted, caller);
     this.hazards.checkCall(wanted, caller);
-    const result = await limitListenerWait(service, clock, wanted, caller, (terms) =>
-      this.attemptUntilSettled(wanted, caller, terms),
-    );
+    const acquire = this.runPasses.bind(this, wanted, caller);
+    const result = await limitListenerWait(service, clock, wanted, caller, acquire);
     return replyOf(result instanceof HeldLease ? result : explainFailure(service, result, caller, strict));
   }
 
+  /** Records the lock call in the caller's transactions. */
   private noteTransactions(wanted: KeyList, { transactions, inferred }: Caller): void {
-    for (const { keys } of [...transactions, ...inferred.certain.map(({ transaction }) => transaction)])
+    for (const { keys } of [...transactions, ...inferred.unambiguous.map(({ transaction }) => transaction)])
       for (const { name } of wanted) keys.add(name);
-    for (const transaction of transactions) {
-      const manual = manualTransactionOf(transaction);
-      if (!manual) continue;
-      manual.noteDirectCaller();
-      // The earlier callers that had nothing to do with it ran beside it. Their locks could deadlock it with a sibling.
-      if (this.settings.strict) void TransactionBoundaries.of(transaction).assumed.release();
-    }
+    for (const transaction of transactions) ManualTransaction.of(transaction)?.noteDirectCaller();
   }
 
-  private async attemptUntilSettled(
-    wanted: KeyList,
-    caller: Caller,
-    given: ResolvedLockOptions,
-  ): Promise<Result> {
+  /** Runs passes over the keys until one ends without a restart. All passes together wait no longer than `waitMs`. */
+  private async runPasses(wanted: KeyList, caller: Caller, options: ResolvedLockOptions): Promise<Result> {
     const { clock } = this.settings;
     const startMs = clock.now();
-    for (let options = given; ; options = { ...given, waitMs: remainingWaitMs(clock, startMs, given) }) {
-      const attempt = new Attempt(this.context, caller, options);
-      const stopWatching = this.watch(attempt, wanted, caller, options.signal);
+    for (let { waitMs } = options; ; waitMs = remainingWaitMs(clock, startMs, options)) {
+      const pass = new AcquirePass(this.context, caller, { ...options, waitMs });
+      this.restartWhenUnambiguous(pass, wanted, caller);
       try {
-        const terms = { ...options, signal: attempt.signal };
-        const result = (await this.acquirer.obtain(wanted, terms, (named) => attempt.share(named))).take();
-        // With shared locks and permits, a sibling may have been granted the key at the same time.
-        if (result instanceof HeldLease) for (const { key } of attempt.claimed) attempt.restartIfShared(key);
-        if (!attempt.isRestarted && !(result instanceof HeldLease)) return result;
-        if (!(result instanceof HeldLease)) continue;
-        const refusal = refusalOf(caller, result);
-        if (!refusal && !attempt.isRestarted) return this.accept(result, attempt, caller);
-        await result[Symbol.asyncDispose]();
-        if (refusal) throw refusal;
+        const passOptions = { ...options, waitMs, signal: pass.signal };
+        const result = (await this.acquirer.obtain(wanted, passOptions, (key) => pass.share(key))).take();
+        if (result instanceof HeldLease) {
+          // With shared locks and permits, a parallel call may have been granted the key at the same time.
+          for (const { key } of pass.claimed) pass.restartIfShared(key);
+          const refusal = refusalOf(caller, result);
+          if (!refusal && !pass.isRestarted) return this.accept(result, pass, caller);
+          await result[Symbol.asyncDispose]();
+          if (refusal) throw refusal;
+        } else if (!pass.isRestarted) return result;
       } finally {
-        stopWatching();
-        attempt.end();
+        pass.end();
       }
     }
   }
 
-  /** Passes on the caller's abort, and restarts when the caller turns out to be in the transaction that has a key. */
-  private watch(
-    attempt: Attempt,
-    wanted: KeyList,
-    caller: Caller,
-    signal: AbortSignal | undefined,
-  ): () => void {
-    const { inferred } = caller;
-    const abort = (): void => attempt.abort(signal?.reason);
+  /**
+   * A caller that could be in several helper transactions waits for their locks. This restarts the pass once only one of
+   * those transactions is left and has a wanted key, because the caller can then share that lock.
+   *
+   * @example
+   * const tx = await beginInHelper(); // while a parallel branch has a transaction too
+   * await locks.using('a', () => tx.update(stock));
+   * await locks.using('a', () => tx.update(stock)); // proceeds when the other transaction has ended
+   */
+  private restartWhenUnambiguous(pass: AcquirePass, wanted: KeyList, { inferred }: Caller): void {
+    if (inferred.candidates.length < 2) return;
     const recheck = (): void => {
-      const retained = inferred.certain.map(({ transaction }) =>
-        TransactionBoundaries.of(transaction).confirmed.holdsOf(this.service),
-      );
-      if (wanted.some(({ key }) => retained.some((holds) => holds?.has(key)))) attempt.restart();
+      const retained = inferred.unambiguous.map((one) => one.boundaries.confirmed.holdsOf(this.service));
+      if (wanted.some(({ key }) => retained.some((holds) => holds?.has(key)))) pass.restart();
     };
-    const rivals = inferred.candidates.length > 1 ? inferred.candidates : [];
-    for (const { watchers } of rivals) watchers.add(recheck);
-    if (signal?.aborted) abort();
-    else if (signal) onceAborted(signal, abort);
-    return () => {
-      for (const { watchers } of rivals) watchers.delete(recheck);
-      if (signal) forgetAbort(signal, abort);
-    };
+    for (const { watchers } of inferred.candidates) {
+      watchers.add(recheck);
+      pass.cleanups.push(() => watchers.delete(recheck));
+    }
   }
 
-  /** Makes the lease an owner of its locks, and hands it to its boundaries. */
-  private accept(lease: HeldLease, attempt: Attempt, caller: Caller): HeldLease {
+  /** Makes a granted lease an owner of its locks, and hands the lease to the boundaries that retain it. */
+  private accept(lease: HeldLease, pass: AcquirePass, caller: Caller): HeldLease {
     const { inferred, options } = caller;
-    this.hazards.watchLease(lease, attempt, caller);
-    for (const owners of attempt.entered) owners.transfer(attempt, lease);
+    this.hazards.watchLease(lease, pass, caller);
+    for (const owners of pass.entered) owners.transfer(pass, lease);
     const retainers = caller.retainers.filter(({ isOpen }) => isOpen);
-    const mayBeInferred =
-      this.settings.strict &&
-      options.holdUntil !== 'return' &&
-      inferred.candidates.length + inferred.inherited.length > 0;
-    if (retainers.length === 0 && !mayBeInferred) return lease;
+    const hasHelpers = inferred.candidates.length + inferred.inherited.length > 0;
+    const helpersMayRetain = hasHelpers && this.settings.strict && options.holdUntil !== 'return';
+    if (retainers.length === 0 && !helpersMayRetain) return lease;
 
-    const holders = new Map([...lease.holdsByKey.keys()].map((key) => [key, caller.holdersOf(key)]));
-    const retain = (boundary: AnyBoundary): void => this.retain(boundary, lease, holders, attempt);
-    for (const [key, hold] of lease.holdsByKey) {
-      const owners = LockOwners.of(hold);
-      if (owners.add(lease, holders.get(key) ?? [])) lease.onEnd(() => owners.remove(lease));
-    }
+    // Other calls of a boundary can reach these locks, and must wait until this call has ended.
+    for (const [key, hold] of lease.holdsByKey) LockOwners.of(hold).addLease(lease, caller.callsHolding(key));
+    const retain = (boundary: AnyBoundary): void => this.retain(boundary, lease, caller, pass);
     retainers.forEach(retain);
-    if (mayBeInferred) lease.beforeEnd(() => inferred.retainersOf(lease).forEach(retain));
+    // Only at the end of the call do its statements show which helper's transaction it has used.
+    if (helpersMayRetain) lease.beforeEnd(() => inferred.retainersOf(lease).forEach(retain));
     return lease;
   }
 
-  /** @param holders the calls around the lease's call that hold each key */
-  private retain(
-    boundary: AnyBoundary,
-    lease: HeldLease,
-    holders: ReadonlyMap<string, readonly Scope[]>,
-    own: Attempt,
-  ): void {
+  /** Makes the boundary keep the lease's locks until the boundary ends, and lets the boundary's other calls share them. */
+  private retain(boundary: AnyBoundary, lease: HeldLease, caller: Caller, grantedPass: AcquirePass): void {
     boundary.retain(this.service, lease);
     for (const [key, hold] of lease.holdsByKey) {
       const owners = LockOwners.of(hold);
-      const around = (holders.get(key) ?? []).filter(({ open }) => open);
-      // The rest of the boundary can reach the lock from now on, but must not enter while these calls are using it.
-      owners.addCalls(around);
-      const outside = around.filter((holder) => !contains(boundary, holder));
-      if (owners.add(boundary, outside)) boundary.onRelease(() => owners.remove(boundary));
-      for (const attempt of this.context.atServer.get(boundary)?.get(key) ?? [])
-        if (attempt !== own) attempt.restartIfShared(key);
+      // The boundary's other calls must not enter while the calls around this caller are using the lock.
+      const outerCalls = caller.callsHolding(key);
+      owners.addCalls(outerCalls);
+      // As an owner, the boundary keeps out the calls that are not inside it.
+      const aroundBoundary = outerCalls.filter((call) => !contains(boundary, call));
+      if (owners.add(boundary, aroundBoundary)) boundary.onRelease(() => owners.remove(boundary));
+      // The boundary's calls that wait at the server would otherwise wait for their own boundary.
+      for (const pass of this.context.atServer.get(boundary)?.get(key) ?? [])
+        if (pass !== grantedPass) pass.restartIfShared(key);
     }
   }
 }
 
-/** Returns the error for a lease that the caller's request can no longer retain. */
+/** Returns an error if the call has `holdUntil: 'request'`, and its request ended or was cancelled during the wait. */
 function refusalOf({ request }: Caller, { key }: HeldLease): LockError | undefined {
   if (!request) return undefined;
   if (!request.isOpen) return noRequestScope(key);

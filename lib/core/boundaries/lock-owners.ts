@@ -11,9 +11,10 @@ const all = new WeakMap<HeldLock, LockOwners>();
  */
 export class LockOwners {
   readonly waiters = new WaitList();
-  /** Each owner, with the calls around it that hold this lock. A call is represented by its lease, once it has one. */
+  /** Maps each owner (a pass, a call's lease or a boundary) to the leases of the calls around it that hold this lock. */
   private readonly owners = new Map<object, readonly HeldLease[]>();
 
+  /** The owners of a lock, created on first use. */
   static of(hold: HeldLock): LockOwners {
     let owners = all.get(hold);
     if (!owners) all.set(hold, (owners = new LockOwners()));
@@ -23,50 +24,63 @@ export class LockOwners {
   /** The kind of boundary that keeps a lock whose calls have all returned. */
   static retainerOf(hold: HeldLock): 'transaction' | 'request' | undefined {
     const owners = [...(all.get(hold)?.owners.keys() ?? [])];
+    // Boundaries have `retain`, and requests also `encloses`. `instanceof` would miss those of another loaded copy.
     if (owners.length === 0 || !owners.every((owner) => 'retain' in owner)) return undefined;
     return owners.every((owner) => 'encloses' in owner) ? 'request' : 'transaction';
   }
 
   /**
-   * Whether an owner keeps a call out. Owners outside the call around it were checked when that call entered.
+   * Whether a new call has to wait for an owner. A call never waits for its own boundaries. A nested call waits only for
+   * the owners inside its parent, because the parent has already waited for all others.
    *
-   * @param holder the innermost call around it that holds the lock
-   * @param boundaries those around it
+   * @param parent the innermost call around the new call that holds the lock
+   * @param boundaries the boundaries around the new call
    */
-  excludes(holder: Scope | undefined, boundaries: readonly object[]): boolean {
-    for (const [owner, within] of this.owners)
-      if (!boundaries.includes(owner) && (!holder || within.includes(holder.lease))) return true;
+  excludes(parent: Scope | undefined, boundaries: readonly object[]): boolean {
+    for (const [owner, outerLeases] of this.owners)
+      if (!boundaries.includes(owner) && (!parent || outerLeases.includes(parent.lease))) return true;
     return false;
   }
 
-  /** Returns false if it is an owner already. */
-  add(owner: object, within: readonly Scope[]): boolean {
+  /**
+   * Adds an owner, and returns whether it is new.
+   *
+   * @param outerCalls the calls around the owner that hold this lock
+   */
+  add(owner: object, outerCalls: readonly Scope[]): boolean {
     if (this.owners.has(owner)) return false;
-    this.owners.set(
-      owner,
-      within.map(({ lease }) => lease),
-    );
+    const outerLeases = outerCalls.map(({ lease }) => lease);
+    this.owners.set(owner, outerLeases);
     return true;
   }
 
-  /**
-   * Adds running calls, innermost first, until their leases end. A call that got the lock from the server is added
-   * only when another one needs to know, which most never do.
-   */
-  addCalls(holders: readonly Scope[]): void {
-    for (const [index, { lease }] of [...holders.entries()].reverse())
-      if (this.add(lease, holders.slice(index + 1))) lease.onEnd(() => this.remove(lease));
+  /** Adds a running call as an owner until its lease ends. */
+  addLease(lease: HeldLease, outerCalls: readonly Scope[]): void {
+    if (this.add(lease, outerCalls)) lease.onEnd(() => this.remove(lease));
   }
 
-  /** Hands the entry of an acquisition to its lease. */
-  transfer(attempt: object, lease: HeldLease): void {
-    const within = this.owners.get(attempt);
-    if (!within) return;
-    this.owners.delete(attempt);
-    this.owners.set(lease, within);
+  /**
+   * Adds a chain of nested calls as owners. To save work, a call that got the lock from the server is not added until
+   * another call shares the lock.
+   *
+   * @param calls innermost first, so that the rest of the list surrounds each call
+   */
+  addCalls(calls: readonly Scope[]): void {
+    // The outermost entry must win if a lease appears twice, as it does for the subscriber of a locked Observable.
+    for (const [index, { lease }] of [...calls.entries()].reverse())
+      this.addLease(lease, calls.slice(index + 1));
+  }
+
+  /** Replaces a pass with the lease that it has obtained, without letting a waiter enter in between. */
+  transfer(pass: object, lease: HeldLease): void {
+    const outerLeases = this.owners.get(pass);
+    if (!outerLeases) return;
+    this.owners.delete(pass);
+    this.owners.set(lease, outerLeases);
     lease.onEnd(() => this.remove(lease));
   }
 
+  /** Removes an owner, and lets the waiters try again. */
   remove(owner: object): void {
     if (this.owners.delete(owner)) this.waiters.wake();
   }

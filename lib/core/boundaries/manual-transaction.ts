@@ -4,39 +4,40 @@
  * recorded in its request, job or handler, and the lock calls there infer whether they belong to it.
  */
 import { enclosingScopes } from '../context/context.js';
-import type { HeldLease } from '../lease/lease.js';
 import { CallSite } from './call-site.js';
-import { callerContext } from './caller-context.js';
+import { callerContext, stillOpen } from './caller-context.js';
 import { isInContext, isSuspended, reportStatement } from './escaped-client.js';
 import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
+import { TransactionBoundaries } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
 const NONE: readonly ManualTransaction[] = [];
 const byTransaction = new WeakMap<Transaction, ManualTransaction>();
-/** The open ones that belong to no running request, job or handler. */
+/** The open manual transactions that belong to no running request, job or handler. */
 const unscoped = new Set<ManualTransaction>();
 let isTracked = false;
 
-/** What is known about the code that uses one manual transaction. */
+/** The evidence about which code uses one manual transaction. A "handler" is a request, job, listener or `scope()`. */
 export class ManualTransaction {
+  /** The code that began the transaction, for warnings. */
   readonly site = new CallSite();
-  /** Whether a lock call had it in its async context, which suggests that no helper began it. */
+  /** Whether a lock call had the transaction in its async context, which suggests that no helper is involved. */
   hasDirectCaller = false;
-  /** Whether code outside its async context has run one of its statements, which proves that a helper began it. */
+  /** Whether a statement came from outside the transaction's async context, which proves that a helper is involved. */
   hasEscaped = false;
-  /** The number of statements that it has run. */
+  /** The number of statements so far. */
   statements = 0;
-  /** The canonical keys under which it has run statements, by service. */
-  readonly usedKeys = new Map<object, Set<string>>();
-  /** Called when it ends or gets a direct caller. */
+  /** Called when the transaction stops being a rival of others: it ends, or gets a direct caller. */
   readonly watchers = new Set<() => void>();
+  private readonly usedKeys = new Map<object, Set<string>>();
   private scope: RequestScope | undefined;
+  /** The transactions inside which this one began. */
   private readonly enclosing = callerContext()?.transactions ?? [];
-  /** By the request, job or handler of the call that would be at fault. */
-  private readonly suspicions = new Map<RequestScope | undefined, () => void>();
+  private readonly pendingWarnings = new Map<RequestScope | undefined, () => void>();
   private hasOutlivedScope = false;
   private outlivedListener: (() => void) | undefined;
 
+  /** Registers the transaction with the running handler, and collects evidence from each of its statements. */
   private constructor(readonly transaction: Transaction) {
     unscoped.add(this);
     this.joinHandler();
@@ -49,16 +50,26 @@ export class ManualTransaction {
     transaction.onOutcome((outcome) => this.end(outcome !== 'rolled-back'));
   }
 
-  /** Call in the async context that begins the transaction, before that enters it. */
+  /** Starts to follow a transaction. Call where it begins, before it is added to the async context. */
   static track(transaction: Transaction): void {
     byTransaction.set(transaction, new ManualTransaction(transaction));
+  }
+
+  /** Undefined if the transaction has ended, has a callback, or belongs to a library's method. */
+  static of(transaction: Transaction): ManualTransaction | undefined {
+    return byTransaction.get(transaction);
+  }
+
+  /** Read only while the transaction is open. */
+  get boundaries(): TransactionBoundaries {
+    return TransactionBoundaries.of(this.transaction);
   }
 
   get connection(): object {
     return this.transaction.adapter.connection;
   }
 
-  /** Makes it part of the running request, job or handler, unless it has had one. */
+  /** Records the transaction in the running handler, if there is one. A transaction joins only one handler. */
   joinHandler(): void {
     if (this.scope) return;
     this.scope = currentHandler();
@@ -67,84 +78,116 @@ export class ManualTransaction {
     unscoped.delete(this);
   }
 
-  /** Whether the code under that lease has run one of its statements. */
-  isUsedBy(lease: HeldLease): boolean {
-    return this.transaction.isUsedBy(lease);
+  /** The canonical keys of a lock service under which the transaction has run statements. Callers add to the set. */
+  usedKeysOf(service: object): Set<string> {
+    const keys = this.usedKeys.get(service) ?? new Set<string>();
+    this.usedKeys.set(service, keys);
+    return keys;
   }
 
-  /** Whether the caller, which is in these transactions, may be the code that a helper has returned it to. */
-  mayCoverCaller(own: readonly Transaction[], isDetached = false): boolean {
-    const { transaction, connection, enclosing } = this;
-    // It began under a lock that is still held, and the caller is not part of that work. Detached work has left it.
-    const lock = transaction.scope;
-    if (!isDetached && lock?.open && !enclosingScopes().some(({ lease }) => lease === lock.lease))
-      return false;
-    return own.every(
-      (one) => one !== transaction && (one.adapter.connection !== connection || enclosing.includes(one)),
+  /**
+   * Whether a helper may have returned the transaction to the running code. A transaction that began inside a locked
+   * call belongs to that call for as long as the call runs.
+   *
+   * @example
+   * void locks.using('a', async () => { const tx = await beginInHelper(); … });
+   * await locks.using('b', work); // not covered by tx
+   */
+  mayCoverCaller(): boolean {
+    const begunIn = this.transaction.scope;
+    const isInOtherCall = begunIn?.open && !enclosingScopes().some(({ lease }) => lease === begunIn.lease);
+    return !isInOtherCall && !this.isDecidedByContext();
+  }
+
+  /**
+   * Whether the async context already shows which transaction the running code uses on this connection: this one, or
+   * another one that does not enclose this one. Nothing has to be inferred then.
+   *
+   * @example
+   * const tx = await beginInHelper();
+   * await db.transaction(() => locks.using('a', work)); // in the new transaction, not in tx
+   */
+  isDecidedByContext(): boolean {
+    const { transactions = [], suspended = [] } = callerContext() ?? {};
+    const inContext = stillOpen([...transactions, ...suspended]);
+    return inContext.some(
+      (one) => one.adapter.connection === this.connection && !this.enclosing.includes(one),
     );
   }
 
+  /**
+   * Call when a lock call has the transaction in its async context. No helper began the transaction then, so the locks
+   * that it retained on that assumption belong to parallel branches. They are released, because they could deadlock.
+   *
+   * @example
+   * await Promise.all([
+   *   locks.using('a', work), // retained by tx only until the call for 'b'
+   *   connect().then(async () => { const tx = await db.begin(); await locks.using('b', work); … }),
+   * ]);
+   */
   noteDirectCaller(): void {
     if (this.hasDirectCaller) return;
     this.hasDirectCaller = true;
     this.watchers.forEach((watcher) => watcher());
+    void this.boundaries.assumed.release();
   }
 
-  /** Warns if that handler commits the transaction from outside its async context, which proves that a helper began it. */
-  suspect(handler: RequestScope | undefined, warn: () => void): void {
-    if (!this.suspicions.has(handler)) this.suspicions.set(handler, warn);
+  /**
+   * Defers a warning until the handler commits the transaction from outside the transaction's async context. Such a
+   * commit proves that a helper returned the transaction to that handler. Only the handler's first warning is kept.
+   *
+   * @example
+   * const tx = await beginInHelper();
+   * await locks.using('a', changeEntities); // runs no statement, so nothing is proved yet
+   * await tx.commit(); // warns
+   */
+  warnIfCommittedBy(handler: RequestScope | undefined, warn: () => void): void {
+    if (!this.pendingWarnings.has(handler)) this.pendingWarnings.set(handler, warn);
   }
 
-  /** Calls the first listener it gets if the transaction is open after its request, job or handler has ended. */
+  /** Calls the listener if the transaction is open after its handler has ended. Only the first listener is kept. */
   onOutlived(listener: () => void): void {
     if (this.outlivedListener) return;
     this.outlivedListener = listener;
     if (this.hasOutlivedScope) listener();
   }
 
+  /** Called by the transaction's handler if that ends while the transaction is still open. */
   outliveScope(): void {
     this.hasOutlivedScope = true;
     unscoped.add(this);
     this.outlivedListener?.();
   }
 
+  /** Unregisters the transaction, and logs the warning that `warnIfCommittedBy` has deferred. */
   private end(mayHaveCommitted: boolean): void {
     byTransaction.delete(this.transaction);
     unscoped.delete(this);
     this.scope?.manualTransactions?.delete(this);
     this.watchers.forEach((watcher) => watcher());
-    if (mayHaveCommitted && !isInContext(this.transaction)) this.suspicions.get(currentHandler())?.();
+    if (mayHaveCommitted && !isInContext(this.transaction)) this.pendingWarnings.get(currentHandler())?.();
   }
 }
 
-export function manualTransactionOf(transaction: Transaction): ManualTransaction | undefined {
-  return byTransaction.get(transaction);
-}
-
-/** The open manual transactions of these requests, jobs or handlers that may cover the caller, innermost first. */
-export function manualTransactionsIn(
-  scopes: readonly RequestScope[],
-  own: readonly Transaction[],
-  isDetached = false,
-): ManualTransaction[] {
+/** The open manual transactions of these handlers, newest first, without those of other loaded copies of the package. */
+export function manualTransactionsIn(scopes: readonly RequestScope[]): ManualTransaction[] {
   return scopes
     .flatMap(({ manualTransactions = [] }) => [...manualTransactions].reverse())
-    .filter((one) => one instanceof ManualTransaction)
-    .filter((one) => one.mayCoverCaller(own, isDetached));
+    .filter((one) => one instanceof ManualTransaction);
 }
 
-/** The open manual transactions outside any request, job or handler that may cover the caller. */
+/** The open manual transactions that belong to no handler, and that a helper may have returned to the caller. */
 export function unscopedManualTransactions(): readonly ManualTransaction[] {
-  if (unscoped.size === 0) return NONE;
-  const { transactions = [], suspended = [] } = callerContext() ?? {};
-  const own = [...transactions, ...suspended].filter(({ isOpen }) => isOpen);
-  return [...unscoped].filter((one) => one.mayCoverCaller(own));
+  return unscoped.size === 0 ? NONE : [...unscoped].filter((one) => one.mayCoverCaller());
 }
 
 /**
- * Makes the transactions that began before the running handler part of it, if it was handed their clients.
+ * Adds transactions that began before the running handler to that handler, if the handler has received their clients.
  *
- * @param findClients called only if there are such transactions
+ * @param findClients returns the objects on the request; called only if some transaction has no handler
+ * @example
+ * req.tx = await db.begin(); // in a middleware
+ * await locks.using('a', () => req.tx.update(stock)); // in the handler
  */
 export function adoptManualTransactions(findClients: () => ReadonlySet<unknown>): void {
   if (unscoped.size === 0) return;

@@ -10,10 +10,11 @@ export class RequestScope extends Boundary {
   onSkip: ((site: string, why: string) => void) | undefined;
   /** Whether work continues whose end this scope cannot observe, so that a new lock might not cover it. */
   hasUntrackedWork: (() => boolean) | undefined;
-  /** The open manual transactions that began in it. */
+  /** The open manual transactions that began in this scope. */
   manualTransactions: Set<{ outliveScope(): void }> | undefined;
-  /** Set when it has ended with locks. Resolves when they are released, and never rejects. */
+  /** Set when the scope has ended with locks. Resolves when the locks are released, and never rejects. */
   releasing: Promise<unknown> | undefined;
+  /** The number of `end` calls that are still due: one for the body, and one for each `extend`. */
   protected pending = 1;
 
   /** @param signal aborts when the work is abandoned, which cancels the lock waits inside this scope */
@@ -28,7 +29,7 @@ export class RequestScope extends Boundary {
     return this.pending > 0;
   }
 
-  /** Whether a manual transaction that begins in it can cover the rest of its work. */
+  /** Whether a manual transaction that begins now can cover the rest of this scope's work. */
   get acceptsTransactions(): boolean {
     return this.isOpen;
   }
@@ -58,12 +59,12 @@ export class RequestScope extends Boundary {
     };
   }
 
-  /** Whether this is the other scope or one around it. */
+  /** Whether the other scope is this one, or is nested in this one. */
   encloses(other: RequestScope | undefined): boolean {
     return other !== undefined && (other === this || this.encloses(other.outer));
   }
 
-  /** Releases the retained locks unless work is still pending. Never rejects. */
+  /** Ends the body or one extension. The last such call closes the scope and releases its locks. Never rejects. */
   end(): Promise<unknown> | undefined {
     if (--this.pending > 0) return undefined;
     this.manualTransactions?.forEach((transaction) => transaction.outliveScope());

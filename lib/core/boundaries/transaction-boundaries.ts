@@ -3,7 +3,7 @@ import { Boundary } from './boundary.js';
 import type { RequestScope } from './request-scope.js';
 import type { Transaction } from './transaction.js';
 
-/** Retains the locks of some of a transaction's callers, and ends with it. */
+/** Retains the locks of one group of a transaction's callers, and ends with the transaction. */
 export class PartialBoundary extends Boundary {
   constructor(readonly transaction: Transaction) {
     super();
@@ -13,6 +13,7 @@ export class PartialBoundary extends Boundary {
     return this.transaction.isOpen;
   }
 
+  /** Public here, because the transaction decides when these locks are released. */
   override release(): Promise<unknown> | undefined {
     return super.release();
   }
@@ -30,25 +31,25 @@ const all = new WeakMap<Transaction, TransactionBoundaries>();
 export class TransactionBoundaries {
   /** For callers that have the transaction in their async context. */
   readonly direct: Transaction | PartialBoundary;
-  /** For other callers of its request that ran one of its statements under the lock. */
+  /** For other callers in the same request that ran a statement in the transaction under their lock. */
   readonly confirmed: PartialBoundary;
-  /** For other callers of its request that ran a statement of no transaction on its connection. */
+  /** For other callers in the same request that used no transaction on this connection, but may write later. */
   readonly assumed: PartialBoundary;
-  /** For listeners and other detached work, whose statements may still run in it. */
+  /** For listeners and other detached work, whose statements may still run in the transaction. */
   readonly detached: PartialBoundary;
 
   private constructor(transaction: Transaction) {
-    const parts: PartialBoundary[] = [];
-    const part = (): PartialBoundary => (parts[parts.length] = new PartialBoundary(transaction));
-    // The transaction of another loaded copy may retain nothing itself.
-    this.direct = 'retain' in (transaction as object) ? transaction : part();
-    this.confirmed = part();
-    this.assumed = part();
-    this.detached = part();
-    transaction.onEnd(async () => void (await Promise.all(parts.map(async (one) => one.release()))));
+    // The transaction of an older copy of the package cannot retain leases, so it gets a substitute.
+    const substitute = 'retain' in (transaction as object) ? undefined : new PartialBoundary(transaction);
+    this.direct = substitute ?? transaction;
+    this.confirmed = new PartialBoundary(transaction);
+    this.assumed = new PartialBoundary(transaction);
+    this.detached = new PartialBoundary(transaction);
+    const parts = [substitute, ...this.indirect];
+    transaction.onEnd(async () => void (await Promise.all(parts.map(async (part) => part?.release()))));
   }
 
-  /** Call only while the transaction is open. */
+  /** The boundaries of a transaction, created on first use. Call only while the transaction is open. */
   static of(transaction: Transaction): TransactionBoundaries {
     let boundaries = all.get(transaction);
     if (!boundaries) all.set(transaction, (boundaries = new TransactionBoundaries(transaction)));
@@ -56,12 +57,18 @@ export class TransactionBoundaries {
   }
 
   get all(): AnyBoundary[] {
-    return [this.direct, this.confirmed, this.assumed, this.detached];
+    return [this.direct, ...this.indirect];
+  }
+
+  /** All boundaries except `direct`. */
+  get indirect(): PartialBoundary[] {
+    return [this.confirmed, this.assumed, this.detached];
   }
 }
 
-/** Whether a lock scope around the caller was opened inside the boundary. */
+/** Whether a locked call began inside the boundary, instead of around it. Both must surround the running code. */
 export function contains(boundary: AnyBoundary, scope: Scope): boolean {
+  // Only a request has this method. `instanceof` would miss the request of another loaded copy.
   if ('encloses' in boundary) return boundary.encloses(scope.request);
   return (boundary instanceof PartialBoundary ? boundary.transaction : boundary).contains(scope);
 }

@@ -2,8 +2,8 @@
  * The interface of library adapters. Tracked layers on top of each other, such as @nestjs-cls/transactional, TypeORM's
  * `transaction()` and its query runner, receive the same `Transaction`, so the lowest one can report the commit.
  */
-import { isPromise } from 'node:util/types';
 import { enterStore } from '../../common/enter-store.js';
+import { isThenable, onSettled } from '../../common/on-settled.js';
 import {
   callerContext,
   contextInside,
@@ -19,7 +19,7 @@ import { ManualTransaction, startTrackingManualTransactions } from './manual-tra
 import { enclosingRequestScopes } from './request-scope.js';
 import { Transaction, type TransactionOutcome, type TransactionSource } from './transaction.js';
 
-/** One call of a library's callback form. */
+/** One call of a library's `transaction(callback)`. */
 export class TransactionCall {
   /** Replaced when the library retries the callback. */
   transaction: Transaction;
@@ -27,6 +27,7 @@ export class TransactionCall {
   private readonly opening: Opening;
   private work: 'not-started' | 'running' | 'failed' | 'succeeded' = 'not-started';
 
+  /** Joins the transaction that a library above is opening, or else creates one. */
   constructor(private readonly source: TransactionSource) {
     const joined = joinOpening(this.outer);
     const others = joined && this.outer.opening?.others;
@@ -38,64 +39,66 @@ export class TransactionCall {
    * Runs the application's callback inside the transaction. A synchronous callback stays synchronous. A lazy result,
    * such as a query builder, is awaited inside the transaction, as the library would await it.
    */
-  run<T>(client: unknown, work: () => T): T {
+  run<T>(client: unknown, work: () => T, onSuccess?: () => void): T {
+    // A second run is a retry, so the library has rolled back the first.
     if (this.work !== 'not-started') void this.transaction.end('rolled-back');
-    if (!this.transaction.isOpen) this.transaction = this.nextAttempt();
+    if (!this.transaction.isOpen) this.transaction = this.transactionOfRetry();
     const { transaction } = this;
-    // Not from the current context, which may be that of a pool's previous user.
-    const context = [...stillOpen(this.opening.others), transaction].reduce<CallerContext>(
-      (outer, one) => contextInside(one, outer),
-      { ...this.outer, opening: undefined },
-    );
     this.work = 'running';
     this.opening.isJoined = true;
     transaction.client = client;
-    return whenSettled(
-      () => contextStorage.run(context, () => (this.source.isSynchronous ? work() : startThenable(work()))),
-      (isOk) => {
-        this.work = isOk ? 'succeeded' : 'failed';
+    return onSettled(
+      () => contextStorage.run(this.contextOfCallback(), () => startThenable(work())),
+      (failure) => {
+        this.work = failure ? 'failed' : 'succeeded';
         transaction.client = undefined;
-        return undefined;
+        if (!failure) onSuccess?.();
       },
-      !this.source.isSynchronous,
     );
   }
 
-  /** @internal */
-  start<R>(open: (call: TransactionCall) => R): R {
-    return whenSettled(
-      () => contextStorage.run({ ...this.outer, opening: this.opening }, open, this),
-      (isOk) => this.transaction.end(this.outcomeOf(isOk)),
-      !this.source.isSynchronous,
-    );
+  /** Calls the library, and offers the transaction to any tracked library beneath. The caller ends the transaction. */
+  open<R>(callLibrary: (call: TransactionCall) => R): R {
+    return contextStorage.run({ ...this.outer, opening: this.opening }, callLibrary, this);
   }
 
-  /** A layer beneath may have begun the transaction of this attempt already. */
-  private nextAttempt(): Transaction {
+  /** Derives the outcome from the results of the library's call and of the application's callback. */
+  outcomeOf(hasLibrarySucceeded: boolean): TransactionOutcome {
+    // An error after a successful callback comes from the commit, which may still have taken effect.
+    if (this.work === 'succeeded') return hasLibrarySucceeded ? 'committed' : 'unknown';
+    // A library that succeeds without awaiting the callback may have committed a part of the work.
+    return this.work === 'running' && hasLibrarySucceeded ? 'unknown' : 'rolled-back';
+  }
+
+  /** Builds on the context of the original caller, because a pool may run the callback in that of its previous user. */
+  private contextOfCallback(): CallerContext {
+    let context: CallerContext = { ...this.outer, opening: undefined };
+    for (const other of stillOpen(this.opening.others)) context = contextInside(other, context);
+    return contextInside(this.transaction, context);
+  }
+
+  /** The transaction that a library beneath has begun for the retry, or else a new one that the libraries above reuse. */
+  private transactionOfRetry(): Transaction {
     const { others } = this.opening;
     const transaction = stillOpen(others).at(-1) ?? watchForEscape(new Transaction(this.source));
     if (!others.includes(transaction)) others.push(transaction);
     return transaction;
   }
-
-  private outcomeOf(isOk: boolean): TransactionOutcome {
-    if (this.work === 'succeeded') return isOk ? 'committed' : 'unknown';
-    return this.work === 'running' && isOk ? 'unknown' : 'rolled-back';
-  }
 }
 
 /**
- * Tracks a callback transaction. `open` calls the library, and passes the application's callback through `call.run`.
- *
- * Unless the adapter has ended it, the transaction ends when `open` returns or its Promise settles: as committed if it
- * and the callback succeeded, as unknown if only the callback did, and otherwise as rolled back. Any other thenable is
- * returned untouched, because it may be lazy, and the adapter must end its transaction.
+ * Tracks a callback transaction. `callLibrary` must pass the application's callback through `call.run`. Unless the
+ * adapter ends it earlier, the transaction ends when `callLibrary` returns or its Promise settles.
  *
  * @example
  * runTransaction({ connection: db }, (call) => db.transaction((tx) => call.run(tx, () => work(tx))));
  */
-export function runTransaction<R>(source: TransactionSource, open: (call: TransactionCall) => R): R {
-  return new TransactionCall(source).start(open);
+export function runTransaction<R>(source: TransactionSource, callLibrary: (call: TransactionCall) => R): R {
+  const call = new TransactionCall(source);
+  return onSettled(
+    () => call.open(callLibrary),
+    (failure) => call.transaction.end(call.outcomeOf(!failure)),
+  );
 }
 
 /**
@@ -104,6 +107,7 @@ export function runTransaction<R>(source: TransactionSource, open: (call: Transa
  */
 export function beginTransaction(source: TransactionSource): Transaction {
   const outer = copyOfContext();
+  // A tracked library above may be calling this one, and has then created the transaction already.
   const joined = joinOpening(outer);
   if (joined) return enter(joined, outer);
   const transaction = new Transaction(source, true);
@@ -125,7 +129,7 @@ function enter(transaction: Transaction, outer: CallerContext): Transaction {
   const context = contextInside(transaction, outer);
   enterStore(contextStorage, context);
   transaction.onOutcome(() => {
-    // resumes the transactions that it suspended
+    // The continuations keep this context object, so it is changed in place to resume the suspended transactions.
     Object.assign(context, {
       transactions: stillOpen(outer.transactions),
       suspended: stillOpen(outer.suspended),
@@ -140,9 +144,10 @@ export function beginThrough<R>(transaction: Transaction, begin: () => R): R {
   return contextStorage.run({ ...copyOfContext(), opening }, begin);
 }
 
-/** Call at startup. Before Node.js 24, all promises that predate the first use of a storage share one context. */
+/** Call at startup if the application has a library with manual transactions. */
 export function enableManualTransactions(): void {
   startTrackingManualTransactions();
+  // This activates the storage. Before Node.js 24, all promises that predate its first use would share one context.
   contextStorage.run(copyOfContext(), () => undefined);
 }
 
@@ -154,61 +159,34 @@ export function activeTransactions(): Transaction[] {
   return transactionsOfCaller(({ hasEscaped }) => hasEscaped);
 }
 
-/**
- * The innermost transaction that the caller's work may be part of, including one that a helper has only just begun. One
- * that an older copy of the package tracks ends as `unknown`.
- */
-export function currentTransaction(): Pick<Transaction, 'onOutcome'> | undefined {
-  const [transaction] = transactionsOfCaller((one) => one.hasEscaped || !one.hasDirectCaller);
-  if (transaction && typeof transaction.onOutcome !== 'function')
-    transaction.onOutcome = (listener) => transaction.onEnd(() => listener('unknown'));
-  return transaction;
+/** Like `activeTransactions`, but includes a transaction that a helper may have begun and that is still unused. */
+export function possibleTransactions(): Transaction[] {
+  return transactionsOfCaller((manual) => manual.hasEscaped || !manual.hasDirectCaller);
 }
 
+/** The innermost transaction that the caller's work may be part of. */
+export function currentTransaction(): Transaction | undefined {
+  return possibleTransactions()[0];
+}
+
+/** The active transactions in the async context, followed by the helper transactions that pass the filter. */
 function transactionsOfCaller(accepts: (inferred: ManualTransaction) => boolean): Transaction[] {
   const context = callerContext();
-  const { certain } = new InferredTransactions(enclosingRequestScopes(), context, false);
+  const { unambiguous } = new InferredTransactions(enclosingRequestScopes(), context, false);
   return [
     ...(context?.transactions.filter(({ isActive }) => isActive) ?? []),
-    ...certain.filter(accepts).map(({ transaction }) => transaction),
+    ...unambiguous.filter(accepts).map(({ transaction }) => transaction),
   ];
 }
 
+/** Takes the transaction that a library above is opening, if there is one. Only the first caller gets it. */
 function joinOpening({ opening }: CallerContext): Transaction | undefined {
   if (!opening || opening.isJoined || !opening.transaction.isOpen) return undefined;
   opening.isJoined = true;
   return opening.transaction;
 }
 
-/** Like `try … finally` for a body that may be synchronous. Only a Promise waits for the Promise of `settled`. */
-function whenSettled<T>(
-  body: () => T,
-  settled: (isOk: boolean) => Promise<unknown> | undefined,
-  mayBeLazy: boolean,
-): T {
-  let result: T;
-  try {
-    result = body();
-  } catch (error) {
-    void settled(false);
-    throw error;
-  }
-  if (isPromise(result))
-    return result.then(
-      async (value) => (await settled(true), value),
-      async (error: unknown) => {
-        await settled(false);
-        throw error;
-      },
-    ) as T;
-  if (!mayBeLazy || !isThenable(result)) void settled(true);
-  return result;
-}
-
-function isThenable(value: unknown): boolean {
-  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
-}
-
+/** Starts a lazy thenable, such as a query builder, in the current async context. Other values pass through. */
 function startThenable<T>(value: T): T {
   return isThenable(value) ? (Promise.resolve(value) as T) : value;
 }

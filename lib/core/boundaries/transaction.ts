@@ -15,8 +15,6 @@ export interface TransactionSource {
   readonly connection: object;
   /** Returns false where the library has suspended the caller's transaction. Default: always true. */
   isActive?(): boolean;
-  /** Whether the library commits as soon as the callback returns, without awaiting its result. */
-  readonly isSynchronous?: boolean;
 }
 
 export interface Savepoint {
@@ -32,7 +30,7 @@ export const openTransactions = new Set<Transaction>();
  * get it from `runTransaction` or `beginTransaction`, and report to it what the database does.
  */
 export class Transaction extends Boundary {
-  /** The lock scope and the request scope in which it was opened. */
+  /** The lock scope and the request scope in which the transaction began. */
   scope = currentScope();
   request = findRequestScope();
   /** The library's object for running statements, while the application may use it. */
@@ -44,7 +42,7 @@ export class Transaction extends Boundary {
   mayHaveStaleSnapshot: (() => boolean) | undefined;
   /** Set by the lock service to learn which locked calls use a transaction that is not in their async context. */
   onStatement: (() => void) | undefined;
-  /** The keys that it holds, awaits or runs under, as callers wrote them. */
+  /** The keys that the transaction holds, awaits or runs under, as callers wrote them. */
   readonly keys = new Set<string>();
   /** Set by `end`. */
   outcome: TransactionOutcome | undefined;
@@ -55,7 +53,7 @@ export class Transaction extends Boundary {
   private readonly savepoints: { readonly listeners: number }[] = [];
   private readonly cleanups: OutcomeListener[] = [];
 
-  /** @param isManual whether the caller begins and ends it with separate calls, instead of passing a callback */
+  /** @param isManual whether separate calls begin and end the transaction, instead of one call with a callback */
   constructor(
     readonly adapter: TransactionSource,
     readonly isManual = false,
@@ -75,7 +73,7 @@ export class Transaction extends Boundary {
     return this.isOpen && this.adapter.isActive?.() !== false;
   }
 
-  /** Whether a lock scope around the caller was opened inside this transaction. */
+  /** Whether a locked call began inside this transaction, instead of around it. Both must surround the running code. */
   contains(scope: Scope): boolean {
     for (let outer = this.scope; outer; outer = outer.outer) if (outer === scope) return false;
     return true;
@@ -118,6 +116,7 @@ export class Transaction extends Boundary {
         const index = this.savepoints.indexOf(savepoint);
         if (index < 0) return undefined;
         this.savepoints.length = index;
+        // After a release, the listeners added since the savepoint wait for the transaction's own outcome.
         if (outcome === 'released') return undefined;
         return notify(this.listeners.splice(savepoint.listeners), outcome);
       },
@@ -141,18 +140,23 @@ export class Transaction extends Boundary {
       const pending = [notify(this.cleanups.splice(0), outcome), this.release()].filter((one) => !!one);
       return pending.length > 0 ? Promise.all(pending) : undefined;
     };
+    // The listeners finish first, so that the next holder of a lock sees their effects.
     const notifying = notify(this.listeners.splice(0), outcome);
     return (this.ending = notifying ? notifying.then(release) : release());
   }
 }
 
-/** One listener's failure must not keep the locks or fail a committed transaction. */
-function notify(
-  listeners: readonly OutcomeListener[],
-  outcome: TransactionOutcome,
-): Promise<unknown> | undefined {
-  if (listeners.length === 0) return undefined;
-  return Promise.allSettled(listeners.map(async (listener) => listener(outcome)));
+/** Calls all listeners, and returns a Promise only if one of them is asynchronous. Never throws or rejects. */
+function notify(listeners: OutcomeListener[], outcome: TransactionOutcome): Promise<unknown> | undefined {
+  const pending = listeners.flatMap((listener) => {
+    try {
+      return listener(outcome) ?? [];
+    } catch {
+      // One listener's failure must not keep the locks or fail a committed transaction.
+      return [];
+    }
+  });
+  return pending.length > 0 ? Promise.allSettled(pending) : undefined;
 }
 
 /** Whether an open transaction of this process holds the key, awaits it or runs under it. */

@@ -1,14 +1,14 @@
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Clock } from '../../common/clock.js';
 
-/** Decides synchronously what a woken waiter does. `enter` also ends the round, because the others could not follow. */
+/** Decides whether a woken waiter keeps waiting (`stay`), stops without the lock (`leave`), or has it (`enter`). */
 export type Poll = () => 'stay' | 'leave' | 'enter';
 
 /** Calls of this process that wait for each other, in FIFO order. */
 export class WaitList {
   private readonly waiters = new Map<Poll, () => void>();
 
-  /** Resolves with false on timeout or abort. */
+  /** Resolves with true once `poll` ends the wait during a `wake`, and with false on timeout or abort. */
   wait(poll: Poll, clock: Clock, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     if (waitMs <= 0 || signal?.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
@@ -25,6 +25,7 @@ export class WaitList {
     });
   }
 
+  /** Polls the waiters in order. Stops at the first one that enters the lock, because it excludes the rest. */
   wake(): void {
     for (const [poll, resume] of this.waiters) {
       const step = poll();

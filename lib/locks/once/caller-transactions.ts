@@ -1,9 +1,7 @@
 /** Finds the transactions whose commit decides a once-per-key call. */
 import { callerContext } from '../../core/boundaries/caller-context.js';
-import { InferredTransactions } from '../../core/boundaries/inferred-transactions.js';
-import { manualTransactionOf } from '../../core/boundaries/manual-transaction.js';
-import { enclosingRequestScopes } from '../../core/boundaries/request-scope.js';
-import { currentTransaction } from '../../core/boundaries/transaction-tracking.js';
+import { ManualTransaction } from '../../core/boundaries/manual-transaction.js';
+import { possibleTransactions } from '../../core/boundaries/transaction-tracking.js';
 import { openTransactions, type Transaction } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 
@@ -11,9 +9,12 @@ export type OpenTransaction = Pick<Transaction, 'onOutcome'>;
 
 /** The transactions in the caller's async context, on all databases. */
 export function contextTransactions(): OpenTransaction[] {
-  // This call also adapts the innermost transaction of an older copy of this package, whose others report no outcome.
-  if (!currentTransaction()) return [];
-  return callerContext()?.transactions.filter((one) => one.isActive && 'onOutcome' in one) ?? [];
+  const active = callerContext()?.transactions.filter(({ isActive }) => isActive) ?? [];
+  // An older copy of this package reports only the end of a transaction, and not its outcome.
+  const [innermost] = active;
+  if (innermost && typeof innermost.onOutcome !== 'function')
+    innermost.onOutcome = (listener) => innermost.onEnd(() => listener('unknown'));
+  return active.filter((one) => 'onOutcome' in one);
 }
 
 /**
@@ -30,7 +31,7 @@ export function watchUsedTransactions(lease: HeldLease): () => OpenTransaction[]
 }
 
 function isBegunUnder(lease: HeldLease, transaction: Transaction): boolean {
-  if (!manualTransactionOf(transaction)) return false;
+  if (!ManualTransaction.of(transaction)) return false;
   for (let { scope } = transaction; scope; scope = scope.outer) if (scope.lease === lease) return true;
   return false;
 }
@@ -49,20 +50,11 @@ function withPastOutcome(transaction: Transaction): OpenTransaction {
 export function ownTransactions(): OpenTransaction[] {
   const { inherited = [], emitter } = callerContext() ?? {};
   const isAwaited = emitter?.state === 'pending' || emitter?.state === 'awaited';
-  const begunByHelpers = inferredTransactions()
-    .certain.filter((manual) => manual.hasEscaped || !manual.hasDirectCaller)
-    .map(({ transaction }) => transaction);
-  return [...contextTransactions(), ...begunByHelpers].filter(
-    (one) => isAwaited || !inherited.some((other) => other === one),
-  );
+  return possibleTransactions().filter((one) => isAwaited || !inherited.includes(one));
 }
 
 /** Those that a newer one on the same connection has suspended, and that therefore wait for the caller. */
 export function waitingTransactions(): readonly OpenTransaction[] {
   const { suspended = [], inherited } = callerContext() ?? {};
   return inherited ? [] : suspended;
-}
-
-function inferredTransactions(): InferredTransactions {
-  return new InferredTransactions(enclosingRequestScopes(), callerContext(), false);
 }

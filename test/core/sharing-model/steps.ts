@@ -1,11 +1,15 @@
 /** The steps of which programs are made. To extend the model, add a generator to `STEPS` and its rule to the oracle. */
 import { LockConfigurationError } from '../../../lib/common/errors.js';
 import { runAsHandler } from '../../../lib/core/boundaries/handler-scope.js';
-import { beginTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
+import {
+  beginLibraryTransaction,
+  beginTransaction,
+} from '../../../lib/core/boundaries/transaction-tracking.js';
+import { TransactionBoundaries } from '../../../lib/core/boundaries/transaction-boundaries.js';
 import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
 import { dispatchDetached } from '../../../lib/core/context/event-dispatch.js';
 import type { Locks } from '../../../lib/core/locks.js';
-import { detached } from '../../../lib/core/context/scope-storage.js';
+import { confine, detached } from '../../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../../lib/core/context/transaction.js';
 import type { Random } from '../../faults/simulator/random.js';
 import { insideOwnKey } from './once-steps.js';
@@ -45,6 +49,9 @@ const STEPS: readonly (readonly [number, Generator])[] = [
   [2, (draft) => manualTransaction(draft, 'after an await')],
   [2, helperTransaction],
   [1, parallelHelpers],
+  [2, libraryTransaction],
+  [1, besideLibraryTransaction],
+  [1, besideUnusedHelper],
   [1, workerLoop],
   [1, listeners],
   [1, detachedWork],
@@ -207,6 +214,54 @@ function helperTransaction(draft: Draft): Step {
 function parallelHelpers(draft: Draft): Step {
   const one = (): Step => manualTransaction(draft, 'in a helper', guardedCall(draft, NOTHING));
   return handler(together([one(), one()], 0));
+}
+
+/** Like TypeORM's `save()`, whose hook is the body. */
+function libraryTransaction(draft: Draft, body = inner(draft)): Step {
+  const turns = draft.random.integer(1, 3);
+  const save: Step['run'] = async (world, position) => {
+    const transaction = beginLibraryTransaction({ connection: databaseOf(world, position) });
+    const unit: Unit = { kind: 'transaction', isOpen: true };
+    try {
+      await runUnit(unit, body, turns, world, position);
+    } finally {
+      await transaction.end(unit.isRolledBack ? 'rolled-back' : 'committed');
+    }
+  };
+  return {
+    text: `save[${turns}](${body.text})`,
+    run: (world, position) => confine(() => save(world, position)),
+  };
+}
+
+/** The body runs while a library's own transaction is open in the same handler. That transaction then fails. */
+function besideLibraryTransaction(draft: Draft): Step {
+  const body = inner(draft);
+  return handler({
+    text: `besideFailingSave(${body.text})`,
+    run: async (world, position) => {
+      const transaction = confine(() => beginLibraryTransaction({ connection: {} }));
+      try {
+        await body.run(world, position);
+      } finally {
+        if (TransactionBoundaries.of(transaction).all.some(({ holdsLocks }) => holdsLocks))
+          world.oracle.violations.add('a transaction keeps an unrelated lock');
+        await transaction.end('rolled-back');
+      }
+    },
+  });
+}
+
+/** A call runs while a helper's transaction, which it does not use, is open. That transaction then fails. */
+function besideUnusedHelper(draft: Draft): Step {
+  const call = guardedCall(draft, NOTHING);
+  return handler({
+    text: `besideFailingHelper(${call.text})`,
+    run: async (world, position) => {
+      const transaction = confine(() => beginTransaction({ connection: {} }));
+      await call.run(world, position).finally(() => transaction.end('rolled-back'));
+    },
+  });
 }
 
 /** Starts a job that begins a transaction synchronously, and the next job from the same async context. */

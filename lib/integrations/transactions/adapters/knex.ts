@@ -2,12 +2,12 @@
  * Tracks Knex, and the libraries on it. Both forms reach `client.transaction()` with a callback, and end when the
  * application or Knex calls `commit` or `rollback`, which may be long after that callback has returned.
  */
-import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import { onSettled } from '../../../common/on-settled.js';
+import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
@@ -102,7 +102,7 @@ function trackBegin(original: Transact): Transact {
         return work(trx);
       });
     }
-    return runTransaction(source, (call) =>
+    return new TransactionCall(source).open((call) =>
       open(call.transaction, (trx) => {
         // Knex calls the callback even if BEGIN has failed.
         if (!call.transaction.isOpen) return work(trx);

@@ -1,7 +1,7 @@
 /** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
+import { onSettled } from '../../../common/on-settled.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
-import { onSettled } from '../on-settled.js';
 import type { SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf } from '../../../common/reflection.js';
 import type { Method } from '../transaction-library.js';

@@ -1,8 +1,8 @@
 /** Tracks Kysely. Its classes keep everything in private fields, and are reachable only through their instances. */
+import { onSettled } from '../../../common/on-settled.js';
 import { beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { findConnection, isBegin } from '../drivers.js';
 import type { Dialect } from '../sql/dialects.js';
 import { runSqlTransaction, SqlTransaction, type Database } from '../sql/sql-transaction.js';

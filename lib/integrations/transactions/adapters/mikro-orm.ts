@@ -2,6 +2,7 @@
  * Tracks MikroORM. It runs on Knex, Kysely or the MongoDB driver, whose adapter shares the transaction and reports the
  * details. This one makes the transaction known to the caller, because MikroORM reaches that library only later.
  */
+import { onSettled } from '../../../common/on-settled.js';
 import {
   beginThrough,
   beginTransaction,
@@ -10,7 +11,6 @@ import {
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClasses } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
 import {
   hasRealMethods,

@@ -1,11 +1,11 @@
 /** Tracks the MongoDB driver. Every transaction belongs to a session, and `withTransaction` uses the manual methods. */
+import { onSettled, type Failure } from '../../../common/on-settled.js';
 import { callerContext, type Opening } from '../../../core/boundaries/caller-context.js';
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled, type Failure } from '../on-settled.js';
 import { classOf } from '../../../common/reflection.js';
 import {
   hasRealMethods,

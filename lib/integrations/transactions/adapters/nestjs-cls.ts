@@ -2,10 +2,10 @@
  * Tracks the `TransactionHost` of @nestjs-cls/transactional, with any adapter. A tracked library beneath it shares the
  * transaction, and reports the details.
  */
+import { onSettled } from '../../../common/on-settled.js';
 import { activeTransactions, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
 import { patchMethod } from '../../patch-method.js';
-import { onSettled } from '../on-settled.js';
 import { hasRealMethods, trackingOf, type Method, type TransactionLibrary } from '../transaction-library.js';
 
 /** There is one per named connection. */

@@ -3,10 +3,10 @@
  * proxies that inherit from the generated class. A batch runs no application code, so it needs no tracking.
  */
 import { isProxy } from 'node:util/types';
+import { onSettled } from '../../../common/on-settled.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf, isObject } from '../../../common/reflection.js';

@@ -1,5 +1,6 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
 import type { AsyncLocalStorage } from 'node:async_hooks';
+import { onSettled } from '../../../common/on-settled.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
@@ -7,7 +8,6 @@ import { classOf, fieldOf, hasMethods } from '../../../common/reflection.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, SqlTransaction } from '../sql/sql-transaction.js';
 import {

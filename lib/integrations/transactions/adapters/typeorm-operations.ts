@@ -1,8 +1,8 @@
 /** Recognizes the transactions that one TypeORM method both begins and ends, such as that of `save()`. */
+import { onSettled } from '../../../common/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { patchMethod } from '../../patch-method.js';
-import { onSettled } from '../on-settled.js';
 import type { Method } from '../transaction-library.js';
 
 /** The methods that call `startTransaction`, by class. All others, such as a repository's, go through these. */

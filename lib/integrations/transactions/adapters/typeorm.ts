@@ -1,4 +1,5 @@
 /** Tracks TypeORM, and with it typeorm-transactional. Every transaction runs on a query runner. */
+import { onSettled } from '../../../common/on-settled.js';
 import {
   beginLibraryTransaction,
   beginTransaction,
@@ -7,7 +8,6 @@ import {
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { patchMethod } from '../../patch-method.js';
 import { exportedClass } from '../loaded-modules.js';
-import { onSettled } from '../on-settled.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';

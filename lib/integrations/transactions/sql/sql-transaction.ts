@@ -1,7 +1,7 @@
-import { runTransaction } from '../../../core/boundaries/transaction-tracking.js';
+import { onSettled, type Failure } from '../../../common/on-settled.js';
+import { TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
 import type { Scope } from '../../../core/context/context.js';
-import { onSettled, type Failure } from '../on-settled.js';
 import { onConnectionEnd } from './connection-end.js';
 import {
   isDriverTimeout,
@@ -222,14 +222,13 @@ export function runSqlTransaction<R>(
   database: Database,
   open: (transaction: SqlTransaction, run: RunWork) => R,
 ): R {
-  return runTransaction({ connection: database.connection }, (call) => {
+  return new TransactionCall({ connection: database.connection }).open((call) => {
     const transaction = new SqlTransaction(call.transaction, database);
+    // After the end of its connection, the callback has no transaction to enter.
     const run: RunWork = (client, work) =>
-      onSettled(
-        // After the end of its connection, the callback has no transaction to enter.
-        () => (call.transaction.isOpen ? call.run(client, work) : work()),
-        (failure) => (failure ? undefined : transaction.noteCommit()),
-      );
+      call.transaction.isOpen
+        ? call.run(client, work, () => transaction.noteCommit())
+        : onSettled(work, (failure) => (failure ? undefined : transaction.noteCommit()));
     return onSettled(
       () => open(transaction, run),
       (failure) => transaction.end(failure),

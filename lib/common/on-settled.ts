@@ -1,4 +1,4 @@
-import { isObject } from '../../common/reflection.js';
+import { isObject } from './reflection.js';
 
 export interface Failure {
   readonly error: unknown;
@@ -33,6 +33,6 @@ function after(pending: unknown, next: () => unknown): unknown {
   return isThenable(pending) ? pending.then(next) : next();
 }
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return isObject(value) && typeof Reflect.get(value, 'then') === 'function';
 }

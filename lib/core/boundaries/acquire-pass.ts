@@ -1,0 +1,216 @@
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import type { NamedKey } from '../../common/key.js';
+import type { AcquireFailure } from '../acquire/acquire-failure.js';
+import type { Acquirer } from '../acquire/acquirer.js';
+import type { Scope } from '../context/context.js';
+import type { HeldLock } from '../lease/held-lock.js';
+import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
+import type { ResolvedSettings } from '../input/settings.js';
+import type { Caller } from './caller.js';
+import { LockOwners } from './lock-owners.js';
+import type { SharingWarnings } from './sharing-warnings.js';
+import type { AnyBoundary } from './transaction-boundaries.js';
+import { WaitList, type Poll } from './wait-list.js';
+
+const RESTART = Symbol('a boundary of the caller now has the key');
+
+/** The collaborators that all passes of one lock service share. */
+export interface PassContext {
+  readonly settings: Pick<ResolvedSettings, 'clock' | 'strict'>;
+  readonly acquirer: Acquirer;
+  readonly warnings: SharingWarnings;
+  /** The passes that are waiting at the server, by each boundary around their caller and then by key. */
+  readonly atServer: WeakMap<AnyBoundary, Map<string, Set<AcquirePass>>>;
+}
+
+/**
+ * One pass over the keys of an acquisition. For each key in order, the pass either waits in this process for a lock that
+ * the caller can share, or lets the acquirer ask the server.
+ *
+ * The acquisition restarts with a new pass if one of the caller's own boundaries obtains such a key in the meantime.
+ * At the server, the caller would wait for the end of that boundary, which in turn waits for the caller.
+ */
+export class AcquirePass {
+  /** The keys that were requested from the server. */
+  readonly claimed: NamedKey[] = [];
+  /** The keys for which the caller waited behind other owners in this process. */
+  readonly awaited: NamedKey[] = [];
+  /** The shared locks of which this pass has become an owner. */
+  readonly entered = new Set<LockOwners>();
+  /** For each entered lock, the caller's parent: the innermost call around the caller that holds the lock. */
+  readonly parents = new Set<Scope>();
+  /** Run when the pass ends. */
+  readonly cleanups: (() => void)[] = [];
+  private readonly controller = new AbortController();
+  /** The calls that wait for this pass instead of asking the server too. */
+  private followers: WaitList | undefined;
+  private readonly startMs: number;
+
+  constructor(
+    private readonly context: PassContext,
+    private readonly caller: Caller,
+    private readonly options: ResolvedLockOptions,
+  ) {
+    this.startMs = context.settings.clock.now();
+    const { signal } = options;
+    if (!signal) return;
+    // The caller's abort also aborts the pass.
+    const abort = (): void => this.controller.abort(signal.reason);
+    if (signal.aborted) abort();
+    else onceAborted(signal, abort);
+    this.cleanups.push(() => forgetAbort(signal, abort));
+  }
+
+  /** Aborts on a restart, or with the caller's signal. */
+  get signal(): AbortSignal {
+    return this.controller.signal;
+  }
+
+  get isRestarted(): boolean {
+    return this.signal.reason === RESTART;
+  }
+
+  /** Aborts this pass, so that the acquisition starts a new one. */
+  restart(): void {
+    this.controller.abort(RESTART);
+  }
+
+  /** Restarts if the caller can now share the key, which this pass has requested from the server. */
+  restartIfShared(key: string): void {
+    if (this.caller.sharedHold(key)) this.restart();
+  }
+
+  /**
+   * Returns a share of the key's lock, or undefined if the acquirer must ask the server. The result is a Promise only
+   * if the caller has to wait in this process.
+   *
+   * @throws LockLostError, LockError if the lock cannot be shared
+   */
+  share(named: NamedKey): HeldLock | undefined | Promise<HeldLock | AcquireFailure | undefined> {
+    const hold = this.caller.sharedHold(named.key);
+    if (hold) {
+      if (this.tryEnter(named, hold)) return this.context.acquirer.held.share(hold, this.options);
+      this.awaited.push(named);
+      return this.awaitTurn(named, hold);
+    }
+    const leader = this.findLeader(named.key);
+    if (leader) return this.follow(named, leader);
+    this.claim(named);
+    return undefined;
+  }
+
+  /** Unregisters the pass, gives up the ownerships that no lease has taken over, and wakes the followers. */
+  end(): void {
+    for (const cleanup of this.cleanups) cleanup();
+    for (const owners of this.entered) owners.remove(this);
+    this.followers?.wake();
+  }
+
+  /** Makes this pass an owner of a lock that the caller can share. Returns false if the caller must wait for its turn. */
+  private tryEnter({ key, name }: NamedKey, hold: HeldLock): boolean {
+    const { caller, options } = this;
+    const outerCalls = caller.callsHolding(key);
+    const [parent] = outerCalls;
+    const policy = this.overlapPolicy(key, hold, parent);
+    if (policy === 'allow') return true;
+    const owners = LockOwners.of(hold);
+    owners.addCalls(outerCalls);
+    if (owners.excludes(parent, caller.boundaries)) {
+      if (policy === 'wait') return false;
+      this.context.warnings.overlap(name, options);
+    }
+    owners.add(this, outerCalls);
+    this.entered.add(owners);
+    if (parent) this.parents.add(parent);
+    return true;
+  }
+
+  /**
+   * Decides what the caller does if another owner in this process is using the lock.
+   *
+   * @param parent the innermost call around the caller that holds the lock; undefined if only a boundary holds it
+   */
+  private overlapPolicy(key: string, hold: HeldLock, parent: Scope | undefined): 'wait' | 'warn' | 'allow' {
+    const { caller, options } = this;
+    // Readers never exclude each other.
+    if (hold.mode === 'shared') return 'allow';
+    // Calls that share a lock through a request or transaction always take turns.
+    if (!parent || caller.hasBoundaryInside(parent, key)) return 'wait';
+    // The remaining cases are nested calls. Only `strict` keeps them within a semaphore's limit.
+    if (hold.mode === 'permits' && !this.context.settings.strict) return 'allow';
+    if (options.reentrant === 'serial') return 'wait';
+    if (options.mode !== 'exclusive') return 'allow';
+    return parent.serial ? 'wait' : 'warn';
+  }
+
+  /** Waits until the other owners admit the caller. Starts over if the caller can no longer share that lock. */
+  private async awaitTurn(named: NamedKey, hold: HeldLock): Promise<HeldLock | AcquireFailure | undefined> {
+    const owners = LockOwners.of(hold);
+    const poll: Poll = () => {
+      if (this.caller.sharedHold(named.key) !== hold) return 'leave';
+      return this.tryEnter(named, hold) ? 'enter' : 'stay';
+    };
+    if (!(await this.wait(owners.waiters, poll))) return this.failure(named);
+    if (this.entered.has(owners) && hold.state !== 'released')
+      return this.context.acquirer.held.share(hold, this.options);
+    return this.share(named);
+  }
+
+  /**
+   * Finds a parallel call that is already asking the server for the key, and whose lock the caller will be able to share.
+   *
+   * @example
+   * db.transaction(() =>
+   *   Promise.all([reserve('a'), reserve('a')]), // the second call follows the first
+   * );
+   */
+  private findLeader(key: string): AcquirePass | undefined {
+    const { boundaries } = this.caller;
+    if (this.options.mode !== 'exclusive') return undefined;
+    for (const boundary of boundaries) {
+      const [leader] = this.context.atServer.get(boundary)?.get(key) ?? [];
+      if (leader?.options.mode !== 'exclusive' || !leader.caller.retainers.includes(boundary)) continue;
+      // The boundaries must be the same. A leader outside one of the caller's may have to wait until that one ends.
+      const ofLeader = leader.caller.boundaries;
+      if (ofLeader.length === boundaries.length && ofLeader.every((one) => boundaries.includes(one)))
+        return leader;
+    }
+    return undefined;
+  }
+
+  /** Waits until the leader's pass has ended, with or without the lock, and then starts over for the key. */
+  private async follow(named: NamedKey, leader: AcquirePass): Promise<HeldLock | AcquireFailure | undefined> {
+    const isWoken = await this.wait((leader.followers ??= new WaitList()), () => 'leave');
+    return isWoken ? this.share(named) : this.failure(named);
+  }
+
+  /** Records that the key is requested from the server, so that the caller's boundaries can find and restart this pass. */
+  private claim(named: NamedKey): void {
+    this.claimed.push(named);
+    const { key } = named;
+    const { atServer } = this.context;
+    for (const boundary of this.caller.possibleBoundaries) {
+      const byKey = atServer.get(boundary) ?? new Map<string, Set<AcquirePass>>();
+      const passes = byKey.get(key) ?? new Set<AcquirePass>();
+      atServer.set(boundary, byKey.set(key, passes.add(this)));
+      this.cleanups.push(() => {
+        if (passes.delete(this) && passes.size === 0) byKey.delete(key);
+      });
+    }
+  }
+
+  /** Waits for the rest of the caller's `wait`. Resolves with false on timeout or abort. */
+  private wait(list: WaitList, poll: Poll): Promise<boolean> {
+    const { clock } = this.context.settings;
+    return list.wait(poll, clock, remainingWaitMs(clock, this.startMs, this.options), this.signal);
+  }
+
+  /** Describes a wait in this process that timed out or was aborted. */
+  private failure({ name }: NamedKey): AcquireFailure {
+    const { signal } = this;
+    const verdict: AcquireFailure['verdict'] = signal.aborted
+      ? { kind: 'aborted', reason: signal.reason as unknown }
+      : { kind: 'busy', busy: {} };
+    return { name, waitedMs: this.context.settings.clock.now() - this.startMs, verdict, heldLocally: true };
+  }
+}
