@@ -1,10 +1,5 @@
 /** The process-wide AsyncLocalStorage instances of lock scopes, request scopes, transactions and job runs. */
-import { AsyncLocalStorage } from 'node:async_hooks';
-
-const SHARED = Symbol.for('nestjs-interlock.context');
-const REQUESTS = Symbol.for('nestjs-interlock.request-scope');
-const CALLERS = Symbol.for('nestjs-interlock.caller-context');
-const RUNS = Symbol.for('nestjs-interlock.runs');
+import { sharedStorage } from '../../common/async-storage.js';
 
 /** The members of a `CallerContext` and a `RequestScope` that `detached` reads. */
 interface Caller {
@@ -18,20 +13,14 @@ interface Request {
   readonly manualTransactions?: ReadonlySet<unknown> | undefined;
 }
 
-const shared = globalThis as {
-  [SHARED]?: AsyncLocalStorage<unknown>;
-  [REQUESTS]?: AsyncLocalStorage<unknown>;
-  [CALLERS]?: AsyncLocalStorage<Caller | undefined>;
-  [RUNS]?: AsyncLocalStorage<object | undefined>;
-};
 /** The request scope around a caller, shared by all loaded copies of this package. */
-export const requestStorage = (shared[REQUESTS] ??= new AsyncLocalStorage<unknown>());
+export const requestStorage = sharedStorage<unknown>('request-scope');
 /** The lock scope around a caller, shared in the same way. */
-export const scopeStorage = (shared[SHARED] ??= new AsyncLocalStorage<unknown>());
+export const scopeStorage = sharedStorage<unknown>('context');
 /** The transactions and the event around a caller, shared in the same way. */
-export const callerStorage = (shared[CALLERS] ??= new AsyncLocalStorage());
+export const callerStorage = sharedStorage<Caller | undefined>('caller-context');
 /** The job run around a caller, shared in the same way. */
-export const jobRunStorage = (shared[RUNS] ??= new AsyncLocalStorage());
+export const jobRunStorage = sharedStorage<object | undefined>('runs');
 
 /**
  * Runs `fn` outside the caller's locks and request scope, so that it waits for a key like any other caller. Use it for

@@ -1,4 +1,5 @@
-import { AsyncLocalStorage, executionAsyncResource } from 'node:async_hooks';
+import { executionAsyncResource } from 'node:async_hooks';
+import { privateStorage } from '../../common/async-storage.js';
 import { enterStore } from '../../common/enter-store.js';
 
 const FIRST_PAUSE_AFTER = 1_000;
@@ -13,7 +14,7 @@ const BACKOFF_FACTOR = 4;
  * lock that was acquired during the pause is not linked to the later calls of its holder. Each such miss delays the next pause.
  */
 export class AcquireChain<Call> {
-  private readonly storage = new AsyncLocalStorage<Call>();
+  private readonly storage = privateStorage<Call>('acquire-chain');
   private callsSinceOverlap = 0;
   private pauseAfter = FIRST_PAUSE_AFTER;
   private isPaused = false;

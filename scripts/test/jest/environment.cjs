@@ -37,6 +37,9 @@ module.exports = class extends TestEnvironment {
   async teardown() {
     exportStorageClass(AsyncLocalStorage);
     for (const storage of this.#storages) storage.disable();
+    // The library would reuse these in the next file, whose environment would not disable them.
+    for (const key of Object.getOwnPropertySymbols(AsyncLocalStorage))
+      if (key.description?.startsWith('nestjs-interlock.')) Reflect.deleteProperty(AsyncLocalStorage, key);
     await super.teardown();
   }
 };
