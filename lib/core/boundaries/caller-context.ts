@@ -55,7 +55,8 @@ export function callerContext(): CallerContext | undefined {
 
 /** A copy of the caller's context, or an empty context. */
 export function copyOfContext(): CallerContext {
-  return { transactions: [], suspended: [], ...contextStorage.getStore() };
+  // `opening` is listed because V8 copies an object much faster if the copy only overwrites properties.
+  return { transactions: [], suspended: [], opening: undefined, ...contextStorage.getStore() };
 }
 
 /** Runs the listeners of an event, with a record of the code that emitted it. */
@@ -71,8 +72,8 @@ export function stillOpen(transactions: readonly Transaction[] = []): Transactio
  * Returns the context of code inside the transaction. The transaction suspends the enclosing ones on its connection, as
  * `REQUIRES_NEW` does. As an exception, a manual transaction never suspends a callback transaction.
  */
-export function contextInside(transaction: Transaction, outer: CallerContext | undefined): CallerContext {
-  const enclosing = stillOpen(outer?.transactions).filter((one) => one !== transaction);
+export function contextInside(transaction: Transaction, outer: CallerContext): CallerContext {
+  const enclosing = stillOpen(outer.transactions).filter((one) => one !== transaction);
   const replaced = enclosing.filter(
     ({ adapter, isManual }) =>
       adapter.connection === transaction.adapter.connection && (isManual || !transaction.isManual),
@@ -80,6 +81,6 @@ export function contextInside(transaction: Transaction, outer: CallerContext | u
   return {
     ...outer,
     transactions: [transaction, ...enclosing.filter((one) => !replaced.includes(one))],
-    suspended: [...replaced, ...stillOpen(outer?.suspended)],
+    suspended: [...replaced, ...stillOpen(outer.suspended)],
   };
 }

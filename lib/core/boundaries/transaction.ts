@@ -148,14 +148,15 @@ export class Transaction extends Boundary {
 
 /** Calls all listeners, and returns a Promise only if one of them is asynchronous. Never throws or rejects. */
 function notify(listeners: OutcomeListener[], outcome: TransactionOutcome): Promise<unknown> | undefined {
-  const pending = listeners.flatMap((listener) => {
+  const pending: Promise<void>[] = [];
+  for (const listener of listeners) {
     try {
-      return listener(outcome) ?? [];
+      const result = listener(outcome);
+      if (result) pending.push(result);
     } catch {
       // One listener's failure must not keep the locks or fail a committed transaction.
-      return [];
     }
-  });
+  }
   return pending.length > 0 ? Promise.allSettled(pending) : undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
-import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ExecutionContext } from '@nestjs/common';
+import { sharedStorage } from '../../common/async-storage.js';
 import { classOf, hasMethods } from '../../common/reflection.js';
 import { inheritedLabels } from '../discovery/method-label.js';
 import { isSseHandler } from '../internals/handler-metadata.js';
@@ -16,9 +16,7 @@ export interface HandlerCall {
   readonly property: string;
 }
 
-const SHARED = Symbol.for('nestjs-interlock.handler-call');
-const shared = globalThis as { [SHARED]?: AsyncLocalStorage<HandlerCall> };
-const storage = (shared[SHARED] ??= new AsyncLocalStorage());
+const storage = sharedStorage<HandlerCall>('handler-call');
 
 export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
   return storage.run(call, handler);
