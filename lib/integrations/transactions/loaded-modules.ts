@@ -14,7 +14,7 @@ export function watchLoadedModules(): () => LoadedModule[] {
   return () => {
     // A bundler would try to follow a named import of this function.
     const { createRequire } = nodeModule;
-    const { cache = {} } = createRequire(process.execPath);
+    const { cache } = createRequire(process.execPath);
     const added = Object.keys(cache).filter((path) => !listed.has(path) && cache[path]?.loaded);
     for (const path of added) listed.add(path);
     return added.map((path) => ({

@@ -1,6 +1,6 @@
 /** TypeORM, MikroORM and Sequelize. */
 import { randomUUID } from 'node:crypto';
-import type { EntityManager as MikroManager, IsolationLevel } from '@mikro-orm/postgresql';
+import type { EntityManager as MikroManager, EventArgs, IsolationLevel } from '@mikro-orm/postgresql';
 import type { FindOptions, Model, ModelStatic, Sequelize, Transaction } from 'sequelize';
 import type { DataSource, EntityManager, QueryRunner } from 'typeorm';
 import { load, type Client, type Query, type Row, type Setup, type Tx, type Work } from './client.js';
@@ -91,7 +91,8 @@ export async function mikroOrm(): Promise<Setup> {
     properties: { id: { type: 'string', primary: true } },
     hooks: {
       beforeCreate: [
-        async ({ entity, em }) => void (await visitHooks.get(entity.id)?.(txOf(em as MikroManager))),
+        async ({ entity, em }: EventArgs<Visit>) =>
+          void (await visitHooks.get(entity.id)?.(txOf(em as MikroManager))),
       ],
     },
   });
@@ -171,7 +172,7 @@ export async function nestjsSequelize(): Promise<Setup> {
   const { Column, Model: Base, Table } = await import('sequelize-typescript');
   @Table(VISIT_TABLE)
   class Visits extends Base {}
-  Column(VISIT_ID)(Visits.prototype, 'id');
+  (Column(VISIT_ID) as PropertyDecorator)(Visits.prototype, 'id');
   return {
     module: { imports: [SequelizeModule.forRoot({ uri: url, models: [Visits], ...SEQUELIZE_OPTIONS })] },
     client: (app) => sequelizeClient(app.get(getConnectionToken()), Visits),
