@@ -1,0 +1,157 @@
+/**
+ * Watches the logs, `@OnJobFailed`, the console and the shipped alert rules while a healthy application scales and is
+ * deployed. The exhaustive run replaces five instances on each backend, with work that outlasts the 30 s thresholds.
+ */
+import { fork, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { expect, it } from '@jest/globals';
+import { LockModule } from 'nestjs-interlock';
+import type { ConsoleSummary } from 'nestjs-interlock/console';
+import { postgres } from 'nestjs-interlock/postgres';
+import { redis } from 'nestjs-interlock/redis';
+import { timingFailure } from '../../lib/testing/contract/overload-detector.js';
+import { consoleApp } from '../support/apps/console-app.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { PrometheusServer, withShorterMinutes } from '../support/servers/prometheus-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { until, untilReady } from '../support/until.js';
+import { IS_SAMPLED, variants } from '../support/variants.js';
+import type { Report } from './healthy-app.js';
+
+const PROGRAM = 'test/companions/healthy-app';
+const { instances, replaced, longMs } = IS_SAMPLED
+  ? { instances: 2, replaced: 1, longMs: 17_000 }
+  : { instances: 5, replaced: 5, longMs: 40_000 };
+const RULES = withShorterMinutes(
+  readFileSync(`${import.meta.dirname}/../../monitoring/alerts.yml`, 'utf8'),
+  6,
+);
+const WORK = [
+  'export',
+  'refusal',
+  'transaction',
+  'tick',
+  'locked tick',
+  'stored job',
+  'leader tick',
+  'sharded tick',
+  'message',
+];
+const LIMIT_MS = 150_000;
+
+/** The instances, and one endpoint with the metrics of all that are running. */
+class Deployment implements Disposable {
+  readonly alarms = new Set<string>();
+  readonly done = new Set<string>();
+  /** Oldest first. */
+  readonly running = new Set<ChildProcess>();
+  readonly endpoint = createServer((_, response) =>
+    response.setHeader('content-type', 'text/plain').end([...this.metrics.values()].join('')),
+  );
+  private readonly metrics = new Map<ChildProcess, string>();
+  private started = 0;
+
+  constructor(
+    private readonly program: string,
+    private readonly args: readonly string[],
+  ) {}
+
+  async add(): Promise<void> {
+    const identity = `web-${++this.started}`;
+    const child = fork(this.program, [identity, ...this.args], {
+      execArgv: [],
+      env: { ...process.env, NODE_OPTIONS: '' },
+    });
+    this.running.add(child);
+    child.on('message', ([kind, text]: Report) => {
+      if (kind === 'metrics') this.metrics.set(child, text.replace(/^\w+\{/gm, `$&pod="${identity}",`));
+      else (kind === 'alarm' ? this.alarms : this.done).add(text);
+    });
+    await untilReady(() => this.metrics.has(child), `${identity} has started`, undefined, 100);
+  }
+
+  async removeOldest(): Promise<void> {
+    const child = [...this.running][0]!;
+    child.kill('SIGTERM');
+    expect(await once(child, 'exit')).toEqual([0, null]);
+    this.running.delete(child);
+    this.metrics.delete(child);
+  }
+
+  [Symbol.dispose](): void {
+    for (const child of this.running) child.kill('SIGKILL');
+    this.endpoint.close().closeAllConnections();
+  }
+}
+
+it.each(variants(['Redis', 'PostgreSQL']))(
+  'a healthy application on %s raises nothing until a call hangs',
+  async (name) => {
+    await using library = await CompiledLibrary.make(PROGRAM);
+    await using database = await PostgresServer.start();
+    await using cache = name === 'Redis' ? await RedisServer.start() : undefined;
+    await database.query('CREATE TABLE stock AS SELECT 0 AS n');
+    using deployment = new Deployment(library.pathOf(PROGRAM), [
+      (cache ?? database).url,
+      database.url,
+      `${longMs}`,
+    ]);
+    const { alarms, done, endpoint } = deployment;
+    await once(endpoint.listen(0, '127.0.0.1'), 'listening');
+    await using prometheus = await PrometheusServer.start(RULES, {
+      shop: (endpoint.address() as AddressInfo).port,
+    });
+    await deployment.add();
+    const backend = cache ? redis(cache.url) : postgres(database.url);
+    const { ask } = await consoleApp(
+      'Express',
+      { open: true },
+      { imports: [LockModule.forRoot({ backend })] },
+    );
+
+    async function collectAlarms(): Promise<void> {
+      const { alerts, problems } = (await (await ask('/state?summary')).json()) as ConsoleSummary;
+      for (const { kind, items } of alerts)
+        alarms.add(`console: ${kind} ${items.map((item) => item.name).join()}`);
+      for (const problem of problems)
+        if (!problem.includes('being counted')) alarms.add(`console: ${problem}`);
+      for (const { labels } of await prometheus.query('max_over_time(ALERTS{alertstate="firing"}[1h])'))
+        alarms.add(`alert: ${labels['alertname']} ${labels['interlock_pattern'] ?? labels['interlock_job']}`);
+    }
+    const watchUntil = (reached: () => boolean, what: string): Promise<void> =>
+      until(() => collectAlarms().then(reached), what, LIMIT_MS, 1_000);
+    async function watch(step: Promise<void>): Promise<void> {
+      let hasEnded = false;
+      await Promise.all([
+        step.finally(() => (hasEnded = true)),
+        watchUntil(() => hasEnded, 'the step has ended'),
+      ]);
+    }
+
+    for (let count = 1; count < instances; count++) await watch(deployment.add());
+    for (let count = 0; count < replaced; count++)
+      await watch(deployment.add().then(() => deployment.removeOldest()));
+    if (!IS_SAMPLED) while (deployment.running.size > 3) await watch(deployment.removeOldest());
+    await watchUntil(() => WORK.every((work) => done.has(work)), 'every kind of work has been done');
+
+    // A busy machine stalls the instances, so a warning about that is true if they have measured a stall themselves.
+    const raised = (): string[] =>
+      [...alarms].filter((alarm) => !(done.has('stall') && /was renewed late|EventLoopBlocked/.test(alarm)));
+    const stall = raised().find((alarm) => alarm.includes('event loop was blocked'));
+    if (stall) throw timingFailure(new Error(`The machine has stalled. ${stall}`));
+    expect(raised()).toEqual([]);
+
+    [...deployment.running][0]?.send('hang');
+    await watchUntil(() => raised().length >= 3, 'the hung call is reported');
+    expect(raised().sort()).toEqual([
+      'alert: LockStuck webhook:<0>',
+      'console: stuck-locks ~once:webhook:0',
+      expect.stringContaining('"~once:webhook:0" is stuck: it stays with Shop.webhook'),
+    ]);
+  },
+  900_000,
+);
