@@ -216,7 +216,7 @@ describe('a key with several holders', () => {
   it.each<[string, LockOptions, LockOptions]>([
     ['permits', permit, permit],
     ['readers', reader, { wait: 0 }],
-  ])('stays stuck, with one log line, while its hung %s renew in turn', async (_, held, wanted) => {
+  ])('stays stuck, with one log line, while all its %s hang', async (_, held, wanted) => {
     for (let nth = 0; nth < 5; nth++) await web.locks.acquire('k', held).then(() => clock.advance(2_000));
     const call = (): Promise<unknown> =>
       Promise.all([held, wanted].map((options) => other.locks.using('k', options, finish)));

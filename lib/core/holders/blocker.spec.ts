@@ -1,5 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { Blocker } from './blocker.js';
+import { Blockers } from './blockers.js';
 import { ClusterView } from './cluster-view.js';
 
 it.each([
@@ -16,3 +17,20 @@ it.each([
     );
   expect(blocker).toMatchObject({ owner, ...expected });
 });
+
+it.each(['permits', 'shared'] as const)(
+  'hung holders in mode %s stay stuck while the server names each in turn',
+  (mode) => {
+    const blockers = new Blockers();
+    const holders = ['a', 'b', 'c'].map((owner) => ({ owner, take: 1, fence: 1n, expiresInMs: 30_000 }));
+    const seen = new Set<Blocker | undefined>();
+    for (let second = 0; second < 60; second++) {
+      const view = new ClusterView([], second * 1_000, false);
+      blockers.onTimeout({ key: 'k', name: 'k', pattern: undefined }, holders[second % 3]?.owner, view.atMs);
+      for (const due of blockers.dueForCheck(view.atMs))
+        blockers.confirm(due, { key: 'k', mode, of: 3, holders, waiting: 0 }, view);
+      if (second >= 20) seen.add(blockers.stuck[0]);
+    }
+    expect([...seen]).toEqual([expect.any(Blocker)]);
+  },
+);
