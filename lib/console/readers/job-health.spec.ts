@@ -75,7 +75,7 @@ describe('a run in progress', () => {
   it('of a job with an atMost is hung only once it has outlasted that', () => {
     const job = new Job('* * * * * *', { overlap: 'skip', misfire: 'skip', atMostMs: HOUR }).run(NOON);
     expect(job.conditionsAt(NOON + 59 * MINUTE)).toEqual(['running']);
-    job.state.apply(NOON + HOUR, { type: 'overrun', id: runId('a', NOON), replica: 'r' });
+    job.state.apply(NOON + HOUR, { type: 'overrun', id: runId('a', NOON) });
     expect(job.conditionsAt(NOON + HOUR)).toEqual(['hung', 'running']);
   });
 

@@ -58,8 +58,11 @@ export class Blockers {
       const isUnclear = state === 'unconfirmed' && (owner === undefined || blockedSinceMs < metAtMs);
       return blocker.isOverdue(nowMs) || (isUnclear && nowMs - blockedSinceMs >= CHECK_INTERVAL_MS);
     };
+    const isOutdated = (blocker: Blocker): boolean =>
+      nowMs - blocker.checkedAtMs >= CHECK_INTERVAL_MS ||
+      (blocker.isOverdue(nowMs) && !blocker.isOverdue(blocker.checkedAtMs));
     return this.all
-      .filter((blocker) => isSuspect(blocker) && nowMs - blocker.checkedAtMs >= CHECK_INTERVAL_MS)
+      .filter((blocker) => isSuspect(blocker) && isOutdated(blocker))
       .sort((a, b) => (a.checkedAtMs < b.checkedAtMs ? -1 : 1))
       .slice(0, MAX_CHECKED);
   }
