@@ -22,6 +22,7 @@ import {
   OnJobFailed,
   Sharded,
   type JobRecord,
+  type Shard,
 } from '../../lib/index.js';
 import { LockTelemetryModule } from '../../lib/integrations/opentelemetry/index.js';
 import { Consumes, QueueModule, QueueService } from '../../lib/queues/index.js';
@@ -96,7 +97,7 @@ class Shop {
 
   @Cron('*/3 * * * * *')
   @Sharded({ group: 'mailboxes', shards: 8 })
-  async pollMailboxes(): Promise<void> {
+  async pollMailboxes(_shards: readonly Shard[]): Promise<void> {
     report('done', 'sharded tick');
   }
 
