@@ -191,7 +191,7 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
     const inject = async (send: Send): ReturnType<Send> => {
       if (!random.chance(0.25)) return send();
       if (++faults % 2 === 0) throw new BackendError('refused', 'denied');
-      await send();
+      void (await send());
       throw new BackendError('the connection was reset', 'unknown');
     };
     const holds: PerceivedHold[] = [];
