@@ -1005,7 +1005,8 @@ function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
     async (fixture) => {
       const { locks, backend } = await fixture.service({ ttl: '20s' });
       // The only connection of a pool is busy for as long as any request takes.
-      if (backend.traits.maxConcurrency !== 1)
+      const hangs = backend.traits.maxConcurrency !== 1;
+      if (hangs)
         backend.plan = ({ method, key }) =>
           method === 'claim' && key?.endsWith(':slow') ? 'hang' : undefined;
       const controller = new AbortController();
@@ -1023,7 +1024,7 @@ function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
       );
       await locks.using('free', (lease) => lease.extend('20s'));
       // Unanswered claims settle at the call timeout.
-      checkTiming(() => expect(settled).toBeLessThan(20));
+      checkTiming(() => expect(settled).toBeLessThan(hangs ? 1 : 20));
       controller.abort();
       await Promise.all(crowd);
     },

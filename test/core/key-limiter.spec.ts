@@ -103,8 +103,9 @@ describe('a key with many concurrent requests', () => {
     const { rig, locks, crowd } = await setUp(400);
     const controller = new AbortController();
     const { signal } = controller;
-    crowd({ ...READ, signal });
+    // A signal aborts its callers in reverse order.
     rig.watch(locks.acquire('free', { signal }));
+    crowd({ ...READ, signal });
     controller.abort();
     await rig.clock.advance(3 * COMMIT_MS);
     expect(await locks.inspect('free')).toBeNull();
