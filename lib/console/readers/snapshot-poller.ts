@@ -157,6 +157,8 @@ export class SnapshotPoller {
     const first = settledWithin(this.clock, FIRST_SCAN_WAIT_MS, this.scan(true)).then(() => this.poll());
     this.first = first;
     let commands = await first;
+    // The first snapshot lacks the locks of a long scan, so the next one follows as soon as they are known.
+    void this.scans.get('locks')?.then(() => this.wakeUp.abort());
     while (this.hasViewers) {
       const either = new CombinedSignal([signal, this.wakeUp.signal]);
       await pause(this.clock, Math.max(MIN_INTERVAL_MS, commands * INTERVAL_PER_COMMAND_MS), either.signal);
