@@ -75,6 +75,9 @@ async function execute(program: Program, client: Client, locks: LockService): Pr
     inTransaction(client, program.isManual, async (tx) => {
       await insert(tx, program.key);
       await runSteps(tx, program.steps, program.throws);
+    }).catch((error: unknown) => {
+      if (!program.retries) throw error;
+      return client.transaction((tx) => insert(tx, program.key));
     }),
   );
   return calls;

@@ -19,6 +19,8 @@ export interface Program {
   readonly steps: readonly Step[];
   readonly isManual: boolean;
   readonly throws: boolean;
+  /** Whether the call inserts its row in a second transaction after the first has thrown. */
+  readonly retries: boolean;
   /** Whether it has a statement after which the outcome may be reported as unknown. */
   readonly isAmbiguous: boolean;
 }
@@ -182,6 +184,7 @@ export function generateProgram(seed: number, { isPostgres, joinsStatements }: T
     ],
     isManual: random.chance(0.4),
     throws: random.chance(0.1),
+    retries: random.chance(0.5),
     isAmbiguous,
   };
 }

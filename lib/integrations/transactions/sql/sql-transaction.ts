@@ -185,8 +185,12 @@ export class SqlTransaction {
   private apply(statement: Statement): void {
     const { savepoints, tracked } = this;
     const { kind } = statement;
-    if (kind === 'rollback') this.isCommitting = false;
-    if (kind === 'commit' || kind === 'rollback') return void this.end();
+    // The library has not finished yet: some throw when PostgreSQL has answered with a rollback.
+    if (kind === 'commit') return void this.endTracked(undefined);
+    if (kind === 'rollback') {
+      this.isCommitting = false;
+      return void this.end();
+    }
     // On PostgreSQL, such a commit rolls back if the transaction is aborted, and then resets that state.
     if (kind === 'unreadable' || (kind === 'partial-commit' && this.dialect === 'postgres'))
       this.mayBePartlyUndone = true;
