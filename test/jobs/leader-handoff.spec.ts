@@ -10,6 +10,7 @@ import {
   ShardService,
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
+import { variants } from '../support/variants.js';
 import type { Instance } from './model/cluster.js';
 import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -59,11 +60,16 @@ describe('an instance that shuts down', () => {
     await expectEveryTick('03:00:00', '03:00:12');
   });
 
-  it.each<[string, Decorators, number]>([
-    ['@LeaderOnly', leaderJob, 0],
-    ['@LeaderOnly, with runs that overlap', leaderJob, 1_500],
-    ['@LeaderOnly and @OncePerTick', () => [...leaderJob(), OncePerTick()], 0],
-  ])(
+  it.each(
+    variants<[string, Decorators, number]>(
+      [
+        ['@LeaderOnly', leaderJob, 0],
+        ['@LeaderOnly, with runs that overlap', leaderJob, 1_500],
+        ['@LeaderOnly and @OncePerTick', () => [...leaderJob(), OncePerTick()], 0],
+      ],
+      2,
+    ),
+  )(
     'leads until its own job ends, and its successor runs the ticks of that time under %s',
     async (_kind, job, ms) => {
       const old = await start(job, slowLeaderJob, ms);
@@ -142,11 +148,16 @@ describe('an instance whose timers are stopped', () => {
   };
   const shardsOf = ({ app }: Instance): number => app.get(ShardService).owned('g').length;
 
-  it.each<[string, Decorators, typeof stopTimers]>([
-    ['a stopped timer', () => [everySecond({ name: 'timer' }), LeaderOnly()], stopTimers],
-    ['a stopped timer without a name', leaderJob, stopTimers],
-    ['a deleted timer', leaderJob, deleteTimers],
-  ])('hands off the leadership with the ticks of %s', async (_kind, job, stop) => {
+  it.each(
+    variants<[string, Decorators, typeof stopTimers]>(
+      [
+        ['a stopped timer', () => [everySecond({ name: 'timer' }), LeaderOnly()], stopTimers],
+        ['a stopped timer without a name', leaderJob, stopTimers],
+        ['a deleted timer', leaderJob, deleteTimers],
+      ],
+      1,
+    ),
+  )('hands off the leadership with the ticks of %s', async (_kind, job, stop) => {
     const web = await start(job);
     await start(job);
     await fixture.until('03:00:00.500');

@@ -15,7 +15,7 @@ import {
 import { once } from 'node:events';
 import { sleep } from '../../lib/common/timeouts.js';
 import { Gate } from '../support/gate.js';
-import { IS_SAMPLED } from '../support/variants.js';
+import { IS_SAMPLED, variants } from '../support/variants.js';
 import type { Instance } from './model/cluster.js';
 import { at, ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -225,11 +225,13 @@ describe('a run that outlasts its period but not its atMost', () => {
     expect([fixture.reported, fixture.logged, fixture.runsOf(JOB).at(-1)]).toEqual([[], [], '03:01:30']);
   });
 
-  it.each<[string, Starter]>([
-    ['@LeaderOnly and @OncePerTick', under(LeaderOnly, () => OncePerTick({ atMost, overlap: 'skip' }))],
-    ['@Sharded and @Locked', under(() => Sharded({ group: 'g', shards: 1 }) as MethodDecorator, locked)],
-    ['@JobHandler and @LeaderOnly', stored(LeaderOnly())],
-  ])('is not said to hang after ten minutes under %s', async (_kind, start) => {
+  it.each(
+    variants<[string, Starter]>([
+      ['@LeaderOnly and @OncePerTick', under(LeaderOnly, () => OncePerTick({ atMost, overlap: 'skip' }))],
+      ['@Sharded and @Locked', under(() => Sharded({ group: 'g', shards: 1 }) as MethodDecorator, locked)],
+      ['@JobHandler and @LeaderOnly', stored(LeaderOnly())],
+    ]),
+  )('is not said to hang after ten minutes under %s', async (_kind, start) => {
     await start((_run, instance) => sleep(instance, 610_000), { atMost }, '0 3 * * *');
     await fixture.until('03:10:11');
     expect([fixture.reported, fixture.logged, fixture.runsOf(JOB)]).toEqual([[], [], ['03:00:00']]);
