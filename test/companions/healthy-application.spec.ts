@@ -124,7 +124,7 @@ it.each(variants(['Redis', 'PostgreSQL']))(
     }
     const watchUntil = (reached: () => boolean, what: string): Promise<void> =>
       until(() => collectAlarms().then(reached), what, LIMIT_MS, 1_000);
-    async function watch(step: Promise<void>): Promise<void> {
+    async function watch(step: Promise<unknown>): Promise<void> {
       let hasEnded = false;
       await Promise.all([
         step.finally(() => (hasEnded = true)),
@@ -132,7 +132,7 @@ it.each(variants(['Redis', 'PostgreSQL']))(
       ]);
     }
 
-    for (let count = 1; count < instances; count++) await watch(deployment.add());
+    await watch(Promise.all(Array.from({ length: instances - 1 }, () => deployment.add())));
     for (let count = 0; count < replaced; count++)
       await watch(deployment.add().then(() => deployment.removeOldest()));
     if (!IS_SAMPLED) while (deployment.running.size > 3) await watch(deployment.removeOldest());
