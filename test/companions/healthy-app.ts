@@ -35,7 +35,7 @@ const STALL_NS = 300e6;
 const [identity = '', lockUrl = '', databaseUrl = '', longMs = ''] = process.argv.slice(2);
 const database = knex({ client: 'pg', connection: databaseUrl, pool: { min: 0, max: 2 } });
 const exporter = new PrometheusExporter({ preventServerStart: true });
-const report = (...message: Report): void => void process.send?.(message);
+const report = (...message: Report): void => void (process.connected && process.send?.(message));
 const alarm = (what: unknown): void => report('alarm', `${identity}: ${String(what)}`);
 
 async function workLong(name: string): Promise<void> {
