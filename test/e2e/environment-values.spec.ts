@@ -249,5 +249,6 @@ it('applies a quoted onUnavailable to a single flight', async () => {
     () => 1,
   );
 
-  await Promise.all([expect(flight).resolves.toBe(1), driver.advance('3s')]).finally(() => app.close());
+  const [value] = await Promise.all([flight, driver.advance('3s')]).finally(() => app.close());
+  expect(value).toBe(1);
 });
