@@ -3,6 +3,7 @@ import { settledWithin } from '../../../common/timeouts.js';
 import type { ReportStore } from '../../../spi/report-store.js';
 import type { SqlSession } from './sql-session.js';
 
+/** A sweep then checks about 500 rows, so one round through a million rows takes 500,000 grants. */
 const GRANTS_PER_SWEEP = 250;
 /** Keys are scanned faster than grants can create them, including the grants made during the previous sweep. */
 const KEYS_PER_GRANT = 2;
