@@ -2,8 +2,9 @@
 import type { ServerResponse } from 'node:http';
 import type { Clock, Timer } from '../../common/clock.js';
 
-/** Includes the event streams. */
+/** Further requests are answered with 503. The count includes the event streams. */
 const MAX_RESPONSES = 300;
+/** A viewer whose response stalls for this long is disconnected. */
 const TRANSFER_TIMEOUT_MS = 45_000;
 
 /** Bounds the number and lifetime of unfinished responses, and thus the memory that stalled viewers occupy. */

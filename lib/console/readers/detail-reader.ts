@@ -10,10 +10,12 @@ import { ellipsize, ellipsizeBytes } from '../display-values.js';
 
 /** Lower than for locks, because a page of dead letters carries its payloads. */
 const MAX_IN_FLIGHT = 8;
+/** The payload of a dead letter is truncated to this many characters. */
 const MAX_TEXT_LENGTH = 2_000;
 /** These keep a page of messages under 12 kB. */
 const MESSAGES_PER_PAGE = 10;
 const MAX_KEY_BYTES = 200;
+/** The payload of any other message is truncated to this size. */
 const MAX_PAYLOAD_BYTES = 750;
 const LISTINGS = { waiting: 'listWaiting', 'in-flight': 'listInFlight', delayed: 'listDelayed' } as const;
 

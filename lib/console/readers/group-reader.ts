@@ -14,7 +14,10 @@ const MAX_GROUPS = 50;
 const BATCH = 100;
 /** A leaderless group has no lock, but stays listed for this long. */
 const RETENTION_MS = 600_000;
-/** Also requires that a process has led twice: a deployment changes the leader as often, but never brings one back. */
+/**
+ * An election with this many new terms in this time is unstable, provided that one process has led twice. A deployment
+ * changes the leader as often, but never brings one back.
+ */
 const UNSTABLE = { terms: 4, withinMs: 300_000 };
 /** A leadership or shard has no holder for a moment during every handoff. */
 const VACANCY_MS = 10_000;
