@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../common/clock.js';
 
 /** Below the default `wait` and `startTimeout`, so that the cause precedes the error. */
 const FIRST_REPORT_MS = 3_000;
+/** A wait that continues is logged again at this interval. */
 const REPEAT_MS = 30_000;
 const CHECK_MS = 1_000;
 const MAX_NAMED = 5;
