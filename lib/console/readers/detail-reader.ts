@@ -10,7 +10,7 @@ import { ellipsize, ellipsizeBytes } from '../display-values.js';
 
 /** Lower than for locks, because a page of dead letters carries its payloads. */
 const MAX_IN_FLIGHT = 8;
-/** The payload of a dead letter is truncated to this many characters. */
+/** The payload and the error of a dead letter are truncated to this many characters. */
 const MAX_TEXT_LENGTH = 2_000;
 /** These keep a page of messages under 12 kB. */
 const MESSAGES_PER_PAGE = 10;
