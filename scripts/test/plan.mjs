@@ -14,7 +14,7 @@ const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}.spec.ts`));
 const isQuick = matcher(
   'lib/**/*',
   'test/*',
-  'test/{backends/memory,common,jobs,testing}/!(stores|schedule-stores*|outbox)',
+  'test/{backends/memory,common,jobs,testing}/!(stores|schedule-stores*|outbox|on-servers-dropped-retries)',
   'test/jobs/model/model',
   'test/conformance/{matrix,memory,memory-lock-delay,memory-locks,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
   'test/core/!(nth-call|soak)',

@@ -44,6 +44,8 @@ test.each(['succeeds', 'fails', 'crashes'])(
       await changeOnBoth();
       await fixture.pass(pauseMs);
     }
-    expect([runs, indexed, fixture.alerts]).toEqual([2, ending === 'succeeds' ? [6, 10] : [10], []]);
+    expect([runs, indexed]).toEqual([2, ending === 'succeeds' ? [6, 10] : [10]]);
+    // The later change replaces the retry, so the failure is reported.
+    expect(fixture.alerts).toHaveLength(ending === 'succeeds' ? 0 : 1);
   },
 );

@@ -58,7 +58,10 @@ describe('failed record writes', () => {
       '03:01:00 cron 1 done',
       '03:02:00 cron 1 done',
     ]);
-    const lines = warned.mock.calls.map(([line]) => String(line)).filter((line) => !line.includes('was due'));
+    // The other two warnings come from firing the ticks by hand.
+    const lines = warned.mock.calls
+      .map(([line]) => String(line))
+      .filter((line) => !/was due|called directly/.test(line));
     expect(lines).toEqual([expect.stringMatching(/Could not monitor the jobs; retrying/)]);
     warned.mockRestore();
   });

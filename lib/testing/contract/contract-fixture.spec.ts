@@ -3,6 +3,10 @@ import { memory, MemoryServer } from '../../backends/memory/index.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { ManualClock } from '../manual-clock.js';
 import { ContractFixture } from './contract-fixture.js';
+import { retryListeners } from './overload-detector.js';
+
+// The retries of this file are intended, and do not belong in the summary of the run.
+retryListeners.clear();
 
 describe('ContractFixture after a failed test', () => {
   it('waits for an in-flight claim before abandoning it', async () => {
