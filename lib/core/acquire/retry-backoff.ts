@@ -2,6 +2,7 @@
 import { Backoff } from '../../common/backoff.js';
 import type { Busy } from '../../spi/lock-backend.js';
 
+/** The delays between retries while requests fail. Retries end when the `wait` of the call expires. */
 const FAILURE_BACKOFF = { initialMs: 25, maxMs: 1_000 };
 /** The minimum delay without a notification. */
 const MIN_DELAY_MS = 5;

@@ -3,6 +3,7 @@ import { HISTORY_MS, type ContentionHistory } from './contention-history.js';
 import type { ReportExchange } from './report-exchange.js';
 import type { ActivityReport, ReportedHold } from './report-formats.js';
 
+/** Limits how often an instance writes its report, however many locks change. */
 const MIN_INTERVAL_MS = 1_000;
 /** Less than half of `WAITS_VALID_MS`, so that one write may fail. */
 const WAITS_REFRESH_MS = 4_000;

@@ -5,6 +5,7 @@ import { CHANGE_LOG } from './job-log-store.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { InstanceView } from '../rules/crash-rule.js';
 
+/** The interval between heartbeats, and so about how long an instance takes to see a change made by another. */
 export const HEARTBEAT_MS = REPLICA_TTL_MS / 3;
 /** One heartbeat of a healthy instance may be late. */
 const MAX_SILENCE_MS = HEARTBEAT_MS * 1.5;

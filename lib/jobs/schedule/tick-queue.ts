@@ -2,6 +2,7 @@ import { settledWithin } from '../../common/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { FiredTick } from './trigger.js';
 
+/** The number of simultaneous ticks that start together. */
 const BATCH_SIZE = 50;
 const MAX_BATCH_WAIT_MS = 250;
 

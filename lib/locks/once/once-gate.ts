@@ -14,6 +14,7 @@ import type { LockSteps } from '../invocation/locked-call-runner.js';
 import { ownTransactions, waitingTransactions } from './caller-transactions.js';
 import type { OnceAttempt } from './once-attempt.js';
 
+/** The delays between the polls of a duplicate that waits for a running call. */
 const POLL_BACKOFF = { initialMs: 20, maxMs: 250 };
 /** How long a call whose wait has ended may take for a last look at the marker. */
 const LAST_READ_MS = 200;
