@@ -93,6 +93,7 @@ export class AcquirePass {
       this.awaited.push(named);
       return this.awaitTurn(named, hold);
     }
+    // Nothing around the caller has the key. If a parallel call has requested it already, one request serves both.
     const leader = this.findLeader(named.key);
     if (leader) return this.follow(named, leader);
     this.claim(named);
@@ -114,6 +115,7 @@ export class AcquirePass {
     const policy = this.overlapPolicy(key, hold, parent);
     if (policy === 'allow') return true;
     const owners = LockOwners.of(hold);
+    // The calls around the caller are recorded as owners only now that a second call wants their lock.
     owners.addCalls(outerCalls);
     if (owners.excludes(parent, caller.boundaries)) {
       if (policy === 'wait') return false;
@@ -147,12 +149,14 @@ export class AcquirePass {
   private async awaitTurn(named: NamedKey, hold: HeldLock): Promise<HeldLock | AcquireFailure | undefined> {
     const owners = LockOwners.of(hold);
     const poll: Poll = () => {
+      // The call or boundary through which the caller shared the lock may have ended during the wait.
       if (this.caller.sharedHold(named.key) !== hold) return 'leave';
       return this.tryEnter(named, hold) ? 'enter' : 'stay';
     };
     if (!(await this.wait(owners.waiters, poll))) return this.failure(named);
-    if (this.entered.has(owners) && hold.state !== 'released')
-      return this.context.acquirer.held.share(hold, this.options);
+    const hasEntered = this.entered.has(owners);
+    // This code resumes a moment after the poll, and the last lease may have released the lock in between.
+    if (hasEntered && hold.state !== 'released') return this.context.acquirer.held.share(hold, this.options);
     return this.share(named);
   }
 

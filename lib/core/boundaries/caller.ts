@@ -16,12 +16,15 @@ export class Caller {
   readonly context = callerContext();
   /** The transactions in the async context, except the suspended ones and those that detached work has inherited. */
   readonly transactions: readonly Transaction[];
+  /** The transactions outside the async context that a helper may have begun for the caller. */
   readonly inferred: InferredTransactions;
   /** The boundary that the call asks for with `holdUntil: 'request'`. */
   readonly request: RequestScope | undefined;
   /** The boundaries that retain the caller's lease from the moment of the grant. */
   readonly retainers: readonly AnyBoundary[];
+  /** The locked calls of the same service around the caller, innermost first. */
   private readonly scopes: readonly Scope[];
+  /** The boundaries in the async context whose locks the caller may share. */
   private readonly enclosing: readonly AnyBoundary[];
 
   /** @param isStrict whether transactions retain leases */
@@ -31,6 +34,7 @@ export class Caller {
     isStrict: boolean,
   ) {
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];
+    // A listener, or work started with `detached()`, inherits the transactions of the code that started it.
     const inherited = active.filter((one) => this.context?.inherited?.includes(one));
     const requests = enclosingRequestScopes();
     this.scopes = enclosingScopes().filter((scope) => scope.service === service);
@@ -38,7 +42,8 @@ export class Caller {
     this.inferred = new InferredTransactions(requests, this.context, isStrict);
     this.request = options.holdUntil === 'request' ? findRequestScope() : undefined;
 
-    // Transactions are boundaries only with `strict`. Detached work gets just one boundary of an inherited transaction.
+    // With `strict`, a transaction has one boundary for each group of callers. Its own code shares the locks of `all`
+    // groups, and its leases go to `direct`. Code that has only inherited the transaction uses `detached` for both.
     const own = isStrict ? this.transactions.map((one) => TransactionBoundaries.of(one)) : [];
     const detached = isStrict ? inherited.map((one) => TransactionBoundaries.of(one).detached) : [];
     this.enclosing = [...requests, ...own.flatMap(({ all }) => all), ...detached];

@@ -50,6 +50,7 @@ export class HazardDetector {
 
   /** Starts all checks of a new lease. Call in the caller's async context, before any boundary retains the lease. */
   watchLease(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
+    // A `serial` parent is the subscriber of a locked Observable, which cannot await its calls.
     for (const { lease: parent, open, serial } of pass.parents)
       if (open && !serial) this.watchChild(parent, lease, caller.options);
     // With `holdUntil: 'return'`, the caller has asked for a release before the commit.
@@ -68,6 +69,7 @@ export class HazardDetector {
     const running = known ?? new Map<HeldLease, ResolvedLockOptions>();
     running.set(child, childOptions);
     child.onEnd(() => running.delete(child));
+    // The parent's first child has installed the check already.
     if (known) return;
     this.children.set(parent, running);
     parent.onEnd(() => {
@@ -129,6 +131,7 @@ export class HazardDetector {
         else manual.warnIfCommittedBy(handler, warn);
       }
     };
+    // With `holdUntil: 'request'`, the lock becomes free only when the request releases it.
     lease.onEnd(() => (request ? request.onRelease(check) : check()));
   }
 
@@ -185,6 +188,7 @@ export class HazardDetector {
     if (!this.settings.strict || manuals.length === 0) return;
     const exclusive = [...lease.holdsByKey].filter(([, { mode }]) => mode === 'exclusive');
     const notNested = exclusive.filter(([key]) => caller.callsHolding(key).length === 0);
+    // This finds the first key under which an earlier call has run statements in one of the open transactions.
     const [shared] = manuals.flatMap((manual) =>
       notNested
         .filter(([key]) => manual.transaction.isOpen && manual.usedKeysOf(this.service).has(key))
@@ -195,6 +199,7 @@ export class HazardDetector {
     const findUsed = watchUse(manuals, lease, caller.options);
     lease.onEnd(() => {
       const used = findUsed();
+      // Later calls are checked against the keys of this one.
       for (const manual of used) for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
       if (shared && mayWarn && used.length === 0)
         this.warnings.parallelBranch(shared.name, shared.began, caller.options);

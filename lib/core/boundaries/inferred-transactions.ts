@@ -30,7 +30,7 @@ export class InferredTransactions {
     );
   }
 
-  /** The open candidates without a rival. */
+  /** The open candidates that are the only helper transaction on their connection, so the caller can be in no other. */
   get unambiguous(): ManualTransaction[] {
     return open(this.candidates).filter((one) => !this.hasRival(one));
   }

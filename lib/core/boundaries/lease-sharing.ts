@@ -41,11 +41,14 @@ export class LeaseSharing {
 
   /** Acquires the keys. A call outside any lock, request and transaction goes straight to the acquirer. */
   obtain(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
-    const isAlone =
-      options.holdUntil === undefined &&
-      !(currentScope() ?? findRunningScope() ?? callerContext()) &&
-      unscopedManualTransactions().length === 0;
-    if (isAlone || options.lasting) return this.acquirer.obtain(wanted, options);
+    const mayShare =
+      options.holdUntil !== undefined ||
+      currentScope() !== undefined || // in a locked call
+      findRunningScope() !== undefined || // in a request, job or handler
+      callerContext() !== undefined || // in a transaction or listener
+      unscopedManualTransactions().length > 0; // perhaps in a transaction that a helper began
+    // A `lasting` lock, such as a leadership, outlives the code that acquires it, so it is neither shared nor retained.
+    if (!mayShare || options.lasting) return this.acquirer.obtain(wanted, options);
     return this.obtainInside(wanted, this.mayWarn(wanted) ? withCallSite(options, this.service) : options);
   }
 
@@ -65,18 +68,20 @@ export class LeaseSharing {
     // `holdUntil: 'request'` needs a request or, failing that, a transaction.
     if (options.holdUntil === 'request' && caller.retainers.length + caller.inferred.boundaries.length === 0)
       throw noRequestScope(wanted[0].name);
-    this.noteTransactions(wanted, caller);
+    this.recordKeys(wanted, caller);
+    // This call shows that no helper began the transactions in its context, which may release locks that they assumed.
+    for (const transaction of caller.transactions) ManualTransaction.of(transaction)?.noteDirectCaller();
     this.hazards.checkCall(wanted, caller);
     const acquire = this.runPasses.bind(this, wanted, caller);
     const result = await limitListenerWait(service, clock, wanted, caller, acquire);
     return replyOf(result instanceof HeldLease ? result : explainFailure(service, result, caller, strict));
   }
 
-  /** Records the lock call in the caller's transactions. */
-  private noteTransactions(wanted: KeyList, { transactions, inferred }: Caller): void {
-    for (const { keys } of [...transactions, ...inferred.unambiguous.map(({ transaction }) => transaction)])
+  /** Adds the keys to the caller's transactions, so that a timeout on one of the keys can name a transaction as a cause. */
+  private recordKeys(wanted: KeyList, { transactions, inferred }: Caller): void {
+    const begunByHelpers = inferred.unambiguous.map(({ transaction }) => transaction);
+    for (const { keys } of [...transactions, ...begunByHelpers])
       for (const { name } of wanted) keys.add(name);
-    for (const transaction of transactions) ManualTransaction.of(transaction)?.noteDirectCaller();
   }
 
   /** Runs passes over the keys until one ends without a restart. All passes together wait no longer than `waitMs`. */
@@ -94,6 +99,7 @@ export class LeaseSharing {
           for (const { key } of pass.claimed) pass.restartIfShared(key);
           const refusal = refusalOf(caller, result);
           if (!refusal && !pass.isRestarted) return this.accept(result, pass, caller);
+          // The lease is unwanted: either its request has ended, or the next pass shares the parallel call's lock.
           await result[Symbol.asyncDispose]();
           if (refusal) throw refusal;
         } else if (!pass.isRestarted) return result;
@@ -129,6 +135,7 @@ export class LeaseSharing {
     const { inferred, options } = caller;
     this.hazards.watchLease(lease, pass, caller);
     for (const owners of pass.entered) owners.transfer(pass, lease);
+    // Two groups can retain the lease: the caller's known boundaries, and transactions that helpers began in its request.
     const retainers = caller.retainers.filter(({ isOpen }) => isOpen);
     const hasHelpers = inferred.candidates.length + inferred.inherited.length > 0;
     const helpersMayRetain = hasHelpers && this.settings.strict && options.holdUntil !== 'return';
