@@ -45,25 +45,29 @@ export class ElectedSupervisor {
   constructor(
     private readonly listener: ElectionListener,
     private readonly host: SupervisorHost,
-    private readonly resign: () => boolean,
+    private readonly resign: (failingMs: number) => boolean,
   ) {}
 
   /** Resolves when the method has succeeded or will not be called again in this term. Never rejects. */
   async run(term: Term): Promise<void> {
     const { clock, isStrict } = this.host;
+    let failingSinceMs = clock.now();
     for (let failures = 1; ; failures++) {
       const startMs = clock.now();
       const failure = await this.attempt(term);
       if (!failure) return this.recover();
       const lastedMs = clock.now() - startMs;
-      if (lastedMs >= STABLE_MS) failures = 1;
+      if (lastedMs >= STABLE_MS) {
+        failures = 1;
+        failingSinceMs = clock.now();
+      }
       if (!isStrict) {
         const next = 'It is not called again in this term; set strict: true to retry it, or call resign().';
         this.report(term, failure.thrown, lastedMs, next);
         return void term.ended.then(() => this.recover());
       }
       // another method that has failed at the same moment may have ended the term
-      if (failures === MAX_FAILURES && (!term.isActive || this.resign())) {
+      if (failures === MAX_FAILURES && (!term.isActive || this.resign(clock.now() - failingSinceMs))) {
         const next = `It has failed ${failures} times, so this instance resigns and another one tries.`;
         this.report(term, failure.thrown, lastedMs, next);
         // stays degraded for a while, because an only instance is elected again at once

@@ -12,14 +12,12 @@ import { serializable } from '../common/serializable.js';
 import { describeError } from '../common/describe-error.js';
 import { settledWithin } from '../common/timeouts.js';
 import { ElectedSupervisor, type ElectionListener, type SupervisorHost } from './elected-supervisor.js';
+import { FailureResignations } from './failure-resignations.js';
 import { StoppedTimerMonitor } from './stopped-timer-monitor.js';
 import type { JobTracker, TermTicks } from '../nest/invocation/job-tracker.js';
 import { GroupWork } from '../runtime/group-work.js';
 
 export type { ElectionListener };
-
-/** If this instance leads and fails again within this time of resigning for a failure, resigning has not helped. */
-const RESIGNATION_INTERVAL_MS = 3_600_000;
 
 export interface GroupHost extends ElectionHost, SupervisorHost {
   /** The prefix of the leader lock's owner id. */
@@ -39,7 +37,7 @@ export class ElectionGroup implements ElectionCallbacks {
   private readonly termWaiters = new Set<(term: Term) => void>();
   private readonly timers: StoppedTimerMonitor;
   private ticks: TermTicks | undefined;
-  private resignedForFailureAtMs = -Infinity;
+  private readonly resignations: FailureResignations;
 
   constructor(
     readonly name: string,
@@ -48,6 +46,7 @@ export class ElectionGroup implements ElectionCallbacks {
   ) {
     const inspect = (key: string): Promise<LockSnapshot | null> => host.inspect(key);
     this.watcher = new LeaderWatcher(name, new RootClock(host.clock), inspect, election.retryMs);
+    this.resignations = new FailureResignations(host.clock, this.watcher);
     this.timers = new StoppedTimerMonitor(
       host,
       this.work,
@@ -90,7 +89,9 @@ export class ElectionGroup implements ElectionCallbacks {
   /** @param catchesUp whether `@OnElected` is called at once during a term */
   listen(listener: ElectionListener, catchesUp = false): void {
     if (listener.when === 'deposed') return void this.onDeposed.push(listener);
-    const supervisor = new ElectedSupervisor(listener, this.host, () => this.resignForFailure());
+    const supervisor = new ElectedSupervisor(listener, this.host, (failingMs) =>
+      this.resignForFailure(failingMs),
+    );
     const term = this.candidate?.term;
     this.work.hasUnscheduled = true;
     this.onElected.push(supervisor);
@@ -108,11 +109,13 @@ export class ElectionGroup implements ElectionCallbacks {
 
   /** Call after the last term. */
   close(): void {
+    this.resignations.stopWatching();
     this.watcher.close();
     for (const supervisor of this.onElected) supervisor.recover();
   }
 
   async elected(term: Term): Promise<void> {
+    this.resignations.stopWatching();
     detached(() => {
       const { signal } = term;
       this.ticks = this.host.jobs.beginTerm?.({
@@ -153,11 +156,8 @@ export class ElectionGroup implements ElectionCallbacks {
     );
   }
 
-  /** Each resignation aborts the group's other work, so one that has not helped is not repeated. */
-  private resignForFailure(): boolean {
-    const nowMs = this.host.clock.now();
-    if (nowMs - this.resignedForFailureAtMs < RESIGNATION_INTERVAL_MS) return false;
-    this.resignedForFailureAtMs = nowMs;
+  private resignForFailure(failingMs: number): boolean {
+    if (!detached(() => this.resignations.request(failingMs + this.election.stepDownMs))) return false;
     void this.candidate?.resign();
     return true;
   }

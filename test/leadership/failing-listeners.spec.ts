@@ -140,6 +140,22 @@ describe('@OnElected that throws', () => {
     expect([first.calls.at(-1), (await first.health()).status]).toEqual([149, 'degraded']);
   });
 
+  it('on one instance hands over again after its healthy successor was restarted', async () => {
+    const broken = await start(true, [fail]);
+    const sound = await start(true, [untilAborted]);
+    await apps.clock.advance(120_000);
+    await sound.leaders.resign('prices');
+    await apps.clock.advance(16_000);
+    expect([broken.siblingCalls.length, leads(sound)]).toEqual([2, true]);
+  });
+
+  it('on many instances ends only one term of each, however long that takes', async () => {
+    const all: Instance[] = [];
+    while (all.length < 6) all.push(await start(true, [fail]));
+    await apps.clock.advance(240_000);
+    expect(all.flatMap(({ siblingCalls }) => siblingCalls).length).toBeLessThanOrEqual(7);
+  });
+
   it('resigns again for a new series of failures an hour later', async () => {
     const works: Work = () => after(3_600_000).then(fail);
     const instance = await start(true, [fail, fail, fail, fail, fail, works, fail]);
