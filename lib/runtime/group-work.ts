@@ -2,7 +2,7 @@
 export interface MethodTimer {
   /** `Reports.nightly`, for messages. */
   readonly site: string;
-  /** `stopped`: through `SchedulerRegistry`. `off`: it is disabled in the code, or its only time has passed. */
+  /** `stopped`: through `SchedulerRegistry`. `off`: it is disabled in the code, is a `@Timeout`, or its only time has passed. */
   status(): 'running' | 'stopped' | 'off';
 }
 

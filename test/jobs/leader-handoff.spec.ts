@@ -1,9 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { Cron, Interval, SchedulerRegistry } from '@nestjs/schedule';
+import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import {
   JobHandler,
   LeaderOnly,
   LeaderService,
+  Locked,
   OncePerTick,
   OnElected,
   Sharded,
@@ -106,6 +107,30 @@ describe('an instance that shuts down', () => {
     expect(fixture.runsOf(JOB)).toContain('03:00:37');
   });
 
+  it('leaves its successor the time to run the ticks of a job that must not overlap', async () => {
+    const job: Decorators = () => [Cron('*/15 * * * * *'), LeaderOnly(), OncePerTick({ overlap: 'skip' })];
+    const old = await start(job, slowLeaderJob, 2_000);
+    await start(job, slowLeaderJob, 2_000);
+    await fixture.until('03:00:01.500');
+    void old.close();
+    await fixture.until('03:00:50');
+    expect(fixture.runsOf(JOB)).toEqual(['03:00:00', '03:00:15', '03:00:30', '03:00:45']);
+  });
+
+  it('causes no alert for the ticks that find the lock held by a caught-up run', async () => {
+    const job: Decorators = () => [...leaderJob(), Locked('job')];
+    const old = await start(job, slowLeaderJob, 700);
+    await start(job, slowLeaderJob, 700);
+    await fixture.until('03:00:21.500');
+    void old.close();
+    await fixture.until('03:01:00');
+    expect([fixture.runsOf(JOB).includes('03:00:22'), fixture.reported, fixture.logged]).toEqual([
+      true,
+      [],
+      [],
+    ]);
+  });
+
   it('leaves the ticks of a longer downtime to be reported', async () => {
     const old = await start(leaderJob);
     await fixture.until('03:00:00.500');
@@ -163,6 +188,15 @@ describe('an instance whose timers are stopped', () => {
     await fixture.until('03:00:00.500');
     stop(web);
     await expectEveryTick('03:00:00', '03:00:30');
+  });
+
+  it('does not keep the leadership for a @Timeout method', async () => {
+    const warmUp: Decorators = () => [Timeout(1_000), LeaderOnly()];
+    const web = await start(leaderJob, warmUp);
+    await start(leaderJob, warmUp);
+    await fixture.until('03:00:35.500');
+    stopTimers(web);
+    await expectEveryTick('03:00:35', '03:00:45');
   });
 
   it('hands off to a worker that starts later, and leads again when its interval is back', async () => {

@@ -34,8 +34,11 @@ export function hasManyTicks(times: CronTicks, plan: JobPlan, afterMs: number, u
 export function refusedTicksOf({ data: { runs, lastLongRun } }: JobState): StoredRun[] {
   const started = runs.filter(({ outcome }) => outcome !== 'skipped' && outcome !== 'missed');
   const spans = lastLongRun ? [...started, lastLongRun] : started;
-  const isBehindOwnRun = ({ tickMs }: StoredRun): boolean =>
-    spans.some(({ beganMs, endedMs = Infinity }) => beganMs < tickMs && tickMs < endedMs);
+  const wasRunning = (atMs: number): boolean =>
+    spans.some(({ beganMs, endedMs = Infinity }) => beganMs < atMs && atMs < endedMs);
+  // a tick that is caught up meets its guard long after its time
+  const isBehindOwnRun = ({ tickMs, beganMs }: StoredRun): boolean =>
+    wasRunning(tickMs) || wasRunning(beganMs);
   return runs
     .slice(runs.findLastIndex((run) => reasonOf(run) !== 'guard') + 1)
     .filter((run) => !isBehindOwnRun(run));

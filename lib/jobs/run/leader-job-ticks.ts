@@ -8,8 +8,8 @@ import { CATCH_UP_MS, RESERVED_MS, TAKEOVER_MS } from '../rules/handoff-rule.js'
 import type { JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
 
-/** Half of the shortest period, so that catching up ends however long the runs take. */
-const MAX_PACE_MS = 500;
+/** A job has at most one tick per second. */
+const MIN_PERIOD_MS = 1_000;
 
 export interface HandoffHost {
   readonly context: RuntimeContext;
@@ -88,10 +88,13 @@ export class LeaderJobTicks {
   private async catchUp(recorder: RunRecorder, untilMs: number): Promise<void> {
     const { job, stopping } = this;
     let tickMs = this.tickAfter(recorder, this.afterMs);
-    // a job has at most one tick per second
-    const paceMs = Math.min(MAX_PACE_MS, (CATCH_UP_MS * 1_000) / (wallNowMs() - tickMs));
+    const startMs = wallNowMs();
+    // the backlog is replayed at least at double speed, so that catching up ends however long the runs take
+    const speed = Math.max(2, (startMs - tickMs) / CATCH_UP_MS);
     this.isCatchingUp = true;
     while (tickMs <= wallNowMs() && !stopping.aborted && job.isStarted() && recorder.logs.nowMs < untilMs) {
+      const nextMs = this.tickAfter(recorder, tickMs);
+      const paceMs = (nextMs <= startMs ? nextMs - tickMs : MIN_PERIOD_MS) / speed;
       this.caughtUpMs = tickMs;
       if (this.isBusy) await recorder.skipOverlapping(job, tickMs);
       else if (this.isOwed(recorder, tickMs)) await this.fire(recorder, tickMs, paceMs);

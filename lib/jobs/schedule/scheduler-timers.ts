@@ -99,7 +99,8 @@ export class SchedulerTimers {
 
   /** A timer counts as running unless it is certainly not: also before it is added, and during its `initialDelay`. */
   statusOf(schedule: Schedule): ReturnType<MethodTimer['status']> {
-    if (schedule.kind === 'timeout') return 'running';
+    // it fires once, after startup, which is no reason to keep a group from its recurring work
+    if (schedule.kind === 'timeout') return 'off';
     if (schedule.kind === 'interval') return this.isIntervalDeleted(schedule.name) ? 'stopped' : 'running';
     if (!this.isCronStopped(schedule)) return 'running';
     const { disabled, cronTime } = schedule.options;
