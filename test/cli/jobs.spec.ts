@@ -6,6 +6,7 @@ import { inTime } from './in-time.js';
 import { variants } from '../support/variants.js';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
+import { timerLabel } from '../../lib/jobs/records/membership.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/support/document-servers.js';
@@ -31,7 +32,7 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     logs = new JobLogClient(runtimeOf(locks).context.server);
     const replica = 'web-1~0123456789';
     const order = { id: `${JOB}@2099-06-01T03:00:00Z`, tickMs: TICK_MS, cause: 'cron', attempt: 1 } as const;
-    await logs.addReplicaEntry({ type: 'alive', replica, jobs: [JOB] }, []);
+    await logs.addReplicaEntry({ type: 'alive', replica, jobs: [JOB, timerLabel('nightly') + JOB] }, []);
     await logs.add(JOB, {
       type: 'plan',
       plan: { job: JOB, pattern: '0 3 * * *', timeZone: 'Europe/Berlin' },
@@ -86,6 +87,17 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
     expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has already ended.\n' });
     expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
+  });
+
+  it('selects a job by the name of its @Cron', async () => {
+    await run('pause', 'nightly');
+    expect((await run('jobs')).output).toContain(' paused by ');
+    await run('resume', 'nightly');
+    expect((await run('jobs')).output).not.toContain(' paused by ');
+    expect((await run('runs', 'nightly')).output).toContain(`${JOB}@2099`);
+    const [, id = ''] = /seconds: (\S+)\n$/.exec((await run('trigger', 'nightly')).output) ?? [];
+    expect(id).toContain(`${JOB}@`);
+    await run('cancel', id);
   });
 
   it('shows and reruns a failed run', async () => {
