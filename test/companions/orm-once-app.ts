@@ -1,10 +1,10 @@
-/** Calls `once` and `singleFlight` in the transactions of TypeORM and Prisma, and prints what each scenario saw. */
+/** Calls `once` and `singleFlight` in the transactions of several ORMs, and prints what each scenario saw. */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { DataSource } from 'typeorm';
 import { postgres } from '../../lib/backends/postgres/index.js';
-import { LockModule, LockService } from '../../lib/index.js';
+import { LockModule, LockService, trackTransactionsOf } from '../../lib/index.js';
 import { generatePrismaClient } from './prisma-client.js';
 
 type Query = (sql: string) => Promise<unknown>;
@@ -90,8 +90,29 @@ async function observe(library: string, transact: Transact): Promise<Record<stri
   return seen;
 }
 
+/** Sequelize sends a COMMIT even after a failed statement, and then throws that statement's error. */
+async function observeFindOrCreate(): Promise<Record<string, string>> {
+  // A static import would add the library to the startup line.
+  const { Sequelize } = await import('sequelize');
+  const db = trackTransactionsOf(new Sequelize(url, { logging: false }));
+  const tags = db.define(`${mode}_tag`, { name: 'varchar(3)' });
+  await tags.sync();
+  const stateAfter = async (name: string): Promise<string> => {
+    await locks.once(name, { within: '1h' }, () =>
+      tags.findOrCreate({ where: { name } }).catch(() => undefined),
+    );
+    return (await locks.inspectOnce(name))?.state ?? 'free';
+  };
+  const seen = { commit: await stateAfter('new'), 'reported error': await stateAfter('too long') };
+  tags.afterCreate(async (_tag, { transaction = null }) => {
+    await db.query('SELECT 1 / 0', { transaction }).catch(() => undefined);
+  });
+  return { ...seen, 'swallowed error': await stateAfter('old') };
+}
+
 const results: Record<string, unknown> = {};
 for (const [library, transact] of Object.entries(libraries))
   results[library] = await observe(library, transact);
+results['findOrCreate'] = await observeFindOrCreate();
 const startup = lines.find((line) => line.startsWith('Locks use'));
 process.stdout.write(JSON.stringify({ results, startup }), () => process.exit());

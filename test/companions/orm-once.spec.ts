@@ -6,7 +6,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 
 const PROGRAM = 'test/companions/orm-once-app';
 
-test('only the commit of TypeORM or Prisma marks a key as done, and a single flight ends before it', async () => {
+test('only the commit of an ORM marks a key as done, and a single flight ends before it', async () => {
   await using server = await PostgresServer.start();
   await using library = await CompiledLibrary.make(PROGRAM);
   const inside = ['ran', 'duplicate', 'running'];
@@ -24,7 +24,12 @@ test('only the commit of TypeORM or Prisma marks a key as done, and a single fli
       mode,
     ]);
     expect(JSON.parse(stdout)).toEqual({
-      results: { TypeORM: expected, 'TypeORM query runner': expected, Prisma: expected },
+      results: {
+        TypeORM: expected,
+        'TypeORM query runner': expected,
+        Prisma: expected,
+        findOrCreate: { commit: 'done', 'reported error': 'done', 'swallowed error': 'free' },
+      },
       startup: expect.stringContaining('tracked transaction libraries: TypeORM, Prisma.'),
     });
   }

@@ -1,11 +1,17 @@
 /** Recognizes the transaction of `findOrCreate`, the only one that Sequelize begins and ends by itself. */
+import { onSettled } from '../../../common/on-settled.js';
 import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
 import { confine } from '../../../core/context/scope-storage.js';
 import { patchMethod } from '../../patch-method.js';
+import type { SqlTransaction } from '../sql/sql-transaction.js';
 import type { Method } from '../transaction-library.js';
 
-/** The number of `findOrCreate` calls on the stack. */
-let depth = 0;
+interface FindOrCreateCall {
+  transaction?: SqlTransaction;
+}
+
+/** The `findOrCreate` calls on the stack. */
+const calls: FindOrCreateCall[] = [];
 
 /** Wraps each class from the model upwards, because sequelize-typescript keeps a reference to the original method. */
 export function trackModel(model: unknown): void {
@@ -21,18 +27,23 @@ export function trackNewModels(original: Method): Method {
   };
 }
 
-/** Whether the caller of `transaction(options)` is `findOrCreate`, which passes its own options before it awaits. */
-export function isCalledByFindOrCreate(options: unknown): boolean {
-  return depth > 0 && fieldOf(options, 'where') !== undefined;
+/** The caller of `transaction(options)` if that is `findOrCreate`, which passes its own options before it awaits. */
+export function callingFindOrCreate(options: unknown): FindOrCreateCall | undefined {
+  return fieldOf(options, 'where') === undefined ? undefined : calls.at(-1);
 }
 
+/** The method sends a COMMIT even after a failure, so only its own result shows what the application has seen. */
 function trackFindOrCreate(original: Method): Method {
   return function (...args) {
-    depth++;
+    const call: FindOrCreateCall = {};
+    calls.push(call);
     try {
-      return confine(() => original.apply(this, args));
+      return onSettled(
+        () => confine(() => original.apply(this, args)),
+        (failure) => call.transaction?.end(failure),
+      );
     } finally {
-      depth--;
+      calls.pop();
     }
   };
 }

@@ -17,7 +17,7 @@ import {
   type TransactionLibrary,
   type Work,
 } from '../transaction-library.js';
-import { isCalledByFindOrCreate, trackModel, trackNewModels } from './sequelize-models.js';
+import { callingFindOrCreate, trackModel, trackNewModels } from './sequelize-models.js';
 
 interface Sequelize {
   /** The namespace of `Sequelize.useCLS()`. */
@@ -36,6 +36,7 @@ type Options = { readonly transaction?: Tx | null } | undefined;
 type Query = (this: Sequelize, sql: unknown, options: Options) => unknown;
 
 const transactions = new WeakMap<Tx, SqlTransaction>();
+const endedByFindOrCreate = new WeakSet<SqlTransaction>();
 
 export const sequelize: TransactionLibrary = {
   name: 'Sequelize',
@@ -73,8 +74,13 @@ function trackBegin(original: Method<Sequelize, Promise<Tx>>): Method<Sequelize,
     if (isSavepoint) return withCallback(inCallerContext((tx) => work(registerSavepoint(tx))));
     const database = { connection: targetOf(this), dialect: dialectOf(this.getDialect()) };
     if (index < 0) {
-      const begin = isCalledByFindOrCreate(args[0]) ? beginLibraryTransaction : beginTransaction;
+      const findOrCreate = callingFindOrCreate(args[0]);
+      const begin = findOrCreate ? beginLibraryTransaction : beginTransaction;
       const transaction = new SqlTransaction(begin({ connection: database.connection }), database);
+      if (findOrCreate) {
+        findOrCreate.transaction = transaction;
+        endedByFindOrCreate.add(transaction);
+      }
       return beginManually(transaction, () => original.apply(this, args));
     }
     return runSqlTransaction(database, (transaction, run) =>
@@ -120,6 +126,7 @@ function bind(tx: Tx, transaction: SqlTransaction): Tx {
 function awaitRelease(original: Method<Tx>): Method<Tx> {
   return function (...args) {
     const transaction = transactions.get(this);
+    if (transaction && endedByFindOrCreate.has(transaction)) return original.apply(this, args);
     return onSettled(
       () => original.apply(this, args),
       () => (transaction?.tracked.isOpen === false ? transaction.end() : undefined),
