@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { ClientProxyFactory, Ctx, Payload, Transport, type RmqContext } from '@nestjs/microservices';
-import { filter, finalize, firstValueFrom, lastValueFrom } from 'rxjs';
+import { catchError, filter, finalize, firstValueFrom, lastValueFrom, of, Subject } from 'rxjs';
 import { Locked, LockInterceptor, type DuplicateCall } from 'nestjs-interlock';
 import {
   describeEmptyAnswers,
@@ -125,6 +125,18 @@ describe.each(GUARDS)('with the $kind', ({ guard }) => {
     await app.client.send();
     await until(() => verdicts.length === 0, 'the second delivery runs');
     expect([await outcomeOf(app.locks), log.warn]).toEqual(['done', []]);
+  });
+
+  test('a message that is returned from the callback of a shared connection runs again', async () => {
+    const remote = new Subject<void>();
+    const run = (context: RmqContext): unknown =>
+      app.calls.count > 1 ? settle(context) : remote.pipe(catchError(() => of(settle(context, 'nack'))));
+    const app = await serveHandler(MANUAL, handler(run), [guard({ ...hour, onDuplicate })]);
+    await app.client.send();
+    await until(() => remote.observed, 'the handler runs');
+    remote.error(new Error('the remote work failed'));
+    await until(async () => (await outcomeOf(app.locks)) === 'done', 'the key is done');
+    expect([app.calls.count, log.warn]).toEqual([2, []]);
   });
 
   test('a message without a verdict frees its key after one TTL', async () => {

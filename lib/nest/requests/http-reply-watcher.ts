@@ -3,7 +3,12 @@ import type { ServerResponse } from 'node:http';
 import { isGeneratorObject } from 'node:util/types';
 import { watchCalls } from '../invocation/method-wrapper.js';
 import { FIRST_ERROR_STATUS } from './handler-response.js';
-import type { ReplyFailure, ReplyTerms, ReplyWatcher } from './reply-watcher.js';
+import {
+  unlessHandlerEndsNow,
+  type ReplyFailure,
+  type ReplyTerms,
+  type ReplyWatcher,
+} from './reply-watcher.js';
 
 /** Create it before the handler starts. It wraps methods, because a response without a client emits no more events. */
 export class HttpReplyWatcher implements ReplyWatcher {
@@ -23,12 +28,14 @@ export class HttpReplyWatcher implements ReplyWatcher {
     if (this.isEnded && !isSentByHandler) this.foreignStatus = response.statusCode;
     const isHandlers = (): boolean => isSentByHandler || this.onChange !== undefined || terms.isInHandler();
     watchCalls(response, 'after', 'end', () => {
-      if (!this.isEnded && !isHandlers()) this.foreignStatus = response.statusCode;
+      const { statusCode } = response;
+      if (!this.isEnded && !isHandlers()) unlessHandlerEndsNow(() => (this.foreignStatus = statusCode));
       this.isEnded = true;
       this.onChange?.();
     });
     watchCalls(response, 'after', 'destroy', () => {
-      this.isDestroyed ||= !this.isEnded && isHandlers();
+      // The response of Fastify's `inject()` destroys itself inside `end()`.
+      this.isDestroyed ||= !this.isEnded && !response.writableEnded && isHandlers();
       this.onChange?.();
     });
   }

@@ -3,7 +3,7 @@ import { classOf, hasMethods, isObject } from '../../common/reflection.js';
 import { isManualConsumer } from '../internals/rpc-servers.js';
 import { watchCalls } from '../invocation/method-wrapper.js';
 import type { HandlerCall } from './handler-call.js';
-import type { ReplyTerms, ReplyWatcher } from './reply-watcher.js';
+import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 
 interface Message {
   readonly fields?: { readonly deliveryTag?: number };
@@ -51,7 +51,10 @@ export class RabbitMqDelivery {
   /** A handler that rejects its message has failed. It may do so from a callback, after it has returned. */
   watch({ isInHandler, startLimit }: ReplyTerms): ReplyWatcher {
     let isRejected = false;
-    this.listeners.push((verdict) => (isRejected = verdict === 'rejected' && isInHandler()));
+    this.listeners.push((verdict) => {
+      isRejected = verdict === 'rejected';
+      if (isRejected && !isInHandler()) unlessHandlerEndsNow(() => (isRejected = false));
+    });
     return {
       failure: () => {
         if (!this.isUnsettled) return isRejected ? 'failed' : undefined;

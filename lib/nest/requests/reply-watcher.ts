@@ -1,3 +1,5 @@
+import { nextTick } from '../../common/native-scheduling.js';
+
 /** `unanswered`: the handler did not reply within the time limit, so its outcome is unknown. */
 export type ReplyFailure = 'failed' | 'unanswered';
 
@@ -12,8 +14,18 @@ export interface ReplyWatcher {
 }
 
 export interface ReplyTerms {
-  /** Whether the running code is the handler's. An error that other code sends meanwhile is that of a timeout. */
+  /** Whether the running code is in the handler's async context. */
   readonly isInHandler: () => boolean;
   /** Starts the time limit for a reply that may never come. */
   readonly startLimit: (onEnd: () => void) => { clear(): void };
+}
+
+/**
+ * Call for a reply from outside the handler's async context. A timeout sends such a reply and leaves the handler
+ * running. The handler's own callback on a shared connection sends one too, but the handler then ends at once.
+ *
+ * @param disregard called when all pending Promise callbacks have run, and so after such a handler has been judged
+ */
+export function unlessHandlerEndsNow(disregard: () => void): void {
+  void Promise.resolve().then(() => nextTick(disregard));
 }
