@@ -12,7 +12,7 @@ import { EXPRESS, serveHandler, type Carrier } from './transports.js';
 declare const NEST_MAJOR: number;
 
 interface Reply {
-  status(code: number): { send(): void };
+  status(code: number): { send(): unknown };
 }
 
 const hour = { within: '1h' } as const;
@@ -56,7 +56,7 @@ describe.each(GUARDS)('the once-per-key $kind', ({ guard }) => {
       const handler = { parameters: [Res({ passthrough: true })], isObservable, run };
       const app = await serveHandler(EXPRESS, handler, [guard(hour)]);
       const sent = app.client.send();
-      await until(() => remote.observed);
+      await until(() => remote.observed, 'the handler runs');
       remote.error(failure);
       expect([await sent, await outcomeOf(app.locks)]).toEqual([false, 'free']);
     },
