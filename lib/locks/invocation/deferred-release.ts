@@ -8,11 +8,14 @@ import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall } from './guarded-call.js';
 import { forwardObservable, type RunningCall } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
-import { isStreamingCall } from '../../nest/requests/handler-call.js';
+import { enclosingHandlerCall, isStreamingCall } from '../../nest/requests/handler-call.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
+
+/** By the transport's arguments of a once-per-key handler: the offer of the handler's outermost decorator. */
+const handlerOffers = new WeakMap<object, SubscriptionOffer>();
 
 /**
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
@@ -52,12 +55,16 @@ class SubscriptionOffer {
   private readonly timer: Timer;
   /** The async context of the lock, which differs from the subscriber's. */
   private readonly inScope = new AsyncResource('nestjs-interlock.handover');
+  private readonly enclosingCall = enclosingHandlerCall();
 
   constructor(
     private readonly source: Observable<unknown>,
     private readonly running: RunningCall,
   ) {
     const { context, lease } = running;
+    const { once, request } = running.call;
+    if (request && (once || handlerOffers.has(request.args)) && !isStreamingCall(request))
+      handlerOffers.set(request.args, this);
     this.done = new Promise((resolve) => {
       this.end = resolve;
     });
@@ -92,12 +99,14 @@ class SubscriptionOffer {
 
   /**
    * Nest does not subscribe if the request was abandoned while the handler ran. A once-per-key handler has then done a
-   * part of its work, which a retry would repeat, so the rest runs as abandoned work.
+   * part of its work, which a retry would repeat, so the rest runs as abandoned work. It starts at the outermost offer,
+   * before any other offer of the request expires: a subscription to an expired offer would call its method again.
    */
   private readonly expire = (): void => {
-    const { once, request } = this.running.call;
-    if (!once || !request || isStreamingCall(request)) return this.withdraw();
-    new Observable((subscriber) => this.take(subscriber)).subscribe().unsubscribe();
+    const outermost = this.enclosingCall && handlerOffers.get(this.enclosingCall.args);
+    if (outermost?.isOffered)
+      new Observable((subscriber) => outermost.take(subscriber)).subscribe().unsubscribe();
+    if (this.isOffered) this.withdraw();
   };
 
   private readonly withdraw = (): void => {

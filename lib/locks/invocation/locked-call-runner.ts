@@ -18,6 +18,7 @@ import {
   type AdmissionSteps,
   type JobTracker,
 } from '../../nest/invocation/job-tracker.js';
+import { runAsHandler } from '../../nest/requests/handler-call.js';
 import { rabbitMqDeliveryOf } from '../../nest/requests/rabbitmq-delivery.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
@@ -111,7 +112,9 @@ export class LockedCallRunner {
         const scope = currentScope();
         if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
         try {
-          const source = await call.body(lease);
+          // Nest subscribes outside the handler's async context, in which a further decorator finds the request.
+          const request = call.handler ? undefined : call.request;
+          const source = await (request ? runAsHandler(request, () => call.body(lease)) : call.body(lease));
           if (unsubscribed.signal.aborted) observer?.onIncomplete();
           await relay(source, lease);
           if (running.size > 0) subscriber.complete();

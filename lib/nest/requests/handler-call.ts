@@ -22,6 +22,11 @@ export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
   return storage.run(call, handler);
 }
 
+/** The call whose handler has started the running code, directly or through other methods. */
+export function enclosingHandlerCall(): HandlerCall | undefined {
+  return storage.getStore();
+}
+
 /** Returns the current call only if the method with this label is its handler, not for a method that the handler calls. */
 export function currentHandlerCall(site: string, property: string | symbol): HandlerCall | undefined {
   const call = storage.getStore();

@@ -2,7 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
 import { Res, Sse, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { Subject, takeUntil, type Observable } from 'rxjs';
+import { of, Subject, takeUntil, type Observable } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';
 import { Gate, until } from '../../support/gate.js';
@@ -207,4 +207,74 @@ test.each([
   subscription.unsubscribe();
   await clock.settle();
   expect([remote.observed, locks.gauges.held]).toEqual([false, 0]);
+});
+
+describe.each([
+  ['above', [OncePerKey('k', hour), Locked('cart')]],
+  ['below', [Locked('cart'), OncePerKey('k', hour)]],
+])('with @Locked %s @OncePerKey, a handler finishes once and under its lock', (_order, guards) => {
+  async function expectLockedUntilDone(app: App, remote: Subject<string>): Promise<void> {
+    await app.clock.settle();
+    await app.clock.advance(2_000);
+    expect([app.calls.count, remote.observed, app.locks.gauges.held]).toEqual([1, true, 2]);
+    remote.next('paid');
+    remote.complete();
+    await until(() => app.locks.gauges.held === 0);
+    expect([await outcomeOf(app.locks), log.warn]).toEqual(['done', []]);
+  }
+
+  test('if its client left before it returned its Observable', async () => {
+    const [remote, gate] = [new Subject<string>(), new Gate<unknown>()];
+    const app = await begin(EXPRESS, { run: () => gate.opened }, guards, {});
+    await leave(app);
+    gate.open(remote);
+    await expectLockedUntilDone(app, remote);
+  });
+
+  test('after an outer timeout', async () => {
+    const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+    const timeout: NestInterceptor = { intercept: (_, next) => next.handle().pipe(takeUntil(deadline)) };
+    const decorators = [UseInterceptors(timeout), ...guards];
+    const app = await begin(EXPRESS, { isObservable: true, run: () => remote }, decorators, {});
+    deadline.error(new Error('timeout'));
+    await expectLockedUntilDone(app, remote);
+  });
+});
+
+test('a locked service runs once for a once-per-key handler whose client has left', async () => {
+  const gate = new Gate<Observable<string>>();
+  class Payments {
+    charges = 0;
+
+    @Locked('cart')
+    async charge(): Promise<Observable<string>> {
+      this.charges++;
+      return gate.opened;
+    }
+  }
+  const payments = new Payments();
+  const app = await serveHandler(EXPRESS, { run: () => payments.charge() }, [OncePerKey('k', hour)], {});
+  provideLocks(payments, app.locks);
+  void app.client.send();
+  await until(() => payments.charges === 1);
+  await leave(app);
+  gate.open(of('paid'));
+  await app.clock.settle();
+  await app.clock.advance(1_000);
+  expect([await outcomeOf(app.locks), payments.charges]).toEqual(['done', 1]);
+});
+
+test('LockInterceptor keeps its lock while a once-per-key handler outlasts a timeout between them', async () => {
+  const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+  const timeout: NestInterceptor = { intercept: (_, next) => next.handle().pipe(takeUntil(deadline)) };
+  const decorators = [UseInterceptors(LockInterceptor.on('cart'), timeout), OncePerKey('k', hour)];
+  const app = await serveHandler(EXPRESS, { isObservable: true, run: () => remote }, decorators, {});
+  const sent = app.client.send();
+  await until(() => remote.observed);
+  deadline.error(new Error('timeout'));
+  expect([await sent, remote.observed, app.locks.gauges.held]).toEqual([false, true, 2]);
+  remote.next('paid');
+  remote.complete();
+  await until(() => app.locks.gauges.held === 0);
+  expect(await outcomeOf(app.locks)).toBe('done');
 });
