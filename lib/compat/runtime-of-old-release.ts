@@ -48,7 +48,7 @@ export function leasesOfOldRelease(runner: GuardRunner, inspect: LeaseSource['in
   };
 }
 
-/** Gives the pass-through locks of an older release, which only set a flag, the doubles that ours bring. */
+/** Gives the pass-through locks of another release the doubles of this one. */
 export function addDoublesToOldPassThrough(locks: RunnerOwner, doubles: object): void {
   if (locks[RUNNER]?.grantsAll === true && !(DOUBLES in locks))
     Object.defineProperty(locks, DOUBLES, { value: doubles });
