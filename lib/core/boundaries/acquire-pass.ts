@@ -100,7 +100,10 @@ export class AcquirePass {
     return undefined;
   }
 
-  /** Unregisters the pass, gives up the ownerships that no lease has taken over, and wakes the followers. */
+  /**
+   * Unregisters the pass and wakes its followers. A pass that failed or restarted also leaves the locks that it has
+   * entered, so that other calls get their turn. After a success, the new lease has already replaced it as their owner.
+   */
   end(): void {
     for (const cleanup of this.cleanups) cleanup();
     for (const owners of this.entered) owners.remove(this);
@@ -128,7 +131,8 @@ export class AcquirePass {
   }
 
   /**
-   * Decides what the caller does if another owner in this process is using the lock.
+   * Decides what the caller does if another owner in this process is using the lock: `wait` for its turn, `warn` and
+   * run at the same time, or `allow` the overlap without a warning.
    *
    * @param parent the innermost call around the caller that holds the lock; undefined if only a boundary holds it
    */
@@ -141,7 +145,9 @@ export class AcquirePass {
     // The remaining cases are nested calls. Only `strict` keeps them within a semaphore's limit.
     if (hold.mode === 'permits' && !this.context.settings.strict) return 'allow';
     if (options.reentrant === 'serial') return 'wait';
+    // A call that asks for a read lock or permits does not expect to run alone.
     if (options.mode !== 'exclusive') return 'allow';
+    // A `serial` parent is the subscriber of a locked Observable, whose nested calls run one at a time.
     return parent.serial ? 'wait' : 'warn';
   }
 

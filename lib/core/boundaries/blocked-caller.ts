@@ -77,7 +77,8 @@ export function explainFailure(
     return { ...failure, blockedBy: 'emitter' };
   if (haveKey([...suspended, ...transactions.filter(({ isActive }) => !isActive)]))
     return { ...failure, blockedBy: 'suspended-transaction' };
-  // The key may be with one of several helper transactions, whose locks the caller could not share.
+  // If helper functions have begun and returned several transactions, it is unknown which one the caller is in, so
+  // the caller could not share their locks.
   const retained = keysOf(service, caller.boundaries);
   if (!retained.includes(name) && haveKey(caller.inferred.candidates.map(({ transaction }) => transaction)))
     return { ...failure, blockedBy: 'manual-transaction' };

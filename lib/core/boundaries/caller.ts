@@ -16,7 +16,7 @@ export class Caller {
   readonly context = callerContext();
   /** The transactions in the async context, except the suspended ones and those that detached work has inherited. */
   readonly transactions: readonly Transaction[];
-  /** The transactions outside the async context that a helper may have begun for the caller. */
+  /** Helper transactions: those outside the async context that a function may have begun and returned to the caller. */
   readonly inferred: InferredTransactions;
   /** The boundary that the call asks for with `holdUntil: 'request'`. */
   readonly request: RequestScope | undefined;

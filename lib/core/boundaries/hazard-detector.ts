@@ -17,7 +17,12 @@ import type { Transaction } from './transaction.js';
 /** A commit that the request did not await may still be in flight. */
 const COMMIT_GRACE_MS = 250;
 
-/** Warns of the lost updates that the service does not prevent, or prevents only with `strict`. Changes no acquisition. */
+/**
+ * Warns of the lost updates that the service does not prevent, or prevents only with `strict`. Changes no acquisition.
+ *
+ * A "helper" is an application function that awaits something, begins a transaction and returns it. That transaction is
+ * not in the async context of the helper's caller, so `caller.inferred` lists the ones that a lock call may be in.
+ */
 export class HazardDetector {
   /** The running nested calls of each lease. */
   private readonly children = new WeakMap<HeldLease, Map<HeldLease, ResolvedLockOptions>>();
@@ -91,7 +96,7 @@ export class HazardDetector {
       const name = this.keyAfterSnapshot(transaction, pass);
       if (name) this.warnings.staleSnapshot(name, caller.options);
     }
-    // A helper's transaction matters only if the call turns out to use it.
+    // A helper's transaction matters only if the call uses it, which is known when the lease ends.
     for (const { transaction } of caller.inferred.candidates) {
       const name = this.keyAfterSnapshot(transaction, pass);
       if (name)
@@ -135,7 +140,10 @@ export class HazardDetector {
     lease.onEnd(() => (request ? request.onRelease(check) : check()));
   }
 
-  /** Called for an escaped statement under the lease. Warns if the lock becomes free before that transaction ends. */
+  /**
+   * Called when code under the lease runs a statement in a transaction that does not surround that code. Warns if the
+   * lock becomes free before that transaction ends.
+   */
   private watchEscaped(lease: HeldLease, transaction: Transaction): void {
     if (this.exempt.has(lease)) return;
     this.exempt.add(lease);

@@ -23,6 +23,8 @@ type Result = HeldLease | AcquireFailure;
 /**
  * Acquires keys for callers inside a locked call or a boundary: lets callers take turns at the locks held there, and
  * hands each new lease to the boundaries that retain it. See docs/contributing/boundaries.md.
+ *
+ * A "helper" is an application function that begins a transaction and returns it; see `InferredTransactions`.
  */
 export class LeaseSharing {
   private readonly context: PassContext;

@@ -27,7 +27,7 @@ export class ManualTransaction {
   hasEscaped = false;
   /** The number of statements so far. */
   statements = 0;
-  /** Called when the transaction stops being a rival of others: it ends, or gets a direct caller. */
+  /** Called when the transaction ends or gets a direct caller. Either can settle which transaction a waiting call is in. */
   readonly watchers = new Set<() => void>();
   private readonly usedKeys = new Map<object, Set<string>>();
   private scope: RequestScope | undefined;

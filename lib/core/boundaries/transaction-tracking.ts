@@ -152,8 +152,8 @@ export function enableManualTransactions(): void {
 }
 
 /**
- * The open transactions in which the caller's statements run, innermost first. One that a helper began counts once the
- * caller's request has run a statement in it.
+ * The open transactions in which the caller's statements run, innermost first. One that a helper function has begun and
+ * returned counts once the caller's request has run a statement in it.
  */
 export function activeTransactions(): Transaction[] {
   return transactionsOfCaller(({ hasEscaped }) => hasEscaped);
