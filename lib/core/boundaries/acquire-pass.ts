@@ -29,6 +29,9 @@ export interface PassContext {
  *
  * The acquisition restarts with a new pass if one of the caller's own boundaries obtains such a key in the meantime.
  * At the server, the caller would wait for the end of that boundary, which in turn waits for the caller.
+ *
+ * A "boundary" is a request or transaction that keeps ("retains") the locks of its calls until it ends. The "owners" of
+ * a lock are the calls and boundaries of this process that use it. To "enter" a lock is to become one of its owners.
  */
 export class AcquirePass {
   /** The keys that were requested from the server. */
@@ -75,14 +78,14 @@ export class AcquirePass {
     this.controller.abort(RESTART);
   }
 
-  /** Restarts if the caller can now share the key, which this pass has requested from the server. */
+  /** Call for a key requested from the server. Restarts if the caller can now share a lock of this process instead. */
   restartIfShared(key: string): void {
     if (this.caller.sharedHold(key)) this.restart();
   }
 
   /**
    * Returns a share of the key's lock, or undefined if the acquirer must ask the server. The result is a Promise only
-   * if the caller has to wait in this process.
+   * if the caller has to wait in this process, and resolves with a failure if that wait times out or is aborted.
    *
    * @throws LockLostError, LockError if the lock cannot be shared
    */
@@ -110,7 +113,10 @@ export class AcquirePass {
     this.followers?.wake();
   }
 
-  /** Makes this pass an owner of a lock that the caller can share. Returns false if the caller must wait for its turn. */
+  /**
+   * Returns true if the caller may use the held lock now, and false if it must wait for its turn. Unless overlap is
+   * allowed, an admitted pass is recorded as an owner, so that later calls find the lock in use.
+   */
   private tryEnter({ key, name }: NamedKey, hold: HeldLock): boolean {
     const { caller, options } = this;
     const outerCalls = caller.callsHolding(key);
@@ -140,7 +146,7 @@ export class AcquirePass {
     const { caller, options } = this;
     // Readers never exclude each other.
     if (hold.mode === 'shared') return 'allow';
-    // Calls that share a lock through a request or transaction always take turns.
+    // Calls that share a lock through a request or transaction are independent critical sections, so they take turns.
     if (!parent || caller.hasBoundaryInside(parent, key)) return 'wait';
     // The remaining cases are nested calls. Only `strict` keeps them within a semaphore's limit.
     if (hold.mode === 'permits' && !this.context.settings.strict) return 'allow';
@@ -151,7 +157,10 @@ export class AcquirePass {
     return parent.serial ? 'wait' : 'warn';
   }
 
-  /** Waits until the other owners admit the caller. Starts over if the caller can no longer share that lock. */
+  /**
+   * Waits until no other owner excludes the caller, and resolves like `share`. Starts over for the key if the caller can
+   * no longer share that lock.
+   */
   private async awaitTurn(named: NamedKey, hold: HeldLock): Promise<HeldLock | AcquireFailure | undefined> {
     const owners = LockOwners.of(hold);
     const poll: Poll = () => {
@@ -176,11 +185,13 @@ export class AcquirePass {
    */
   private findLeader(key: string): AcquirePass | undefined {
     const { boundaries } = this.caller;
+    // The server can grant read locks and permits to several calls at once, so each of those calls asks for itself.
     if (this.options.mode !== 'exclusive') return undefined;
     for (const boundary of boundaries) {
       const [leader] = this.context.atServer.get(boundary)?.get(key) ?? [];
+      // The leader's lock serves the caller only if the lock is exclusive and their common boundary will keep it.
       if (leader?.options.mode !== 'exclusive' || !leader.caller.retainers.includes(boundary)) continue;
-      // The boundaries must be the same. A leader outside one of the caller's may have to wait until that one ends.
+      // The boundaries must be the same: a leader outside a boundary of the caller may be waiting for that boundary.
       const ofLeader = leader.caller.boundaries;
       if (ofLeader.length === boundaries.length && ofLeader.every((one) => boundaries.includes(one)))
         return leader;

@@ -1,4 +1,7 @@
-/** Recognizes callers that wait for a holder which may itself be waiting for them. */
+/**
+ * Recognizes callers that wait for a holder which may itself be waiting for them. An "emitter" is the code that emitted
+ * the event whose listener is the caller. A "boundary" is a request or transaction that keeps locks until it ends.
+ */
 import { CombinedSignal } from '../../common/abort.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { KeyList, NamedKey } from '../../common/key.js';
@@ -34,6 +37,7 @@ export async function limitListenerWait(
 ): Promise<Result> {
   const { options } = caller;
   const isInEmitAsync = emittersOf(caller).some(({ state }) => state !== undefined);
+  // A finite wait ends by itself, and only `emitAsync` lets an emitter wait for its listeners.
   if (options.waitMs !== Infinity || !isInEmitAsync) return obtain(options);
   const startMs = clock.now();
   const deadlock = new AbortController();
@@ -51,6 +55,7 @@ export async function limitListenerWait(
   try {
     const result = await obtain({ ...options, signal: signal.signal });
     if (!blocked || result instanceof HeldLease) return result;
+    // The abort came from `check`, not from the application, so the failure is reported as a busy lock.
     const verdict = { kind: 'busy', busy: {} } as const;
     return { name: blocked.name, waitedMs: clock.now() - startMs, verdict, heldLocally: true };
   } finally {
@@ -71,13 +76,15 @@ export function explainFailure(
 ): AcquireFailure {
   const { name, verdict } = failure;
   const { transactions = [], suspended = [] } = caller.context ?? {};
-  const haveKey = (owners: readonly Transaction[]): boolean =>
-    keysOf(service, boundariesOf(owners)).includes(name);
+  const haveKey = (holders: readonly Transaction[]): boolean =>
+    keysOf(service, boundariesOf(holders)).includes(name);
+  // Only `strict` makes a listener wait for its emitter's locks instead of sharing them.
   if (isStrict && keysOfEmitters(service, caller, emittersOf(caller)).has(name))
     return { ...failure, blockedBy: 'emitter' };
+  // A suspended transaction, such as the one around a `REQUIRES_NEW`, keeps its locks while it awaits the caller.
   if (haveKey([...suspended, ...transactions.filter(({ isActive }) => !isActive)]))
     return { ...failure, blockedBy: 'suspended-transaction' };
-  // If helper functions have begun and returned several transactions, it is unknown which one the caller is in, so
+  // If the application's functions have begun and returned several transactions, the caller could be in any of them, so
   // the caller could not share their locks.
   const retained = keysOf(service, caller.boundaries);
   if (!retained.includes(name) && haveKey(caller.inferred.candidates.map(({ transaction }) => transaction)))
@@ -92,10 +99,12 @@ export function explainFailure(
 /** The keys that a listener must wait for: those of its emitters' locked calls, requests and transactions. */
 function keysOfEmitters(service: object, caller: Caller, emitters: readonly Emitter[]): Set<string> {
   const scopes = emitters.flatMap((emitter) => emitter.scopes);
+  // These transactions belong to the code that started the listener.
   const inherited = [
     ...(caller.context?.inherited ?? []),
     ...caller.inferred.inherited.map(({ transaction }) => transaction),
   ];
+  // The listener can share the locks of its own boundaries, so those do not block it.
   const shared = caller.boundaries;
   return new Set([
     ...scopes.flatMap((scope) => (scope.open && scope.service === service ? scope.lease.keys : [])),

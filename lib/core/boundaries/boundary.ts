@@ -23,6 +23,7 @@ export abstract class Boundary {
   retain(service: object, lease: HeldLease): void {
     const holds = this.holds?.get(service) ?? new Map<string, HeldLock>();
     const added = [...lease.holdsByKey].filter(([key, hold]) => holds.get(key) !== hold);
+    // One share keeps a lock held, so repeated calls for the same locks need no further share.
     if (added.length === 0) return;
     for (const [key, hold] of added) holds.set(key, hold);
     (this.holds ??= new Map()).set(service, holds);
@@ -34,16 +35,17 @@ export abstract class Boundary {
     return this.holds?.get(service);
   }
 
-  /** Calls the listener when the locks retained so far have been released, or immediately if there are none. */
+  /** Calls the listener when the boundary gives up the leases retained so far, or immediately if there are none. */
   onRelease(listener: () => void): void {
+    // `release` ends the leases in order, so the last lease stands for all.
     const last = this.retained.at(-1);
     if (last) last.onEnd(listener);
     else listener();
   }
 
-  /** Releases the retained locks. Never rejects. */
+  /** Releases the retained locks. Returns undefined if there are none, or else a Promise that never rejects. */
   protected release(): Promise<unknown> | undefined {
-    // A timer or connection created inside the boundary keeps this object alive.
+    // Frees the map, because a timer or connection created inside the boundary keeps this object alive.
     this.holds = undefined;
     if (!this.holdsLocks) return undefined;
     return Promise.all(this.retained.splice(0).map((lease) => lease[Symbol.asyncDispose]()));

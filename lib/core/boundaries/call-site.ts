@@ -6,7 +6,8 @@ export class CallSite {
 
   constructor() {
     const limit = Error.stackTraceLimit;
-    // a database library and its adapter can fill the default of 10
+    // A database library and its adapter can fill the default of 10 frames, leaving none for the application.
+    // Unlike an assignment, `Reflect.set` does not throw if `Error` is frozen.
     Reflect.set(Error, 'stackTraceLimit', Math.max(limit, 20));
     Error.captureStackTrace(this.trace);
     Reflect.set(Error, 'stackTraceLimit', limit);
@@ -22,6 +23,7 @@ export class CallSite {
     const packageFolder = /([^\s(]+[\\/](?:lib|dist))[\\/]/
       .exec(frames[0] ?? '')?.[1]
       ?.replace('file://', '');
+    // V8 prints built-in functions as `Array.map (<anonymous>)` and `Promise.all (index 0)`.
     const isLibraryFrame = (frame: string): boolean =>
       /node_modules|node:|<anonymous>\)$|\(index \d+\)$/.test(frame) ||
       (packageFolder !== undefined && frame.includes(packageFolder));

@@ -11,12 +11,15 @@ import type { Transaction } from './transaction.js';
 /**
  * The locked calls and boundaries around one acquisition. They are captured from the async context when the
  * acquisition starts, and each counts only while it is open.
+ *
+ * A "boundary" is a request or transaction that "retains" leases: it keeps their locks until it ends. A "manual"
+ * transaction has separate begin and commit calls, and a "helper" is an application function that begins and returns one.
  */
 export class Caller {
   readonly context = callerContext();
   /** The transactions in the async context, except the suspended ones and those that detached work has inherited. */
   readonly transactions: readonly Transaction[];
-  /** Helper transactions: those outside the async context that a function may have begun and returned to the caller. */
+  /** The transactions outside the async context that a helper may have returned to the caller. */
   readonly inferred: InferredTransactions;
   /** The boundary that the call asks for with `holdUntil: 'request'`. */
   readonly request: RequestScope | undefined;
@@ -84,7 +87,10 @@ export class Caller {
     return this.scopes.filter((scope) => scope.open && isUsable(holdOf(scope, key)));
   }
 
-  /** The lock on the key that the caller can share: that of a call around the caller, or else that of a boundary. */
+  /**
+   * The lock on the key that the caller can share: that of a call around the caller, or else that of a boundary.
+   * Undefined if neither has the key, or if a nested call has declined to share with `reentrant: false`.
+   */
   sharedHold(key: string): HeldLock | undefined {
     const [parent] = this.callsHolding(key);
     if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
@@ -104,6 +110,7 @@ export class Caller {
       (boundary) =>
         !contains(boundary, parent) &&
         (this.retainers.includes(boundary) ||
+          // A helper's transaction may retain the lease too, which is decided only when the call ends.
           this.inferred.boundaries.includes(boundary) ||
           boundary.holdsOf(this.service)?.has(key)),
     );

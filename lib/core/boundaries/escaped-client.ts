@@ -29,7 +29,10 @@ export function watchForEscape(transaction: Transaction): Transaction {
   return transaction;
 }
 
-/** Reports an escaped statement for each running locked call around it, unless that call surrounds the transaction. */
+/**
+ * Reports an escaped statement for each running locked call around the statement. A call inside which the transaction
+ * began is skipped, because locking first and then beginning the transaction is the safe order.
+ */
 export function reportStatement(transaction: Transaction): void {
   transaction.noteUse();
   for (const scope of enclosingScopes())
@@ -41,7 +44,7 @@ export function isSuspended(transaction: Transaction): boolean {
   return callerContext()?.suspended.includes(transaction) === true;
 }
 
-/** Whether the caller's async context has the transaction. */
+/** Whether the async context has the transaction: as current, as suspended, or while its library begins or ends it. */
 export function isInContext(transaction: Transaction): boolean {
   const { transactions = [], suspended = [], opening } = callerContext() ?? {};
   return [...transactions, ...suspended, opening?.transaction].includes(transaction);

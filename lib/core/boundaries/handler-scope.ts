@@ -2,12 +2,16 @@ import { isPromise } from 'node:util/types';
 import { tracksManualTransactions } from './manual-transaction.js';
 import { findRunningScope, RequestScope } from './request-scope.js';
 
-/** Delimits the manual transactions of a handler. It is no boundary of `holdUntil: 'request'`, so it is never open. */
+/**
+ * Collects the manual transactions (those with separate begin and commit calls) that begin in one handler. The scope
+ * never reports itself as open, so that `holdUntil: 'request'` does not take it for a request.
+ */
 class HandlerScope extends RequestScope {
   override get isOpen(): boolean {
     return false;
   }
 
+  /** True until the handler has ended. */
   override get acceptsTransactions(): boolean {
     return this.pending > 0;
   }
@@ -15,7 +19,7 @@ class HandlerScope extends RequestScope {
 
 /**
  * Runs one job, listener or other handler that a library's loop has called. A manual transaction that begins in it
- * covers the whole handler and nothing else. Does nothing if the application has no library with such transactions.
+ * covers the whole handler and nothing else. If no library has such transactions, the handler is simply called.
  */
 export function runAsHandler<T>(handler: () => T): T {
   if (!tracksManualTransactions()) return handler();

@@ -22,6 +22,8 @@ const COMMIT_GRACE_MS = 250;
  *
  * A "helper" is an application function that awaits something, begins a transaction and returns it. That transaction is
  * not in the async context of the helper's caller, so `caller.inferred` lists the ones that a lock call may be in.
+ * A "manual" transaction is any with separate begin and commit calls. A "boundary" is a request or transaction that
+ * "retains" leases: it keeps their locks until it ends. A "pass" records how an acquisition obtained each of its keys.
  */
 export class HazardDetector {
   /** The running nested calls of each lease. */
@@ -47,9 +49,11 @@ export class HazardDetector {
     if (this.settings.strict || !emitter) return;
     for (const { key, name } of options.reentrant ? wanted : []) {
       const [parent] = caller.callsHolding(key);
+      // The listener reenters a lock of the code that emitted the event. Only an exclusive lock forbids that overlap.
       if (parent && emitter.scopes.includes(parent) && parent.holds?.get(key)?.mode === 'exclusive')
         this.warnings.listenerShares(name, options);
     }
+    // The emitter does not await this listener, so the request may end and release the lock before the listener commits.
     if (request && emitter.boundary === request) this.warnings.listenerBoundary(wanted[0].name, options);
   }
 
@@ -57,19 +61,19 @@ export class HazardDetector {
   watchLease(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
     // A `serial` parent is the subscriber of a locked Observable, which cannot await its calls.
     for (const { lease: parent, open, serial } of pass.parents)
-      if (open && !serial) this.watchChild(parent, lease, caller.options);
+      if (open && !serial) this.watchNestedCall(parent, lease, caller.options);
     // With `holdUntil: 'return'`, the caller has asked for a release before the commit.
     if (caller.options.holdUntil === 'return') return void this.exempt.add(lease);
     if (caller.options.site !== undefined) this.methods.set(lease, caller.options.site);
     this.checkSnapshots(lease, pass, caller);
     this.watchRelease(lease, caller);
-    this.checkRivals(lease, caller);
-    this.watchBranch(lease, caller);
-    for (const manual of caller.manualTransactions) this.watchOutliving(manual, lease.key);
+    this.checkParallelHelpers(lease, caller);
+    this.watchParallelBranch(lease, caller);
+    for (const manual of caller.manualTransactions) this.watchForgottenCommit(manual, lease.key);
   }
 
   /** Warns if a nested call is still running when the call around it ends, which means that it was not awaited. */
-  private watchChild(parent: HeldLease, child: HeldLease, childOptions: ResolvedLockOptions): void {
+  private watchNestedCall(parent: HeldLease, child: HeldLease, childOptions: ResolvedLockOptions): void {
     const known = this.children.get(parent);
     const running = known ?? new Map<HeldLease, ResolvedLockOptions>();
     running.set(child, childOptions);
@@ -108,7 +112,8 @@ export class HazardDetector {
   private keyAfterSnapshot(transaction: Transaction, { claimed, awaited }: AcquirePass): string | undefined {
     if (!transaction.mayHaveStaleSnapshot?.()) return undefined;
     const { all } = TransactionBoundaries.of(transaction);
-    // The key came either from the server, or from a parallel transaction of this process that had to commit first.
+    // A `claimed` key came from the server, so any process may have held it. An `awaited` key that this transaction does
+    // not retain came from a parallel transaction of this process; only `strict` makes the caller wait for that commit.
     const fromSibling = awaited.find(({ key }) => !all.some((one) => one.holdsOf(this.service)?.has(key)));
     return (claimed[0] ?? (this.settings.strict ? fromSibling : undefined))?.name;
   }
@@ -118,6 +123,7 @@ export class HazardDetector {
     const { strict } = this.settings;
     // With `strict`, the transactions in the async context retain the lock, so they need no check.
     const inContext = strict ? [] : (context?.transactions.filter(({ isActive }) => isActive) ?? []);
+    // These transactions belong to no request, job or handler, so even with `strict` they cannot retain this lease.
     const unscoped = unscopedManualTransactions();
     const ofHelpers = [...inferred.candidates, ...inferred.inherited, ...unscoped];
     if (inContext.length + ofHelpers.length === 0) return;
@@ -127,11 +133,12 @@ export class HazardDetector {
       if (name === undefined) return;
       if (inContext.some(({ isOpen }) => isOpen)) this.warnings.releasedEarly(name, options);
       for (const manual of ofHelpers.filter(({ transaction }) => transaction.isOpen)) {
-        // The first warning recommends `scope()`, and the second `strict`.
+        // `releasedEarly` recommends `strict`. Where that is set or would not help, the other warning recommends `scope()`.
         const warn = (): void =>
           strict || unscoped.includes(manual)
             ? this.warnings.unprotectedHelper(name, manual.site)
             : this.warnings.releasedEarly(name, options);
+        // Without a statement under the lock, only a commit by the same handler links the transaction to this call.
         if (manual.transaction.isUsedBy(lease)) warn();
         else manual.warnIfCommittedBy(handler, warn);
       }
@@ -146,17 +153,18 @@ export class HazardDetector {
    */
   private watchEscaped(lease: HeldLease, transaction: Transaction): void {
     if (this.exempt.has(lease)) return;
+    // One check per lease is enough, however many statements follow.
     this.exempt.add(lease);
     const site = this.methods.get(lease) ?? new CallSite();
     // Other transactions around the call may keep the lock longer. Those of an older copy of the package never do.
-    const retainers = activeTransactions().filter((one) => one instanceof Boundary);
+    const outerTransactions = activeTransactions().filter((one) => one instanceof Boundary);
     const check = (): void => {
       const name = releasedKeyOf(lease);
       if (name !== undefined && transaction.isOpen) this.warnings.escapedClient(name, site);
     };
     lease.onEnd(() => {
       check();
-      for (const retainer of retainers) retainer.onRelease(check);
+      for (const outer of outerTransactions) outer.onRelease(check);
     });
   }
 
@@ -169,9 +177,10 @@ export class HazardDetector {
    *   const tx = await beginInHelper(); await locks.using('a', changeEntities); await tx.commit();
    * }));
    */
-  private checkRivals(lease: HeldLease, { inferred }: Caller): void {
+  private checkParallelHelpers(lease: HeldLease, { inferred }: Caller): void {
     if (!this.settings.strict) return;
     for (const manual of inferred.candidates) {
+      // A rival is another helper's open transaction on the same connection. Without a rival, sharing is intended.
       if (!manual.transaction.isOpen || !inferred.hasRival(manual)) continue;
       const assumed = manual.boundaries.assumed.holdsOf(this.service);
       const [, shared] = [...lease.holdsByKey].find(([key]) => assumed?.has(key)) ?? [];
@@ -191,10 +200,11 @@ export class HazardDetector {
    *   locks.using('a', () => pool.update(stock)),
    * ]);
    */
-  private watchBranch(lease: HeldLease, caller: Caller): void {
+  private watchParallelBranch(lease: HeldLease, caller: Caller): void {
     const manuals = caller.manualTransactions;
     if (!this.settings.strict || manuals.length === 0) return;
     const exclusive = [...lease.holdsByKey].filter(([, { mode }]) => mode === 'exclusive');
+    // A nested call gets the key from the call around it, so it is not a parallel branch.
     const notNested = exclusive.filter(([key]) => caller.callsHolding(key).length === 0);
     // This finds the first key under which an earlier call has run statements in one of the open transactions.
     const [shared] = manuals.flatMap((manual) =>
@@ -203,19 +213,19 @@ export class HazardDetector {
         .map(([, { name }]) => ({ name, began: manual.site })),
     );
     // The call may use a callback transaction instead, whose statements are not attributed to leases.
-    const mayWarn = caller.transactions.every((transaction) => ManualTransaction.of(transaction));
+    const areAllManual = caller.transactions.every((transaction) => ManualTransaction.of(transaction));
     const findUsed = watchUse(manuals, lease, caller.options);
     lease.onEnd(() => {
       const used = findUsed();
       // Later calls are checked against the keys of this one.
       for (const manual of used) for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
-      if (shared && mayWarn && used.length === 0)
+      if (shared && areAllManual && used.length === 0)
         this.warnings.parallelBranch(shared.name, shared.began, caller.options);
     });
   }
 
   /** Warns of a forgotten commit or rollback: the transaction is still open shortly after its handler has ended. */
-  private watchOutliving(manual: ManualTransaction, name: string): void {
+  private watchForgottenCommit(manual: ManualTransaction, name: string): void {
     const { transaction, site } = manual;
     manual.onOutlived(() => {
       if (!transaction.isOpen) return;

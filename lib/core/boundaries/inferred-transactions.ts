@@ -6,6 +6,11 @@ import type { AnyBoundary } from './transaction-boundaries.js';
 
 /**
  * The manual transactions that are not in a caller's async context, but that a helper may have begun for the caller.
+ * A "manual" transaction has separate begin and commit calls. A "helper" is an application function that awaits
+ * something, begins such a transaction and returns it.
+ *
+ * A transaction "retains" locks (keeps them until it ends) in groups called boundaries: `confirmed` for calls that ran
+ * one of its statements, `assumed` for calls that ran none, and `detached` for listeners and other detached work.
  *
  * @example
  * const tx = await beginInHelper(); // awaits a connection first, so its async context ends with it
@@ -35,21 +40,22 @@ export class InferredTransactions {
     return open(this.candidates).filter((one) => !this.hasRival(one));
   }
 
-  /** The boundaries whose locks the caller may share. */
+  /** The boundaries whose locks the caller may share. Empty without `strict`, because transactions then retain nothing. */
   get boundaries(): AnyBoundary[] {
     if (!this.isStrict) return [];
     const { unambiguous } = this;
     const provenHelpers = [...unambiguous, ...open(this.inherited)].filter(({ hasEscaped }) => hasEscaped);
     return [
+      // An assumed lock may come from the caller's own previous call, so waiting for the lock could deadlock.
       ...open(this.candidates).map((one) => one.boundaries.assumed),
-      // A confirmed lock protects writes of one transaction, so a caller that may be in a rival waits for the lock.
+      // A confirmed lock protects writes of one transaction, so a caller that may be in another waits for the lock.
       ...unambiguous.map((one) => one.boundaries.confirmed),
       // The locks of a transaction's listeners are shared only once a statement has proved that a helper began it.
       ...provenHelpers.map((one) => one.boundaries.detached),
     ];
   }
 
-  /** All boundaries that `boundaries` can come to include, as rivals end and statements run. */
+  /** All boundaries that `boundaries` can come to include, as other candidates end and statements run. */
   get possibleBoundaries(): AnyBoundary[] {
     if (!this.isStrict) return [];
     return [
@@ -68,6 +74,7 @@ export class InferredTransactions {
    */
   hasRival(candidate: ManualTransaction): boolean {
     const others = open(this.candidates).filter((other) => other !== candidate);
+    // `hasDirectCaller`: a lock call had that transaction in its async context, so it does not count as a helper's.
     return others.some((other) => other.connection === candidate.connection && !other.hasDirectCaller);
   }
 

@@ -24,7 +24,10 @@ type Result = HeldLease | AcquireFailure;
  * Acquires keys for callers inside a locked call or a boundary: lets callers take turns at the locks held there, and
  * hands each new lease to the boundaries that retain it. See docs/contributing/boundaries.md.
  *
- * A "helper" is an application function that begins a transaction and returns it; see `InferredTransactions`.
+ * - A "boundary" is a request or transaction that "retains" leases: it keeps their locks until it ends.
+ * - The "owners" of a lock are the calls and boundaries of this process that use it. See `LockOwners`.
+ * - A "pass" is one attempt to get all keys. It restarts if a key that it requested from the server can now be shared.
+ * - A "helper" is an application function that begins a transaction and returns it; see `InferredTransactions`.
  */
 export class LeaseSharing {
   private readonly context: PassContext;
@@ -51,11 +54,11 @@ export class LeaseSharing {
       unscopedManualTransactions().length > 0; // perhaps in a transaction that a helper began
     // A `lasting` lock, such as a leadership, outlives the code that acquires it, so it is neither shared nor retained.
     if (!mayShare || options.lasting) return this.acquirer.obtain(wanted, options);
-    return this.obtainInside(wanted, this.mayWarn(wanted) ? withCallSite(options, this.service) : options);
+    return this.obtainInside(wanted, this.needsSite(wanted) ? withCallSite(options, this.service) : options);
   }
 
   /** Whether the call is in a transaction or listener, or is nested. Only then can a warning need its costly call site. */
-  private mayWarn(wanted: KeyList): boolean {
+  private needsSite(wanted: KeyList): boolean {
     if (callerContext() || wanted.some(({ key }) => holdInScope(this.service, key))) return true;
     return enclosingRequestScopes().some(({ manualTransactions }) => manualTransactions?.size);
   }
@@ -71,7 +74,8 @@ export class LeaseSharing {
     if (options.holdUntil === 'request' && caller.retainers.length + caller.inferred.boundaries.length === 0)
       throw noRequestScope(wanted[0].name);
     this.recordKeys(wanted, caller);
-    // This call shows that no helper began the transactions in its context, which may release locks that they assumed.
+    // A helper's transaction would not be in this call's async context. The transactions that are in it can therefore
+    // release the locks that they kept only in case a helper had begun them.
     for (const transaction of caller.transactions) ManualTransaction.of(transaction)?.noteDirectCaller();
     this.hazards.checkCall(wanted, caller);
     const acquire = this.runPasses.bind(this, wanted, caller);
@@ -121,11 +125,13 @@ export class LeaseSharing {
    * await locks.using('a', () => tx.update(stock)); // proceeds when the other transaction has ended
    */
   private restartWhenUnambiguous(pass: AcquirePass, wanted: KeyList, { inferred }: Caller): void {
+    // With a single transaction, the caller can share its locks from the start.
     if (inferred.candidates.length < 2) return;
     const recheck = (): void => {
       const retained = inferred.unambiguous.map((one) => one.boundaries.confirmed.holdsOf(this.service));
       if (wanted.some(({ key }) => retained.some((holds) => holds?.has(key)))) pass.restart();
     };
+    // Watchers run when their transaction ends or turns out not to be a helper's.
     for (const { watchers } of inferred.candidates) {
       watchers.add(recheck);
       pass.cleanups.push(() => watchers.delete(recheck));
@@ -136,6 +142,7 @@ export class LeaseSharing {
   private accept(lease: HeldLease, pass: AcquirePass, caller: Caller): HeldLease {
     const { inferred, options } = caller;
     this.hazards.watchLease(lease, pass, caller);
+    // The pass has reserved the caller's turn at each lock that it shares. The lease now takes over those turns.
     for (const owners of pass.entered) owners.transfer(pass, lease);
     // Two groups can retain the lease: the caller's known boundaries, and transactions that helpers began in its request.
     const retainers = caller.retainers.filter(({ isOpen }) => isOpen);
@@ -174,6 +181,7 @@ export class LeaseSharing {
 function refusalOf({ request }: Caller, { key }: HeldLease): LockError | undefined {
   if (!request) return undefined;
   if (!request.isOpen) return noRequestScope(key);
+  // A cancelled request cannot observe when its remaining work ends, so it might release the lock during that work.
   return request.hasUntrackedWork?.() ? cancelledRequest(key) : undefined;
 }
 

@@ -8,6 +8,9 @@ const all = new WeakMap<HeldLock, LockOwners>();
 /**
  * The running calls and the boundaries that own one held lock. They are one holder to the server, so only this process
  * can keep them apart. The rule is that of nested transactions: a call may enter when every owner encloses it.
+ *
+ * A "boundary" is a request or transaction that keeps the locks of its calls until it ends. A "pass" is an acquisition
+ * in progress, which stands in for its call until the call has a lease.
  */
 export class LockOwners {
   readonly waiters = new WaitList();
@@ -21,7 +24,10 @@ export class LockOwners {
     return owners;
   }
 
-  /** The kind of boundary that keeps a lock whose calls have all returned. */
+  /**
+   * The kind of boundary that keeps a lock whose calls have all returned, for holder reports. Returns `transaction` if
+   * both kinds keep the lock, and undefined if no boundary does or a call still owns it.
+   */
   static retainerOf(hold: HeldLock): 'transaction' | 'request' | undefined {
     const owners = [...(all.get(hold)?.owners.keys() ?? [])];
     // Boundaries have `retain`, and requests also `encloses`. `instanceof` would miss those of another loaded copy.

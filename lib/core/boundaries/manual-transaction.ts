@@ -2,6 +2,12 @@
  * Follows manual transactions beyond the async context. A context flows only into callees and continuations, so the
  * caller of a helper that awaits, begins a transaction and returns is not inside it. Instead, the transaction is
  * recorded in its request, job or handler, and the lock calls there infer whether they belong to it.
+ *
+ * A "manual" transaction has separate begin and commit calls instead of a callback. A "helper" is application code like:
+ *
+ *     async function beginInHelper() {
+ *       return (await pool.connect()).begin();
+ *     }
  */
 import { enclosingScopes } from '../context/context.js';
 import { CallSite } from './call-site.js';
@@ -30,6 +36,7 @@ export class ManualTransaction {
   /** Called when the transaction ends or gets a direct caller. Either can settle which transaction a waiting call is in. */
   readonly watchers = new Set<() => void>();
   private readonly usedKeys = new Map<object, Set<string>>();
+  /** The handler in which the transaction is recorded. */
   private scope: RequestScope | undefined;
   /** The transactions inside which this one began. */
   private readonly enclosing = callerContext()?.transactions ?? [];
@@ -45,6 +52,7 @@ export class ManualTransaction {
       this.statements++;
       this.hasEscaped ||= !isInContext(transaction);
       transaction.noteUse();
+      // A newer transaction has replaced this one for the running code, so this one cannot keep that code's locks.
       if (isSuspended(transaction)) reportStatement(transaction);
     };
     transaction.onOutcome((outcome) => this.end(outcome !== 'rolled-back'));
@@ -55,12 +63,12 @@ export class ManualTransaction {
     byTransaction.set(transaction, new ManualTransaction(transaction));
   }
 
-  /** Undefined if the transaction has ended, has a callback, or belongs to a library's method. */
+  /** The evidence about a transaction. Undefined if it has ended, has a callback, or belongs to a library's method. */
   static of(transaction: Transaction): ManualTransaction | undefined {
     return byTransaction.get(transaction);
   }
 
-  /** Read only while the transaction is open. */
+  /** The groups of locks that the transaction keeps until it ends. Read only while the transaction is open. */
   get boundaries(): TransactionBoundaries {
     return TransactionBoundaries.of(this.transaction);
   }
@@ -116,8 +124,8 @@ export class ManualTransaction {
   }
 
   /**
-   * Call when a lock call has the transaction in its async context. No helper began the transaction then, so the locks
-   * that it retained on that assumption belong to parallel branches. They are released, because they could deadlock.
+   * Call when a lock call has the transaction in its async context, which suggests that no helper began it. Releases the
+   * locks that the transaction kept in case a helper had: they belong to parallel branches, and could cause a deadlock.
    *
    * @example
    * await Promise.all([
@@ -152,7 +160,7 @@ export class ManualTransaction {
     if (this.hasOutlivedScope) listener();
   }
 
-  /** Called by the transaction's handler if that ends while the transaction is still open. */
+  /** Call when the handler ends before the transaction, which from then on belongs to no running handler. */
   outliveScope(): void {
     this.hasOutlivedScope = true;
     unscoped.add(this);
@@ -165,6 +173,7 @@ export class ManualTransaction {
     unscoped.delete(this);
     this.scope?.manualTransactions?.delete(this);
     this.watchers.forEach((watcher) => watcher());
+    // A rollback loses no update, and a commit from inside the async context is no evidence of a helper.
     if (mayHaveCommitted && !isInContext(this.transaction)) this.pendingWarnings.get(currentHandler())?.();
   }
 }

@@ -4,13 +4,13 @@ import { Boundary } from './boundary.js';
 
 const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;
 
-/** The boundary of `holdUntil: 'request'`: one request, one message or one call of `scope()`. */
+/** One request, message or call of `scope()`. It keeps the locks acquired with `holdUntil: 'request'` until it ends. */
 export class RequestScope extends Boundary {
   /** Notified when a guard skips a method inside this scope. */
   onSkip: ((site: string, why: string) => void) | undefined;
   /** Whether work continues whose end this scope cannot observe, so that a new lock might not cover it. */
   hasUntrackedWork: (() => boolean) | undefined;
-  /** The open manual transactions that began in this scope. */
+  /** The open manual transactions (those with separate begin and commit calls) that began in this scope. */
   manualTransactions: Set<{ outliveScope(): void }> | undefined;
   /** Set when the scope has ended with locks. Resolves when the locks are released, and never rejects. */
   releasing: Promise<unknown> | undefined;
@@ -29,12 +29,12 @@ export class RequestScope extends Boundary {
     return this.pending > 0;
   }
 
-  /** Whether a manual transaction that begins now can cover the rest of this scope's work. */
+  /** Whether a manual transaction that begins now is recorded here. A `HandlerScope` accepts them without being open. */
   get acceptsTransactions(): boolean {
     return this.isOpen;
   }
 
-  /** Runs the body in this scope and leaves the scope open. */
+  /** Runs the body in this scope and leaves the scope open. A transaction that the body begins does not leak out. */
   enter<T>(body: () => T): T {
     return confine(() => storage.run(this, body));
   }
@@ -64,7 +64,11 @@ export class RequestScope extends Boundary {
     return other !== undefined && (other === this || this.encloses(other.outer));
   }
 
-  /** Ends the body or one extension. The last such call closes the scope and releases its locks. Never rejects. */
+  /**
+   * Ends the body or one extension. The last such call closes the scope and releases its locks.
+   *
+   * @returns a Promise of the release that never rejects, or undefined if the scope stays open or has no locks
+   */
   end(): Promise<unknown> | undefined {
     if (--this.pending > 0) return undefined;
     this.manualTransactions?.forEach((transaction) => transaction.outliveScope());

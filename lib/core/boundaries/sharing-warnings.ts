@@ -3,7 +3,10 @@ import type { ResolvedLockOptions } from '../input/options.js';
 import { siteOf, type UsageWarnings } from '../input/usage-warnings.js';
 import type { CallSite } from './call-site.js';
 
-/** The warnings about nested calls, listeners and transactions. Each is logged once per call site. */
+/**
+ * The warnings about nested calls, listeners and transactions. Each is logged once per call site. A "helper" is an
+ * application function that begins a transaction and returns it, and `began` is the code that began the transaction.
+ */
 export class SharingWarnings {
   constructor(private readonly usage: UsageWarnings) {}
 
@@ -23,6 +26,7 @@ export class SharingWarnings {
     );
   }
 
+  /** Uses the same ID as `outlivedParent`, so a listener that causes both warnings logs only the first. */
   listenerShares(name: string, options: ResolvedLockOptions): void {
     const site = siteOf(options);
     this.usage.once(

@@ -3,7 +3,7 @@ import { Boundary } from './boundary.js';
 import type { RequestScope } from './request-scope.js';
 import type { Transaction } from './transaction.js';
 
-/** Retains the locks of one group of a transaction's callers, and ends with the transaction. */
+/** Keeps the locks of one group of a transaction's callers until the transaction ends. */
 export class PartialBoundary extends Boundary {
   constructor(readonly transaction: Transaction) {
     super();
@@ -19,7 +19,7 @@ export class PartialBoundary extends Boundary {
   }
 }
 
-/** The kinds of boundary. */
+/** A unit of work that retains leases, which means that it keeps the locks of its calls until it ends. */
 export type AnyBoundary = RequestScope | Transaction | PartialBoundary;
 
 const all = new WeakMap<Transaction, TransactionBoundaries>();
@@ -45,6 +45,7 @@ export class TransactionBoundaries {
     this.confirmed = new PartialBoundary(transaction);
     this.assumed = new PartialBoundary(transaction);
     this.detached = new PartialBoundary(transaction);
+    // A transaction releases only the locks that it retains itself, so the boundaries created here need a cleanup.
     const parts = [substitute, ...this.indirect];
     transaction.onEnd(async () => void (await Promise.all(parts.map(async (part) => part?.release()))));
   }

@@ -1,6 +1,10 @@
 /**
  * The interface of library adapters. Tracked layers on top of each other, such as @nestjs-cls/transactional, TypeORM's
  * `transaction()` and its query runner, receive the same `Transaction`, so the lowest one can report the commit.
+ *
+ * The library "above" calls the library "beneath", and offers its transaction as the `opening` of the async context.
+ * A "manual" transaction has separate begin and commit calls instead of a callback. A "helper" is an application
+ * function that awaits something, begins one and returns it, so the helper's caller lacks it in its async context.
  */
 import { enterStore } from '../../common/enter-store.js';
 import { isThenable, onSettled } from '../../common/on-settled.js';
@@ -30,6 +34,7 @@ export class TransactionCall {
   /** Joins the transaction that a library above is opening, or else creates one. */
   constructor(private readonly source: TransactionSource) {
     const joined = joinOpening(this.outer);
+    // All layers share one list of further transactions, so that each sees the one that another begins for a retry.
     const others = joined && this.outer.opening?.others;
     this.transaction = joined ?? watchForEscape(new Transaction(source));
     this.opening = { transaction: this.transaction, isJoined: false, others: others ?? [] };
@@ -45,6 +50,7 @@ export class TransactionCall {
     if (!this.transaction.isOpen) this.transaction = this.transactionOfRetry();
     const { transaction } = this;
     this.work = 'running';
+    // The offer ends here, because a transaction that begins from now on is a separate one.
     this.opening.isJoined = true;
     transaction.client = client;
     return onSettled(
@@ -70,7 +76,10 @@ export class TransactionCall {
     return this.work === 'running' && hasLibrarySucceeded ? 'unknown' : 'rolled-back';
   }
 
-  /** Builds on the context of the original caller, because a pool may run the callback in that of its previous user. */
+  /**
+   * The async context for the application's callback: inside this transaction and any others that the library has begun.
+   * Builds on the original caller's context, because a pool may run the callback in the context of its previous user.
+   */
   private contextOfCallback(): CallerContext {
     let context: CallerContext = { ...this.outer, opening: undefined };
     for (const other of stillOpen(this.opening.others)) context = contextInside(other, context);
@@ -111,6 +120,7 @@ export function beginTransaction(source: TransactionSource): Transaction {
   const joined = joinOpening(outer);
   if (joined) return enter(joined, outer);
   const transaction = new Transaction(source, true);
+  // If a library above is about to run a callback, as for a retry, that callback must be inside this transaction too.
   outer.opening?.others.push(transaction);
   ManualTransaction.track(transaction);
   return enter(transaction, outer);
@@ -169,7 +179,10 @@ export function currentTransaction(): Transaction | undefined {
   return possibleTransactions()[0];
 }
 
-/** The active transactions in the async context, followed by the helper transactions that pass the filter. */
+/**
+ * The active transactions in the async context, followed by the helper transactions that pass the filter. Helper
+ * transactions that have the same connection are left out, because the caller could be in any of them.
+ */
 function transactionsOfCaller(accepts: (inferred: ManualTransaction) => boolean): Transaction[] {
   const context = callerContext();
   const { unambiguous } = new InferredTransactions(enclosingRequestScopes(), context, false);

@@ -59,6 +59,7 @@ export class Transaction extends Boundary {
     readonly isManual = false,
   ) {
     super();
+    // The transaction runs under the keys of all locked calls around it.
     for (let { scope } = this; scope; scope = scope.outer)
       if (scope.open) for (const key of scope.lease.keys) this.keys.add(key);
     openTransactions.add(this);
@@ -79,7 +80,7 @@ export class Transaction extends Boundary {
     return true;
   }
 
-  /** Call in the async context of the code that runs one of its statements. */
+  /** Reports a statement of this transaction. Call in the statement's async context, which shows the locks around it. */
   noteStatement(): void {
     this.onStatement?.();
   }
@@ -114,6 +115,7 @@ export class Transaction extends Boundary {
     return {
       end: (outcome) => {
         const index = this.savepoints.indexOf(savepoint);
+        // The savepoint has ended already: by itself, with an earlier savepoint, or with the transaction.
         if (index < 0) return undefined;
         this.savepoints.length = index;
         // After a release, the listeners added since the savepoint wait for the transaction's own outcome.
@@ -133,7 +135,7 @@ export class Transaction extends Boundary {
     if (!this.isOpen) return this.ending;
     this.outcome = outcome;
     openTransactions.delete(this);
-    // A timer or connection created during the transaction keeps this object alive.
+    // Drops the references, because a timer or connection created during the transaction keeps this object alive.
     this.scope = this.request = this.client = this.mayHaveStaleSnapshot = this.onStatement = undefined;
     this.savepoints.length = 0;
     const release = (): Promise<unknown> | undefined => {

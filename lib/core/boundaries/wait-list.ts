@@ -6,6 +6,7 @@ export type Poll = () => 'stay' | 'leave' | 'enter';
 
 /** Calls of this process that wait for each other, in FIFO order. */
 export class WaitList {
+  /** Maps the poll of each waiter to the function that ends its wait. */
   private readonly waiters = new Map<Poll, () => void>();
 
   /** Resolves with true once `poll` ends the wait during a `wake`, and with false on timeout or abort. */
