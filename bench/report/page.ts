@@ -11,16 +11,12 @@ export async function writePage(results: StoredResults): Promise<void> {
   await writeFormatted(PAGE_FILE, await renderPage(results), 'markdown');
 }
 
-/** Fills the template's `<!-- environment -->`, `<!-- machine: scenario -->`, `<!-- table: name -->` and `{{scenario;entry;column}}` markers. */
+/** Fills the template's `<!-- environment -->`, `<!-- table: name -->` and `{{scenario;entry;column}}` markers. */
 export async function renderPage(results: StoredResults): Promise<string> {
   return (await readFile(TEMPLATE, 'utf8'))
     .replace(
       '<!-- environment -->',
       () => `Hardware: ${results.machine}.\n\nPackages: ${results.packages.join(', ')}.`,
-    )
-    .replace(
-      /<!-- machine: (\S+) -->/g,
-      (_, name: string) => (results.scenarios[name]?.environment ?? results).machine,
     )
     .replace(/<!-- table: (\S+) -->/g, (_, name: string) => renderTable(results, name))
     .replace(/\{\{(.+?);(.+?);(.+?)\}\}/g, (_, scenario: string, entry: string, column: string) =>

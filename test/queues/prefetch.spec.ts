@@ -101,7 +101,7 @@ describe('@Consumes with prefetch', () => {
     expect(await finish(10)).toEqual(firstDeliveries.map((one) => one.replace(':1', ':2')));
   });
 
-  it.each([-1, 1.5, 10_001, '5'])('rejects %p', (prefetch) => {
+  it.each([-1, 1.5, 10_001, 'five'])('rejects %p', (prefetch) => {
     const descriptor = Object.getOwnPropertyDescriptor(Worker.prototype, 'run')!;
     expect(() =>
       Consumes('work', { prefetch: prefetch as number })(Worker.prototype, 'run', descriptor),

@@ -207,7 +207,7 @@ export class HazardDetector {
     // A nested call gets the key from the call around it, so it is not a parallel branch.
     const notNested = exclusive.filter(([key]) => caller.callsHolding(key).length === 0);
     // This finds the first key under which an earlier call has run statements in one of the open transactions.
-    const [shared] = manuals.flatMap((manual) =>
+    const [reusedKey] = manuals.flatMap((manual) =>
       notNested
         .filter(([key]) => manual.transaction.isOpen && manual.usedKeysOf(this.service).has(key))
         .map(([, { name }]) => ({ name, began: manual.site })),
@@ -216,11 +216,12 @@ export class HazardDetector {
     const areAllManual = caller.transactions.every((transaction) => ManualTransaction.of(transaction));
     const findUsed = watchUse(manuals, lease, caller.options);
     lease.onEnd(() => {
-      const used = findUsed();
+      const usedTransactions = findUsed();
       // Later calls are checked against the keys of this one.
-      for (const manual of used) for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
-      if (shared && areAllManual && used.length === 0)
-        this.warnings.parallelBranch(shared.name, shared.began, caller.options);
+      for (const manual of usedTransactions)
+        for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
+      if (reusedKey && areAllManual && usedTransactions.length === 0)
+        this.warnings.parallelBranch(reusedKey.name, reusedKey.began, caller.options);
     });
   }
 

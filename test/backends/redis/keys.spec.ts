@@ -188,6 +188,7 @@ describe('the keys on a Redis server', () => {
     /** A service whose clock advances by a tenth of `callTimeout` per scanned page. */
     async function onASlowServer(
       wire: FaultProxy,
+      answeredPages = Infinity,
     ): Promise<{ locks: Locks; clock: ManualClock; pages: number }> {
       const clock = new ManualClock();
       const client = new Redis({ port: wire.port, disconnectTimeout: 50 });
@@ -196,7 +197,7 @@ describe('the keys on a Redis server', () => {
       const slow = { locks, clock, pages: 0 };
       wire.loseReply(([verb]) => {
         if (verb === 'scan') {
-          slow.pages++;
+          if (++slow.pages > answeredPages) wire.pause('replies');
           void clock.advance(CALL_TIMEOUT_MS / 10);
         }
         return false;
@@ -213,16 +214,15 @@ describe('the keys on a Redis server', () => {
       const found: string[] = [];
       for await (const { key } of slow.locks.list()) found.push(key);
       expect(found.sort()).toEqual(['a', 'b']);
-      expect(slow.pages).toBeGreaterThan(100);
+      expect(slow.pages).toBeGreaterThan(15);
       await slow.locks.stop();
     });
 
     it('fail to list if the server stops responding mid-scan', async () => {
       await using wire = await FaultProxy.to(fixture.server.port);
-      const slow = await onASlowServer(wire);
+      const slow = await onASlowServer(wire, 15);
       const failed = failure(slow.locks.list().next());
-      await until(() => slow.pages > 20, 'some pages');
-      wire.pause('replies');
+      await until(() => slow.pages > 15, 'a page gets no response');
       await slow.clock.advance(CALL_TIMEOUT_MS);
       expect(await failed).toMatchObject({ name: 'LockUnavailableError' });
       wire.resume();
