@@ -112,8 +112,10 @@ function checkLossReports(ctx: RunContext): void {
   const holds = ctx.history.all.map(
     ({ key, actor, fence = 0n, retMs, releasingMs, lost, released, diedMs, lossReports }) => {
       // After a data loss, the holder learns of it only from a response of the server that has lost the lock.
-      const wasNeverTold = ctx.mayOverlap && !lost && released?.answer !== false;
-      const untilMs = releasingMs ?? lost?.atMs ?? retMs;
+      const wasNeverTold = (ctx.mayOverlap || ctx.mayRegress) && !lost && released?.answer !== false;
+      // A leader that steps down at its renew deadline releases its lock before it can lose it.
+      const stepDownMs = lost?.reason.startsWith('NotLeaderError') ? lost.atMs : undefined;
+      const untilMs = stepDownMs ?? releasingMs ?? lost?.atMs ?? retMs;
       return {
         key,
         who: actor,
