@@ -178,7 +178,7 @@ export class PendingAcquire
   acceptHandoff(offer: HandoffOffer): boolean {
     const isUnsent = !this.inFlight && !this.place && !this.failure && !this.settled;
     if (!isUnsent || !offer.suits(this.options)) return false;
-    const grant = offer.take(this.context.clock.now());
+    const grant = offer.take();
     this.settle({ kind: 'granted', grant, uncertain: false, offer });
     return true;
   }
@@ -305,11 +305,11 @@ export class PendingAcquire
     this.role = this.waitQueue.join(this);
     if (this.role === 'parked') {
       this.isContended = this.hadToWait = true;
-      this.armDeadline();
+      this.armDeadline(this.startMs);
       if (this.waitQueue.headFailure) this.onHeadFailure(this.waitQueue.headFailure);
     } else if (this.waitQueue.isHeld && handoffWindowMs(this.options) > 0) {
       // A local handoff may deliver the key sooner than the server.
-      this.armDeadline();
+      this.armDeadline(this.startMs);
       this.retryIn(this.options.localHandoffMs);
     } else {
       this.attempt(this.startMs);
@@ -317,10 +317,9 @@ export class PendingAcquire
   }
 
   /** Deferred until waiting is certain: most acquisitions succeed on the first call, which has its own timeout. */
-  private armDeadline(): void {
+  private armDeadline(nowMs = this.context.clock.now()): void {
     if (this.deadlineTimer || this.settled || this.waitMs === Infinity) return;
-    const leftMs = this.deadlineMs - this.context.clock.now();
-    this.deadlineTimer = this.context.clock.setTimer(() => this.onDeadline(), leftMs);
+    this.deadlineTimer = this.context.clock.setTimer(() => this.onDeadline(), this.deadlineMs - nowMs);
   }
 
   attempt(nowMs = this.context.clock.now()): void {
@@ -507,7 +506,6 @@ export class PendingAcquire
     if (this.settled) return;
     this.settled = true;
     this.deadlineTimer?.clear();
-    this.retryTimer?.clear();
     const { signal } = this.options;
     if (signal && this.onAbort) forgetAbort(signal, this.onAbort);
     const wasSent = (this.inFlight && !this.ticket) || this.withheld !== undefined;
@@ -521,6 +519,8 @@ export class PendingAcquire
     if (this.place) this.context.heartbeat.delete(this);
     if (this.place && result.kind !== 'granted') stopNotifications(this.place);
     this.waitQueue.leave(this);
+    // After the next head has set its timer, so that Node.js keeps its list of the timers with that delay.
+    this.retryTimer?.clear();
     this.context.onSettled(this, result);
     if (this.waitMs !== 0) this.waitQueue.proceed(this, result.kind === 'granted');
   }

@@ -1,6 +1,6 @@
 /** Warns of input that is valid, but probably not what its author meant. Refusing it would break running programs. */
 import { systemClock, type Clock } from '../../common/clock.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { unquote } from '../../common/option-values.js';
 import { quote } from '../../common/errors.js';
 import { redact } from '../../common/redact.js';
 import { probableMonths, probableSeconds } from './duration-units.js';
@@ -39,15 +39,17 @@ export class InputWarnings {
   ) {}
 
   /** @param subject the owner of the options, such as `Orders.settle` or `a push`; not derived from a call's values */
-  checkDurations(subject: string, given: object | undefined, path = ''): void {
-    if (typeof given !== 'object') return;
-    const options = coerceOptions(given);
+  checkDurations(subject: string, options: object | undefined, path = ''): void {
+    if (typeof options !== 'object') return;
     for (const name in options) {
-      const value: unknown = options[name as keyof typeof options];
-      if (typeof value === 'object' && value !== null) {
-        if (NESTED.has(name) && path === '') this.checkDurations(subject, value, `${name}.`);
+      const given: unknown = options[name as keyof typeof options];
+      if (typeof given === 'object' && given !== null) {
+        if (NESTED.has(name) && path === '') this.checkDurations(subject, given, `${name}.`);
         continue;
       }
+      // Most durations are in s or ms, which cannot be misread. The options of every lock call pass through here.
+      if (typeof given === 'string' && given.endsWith('s')) continue;
+      const value = typeof given === 'string' ? unquote(given) : given;
       const months = probableMonths(name, value);
       if (months !== undefined)
         this.once(

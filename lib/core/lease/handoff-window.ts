@@ -67,6 +67,7 @@ export class HandoffOffer {
   constructor(
     private readonly previous: { readonly grant: Grant },
     readonly handoffWindow: HandoffWindow,
+    private readonly atMs: number,
     readonly taken: () => void,
   ) {}
 
@@ -76,13 +77,13 @@ export class HandoffOffer {
   }
 
   /** Returns the same lease with a new fencing token. */
-  take(nowMs: number): Grant {
-    const { previous, handoffWindow } = this;
+  take(): Grant {
+    const { previous, handoffWindow, atMs } = this;
     // V8 spreads several times slower into a copy that gains a property.
     return Object.assign({}, previous.grant, {
       fence: handoffWindow.takeFence(),
       sentAtMs: handoffWindow.confirmedAtMs,
-      cameAtMs: nowMs,
+      cameAtMs: atMs,
     });
   }
 }

@@ -26,22 +26,22 @@ export class LocalHandoff {
    * @param onHandedOff called if the next waiter now holds the lock
    * @param otherwise called if it must be released on the server
    */
-  handOff(hold: HeldLock, onHandedOff: () => void, otherwise: () => void): void {
+  handOff(hold: HeldLock, nowMs: number, onHandedOff: () => void, otherwise: () => void): void {
     const { handoffWindow } = hold;
-    if (!handoffWindow || !this.canHandOff(hold, handoffWindow)) return otherwise();
-    const offer = new HandoffOffer(hold, handoffWindow, onHandedOff);
-    const count = handoffWindow.hasFence ? 0 : handoffWindow.want();
-    if (count === 0) {
-      if (!handoffWindow.hasFence || !hold.passOn(offer)) otherwise();
+    if (!handoffWindow || !this.canHandOff(hold, handoffWindow, nowMs)) return otherwise();
+    if (handoffWindow.hasFence) {
+      if (!hold.passOn(new HandoffOffer(hold, handoffWindow, nowMs, onHandedOff))) otherwise();
       return;
     }
+    const count = handoffWindow.want();
+    if (count === 0) return otherwise();
     void this.reserve(hold, handoffWindow, count).then((isReserved) => {
-      if (!isReserved || !this.canHandOff(hold, handoffWindow) || !hold.passOn(offer)) otherwise();
+      if (isReserved) this.handOff(hold, this.clock.now(), onHandedOff, otherwise);
+      else otherwise();
     });
   }
 
-  private canHandOff(hold: HeldLock, { endsAtMs }: HandoffWindow): boolean {
-    const nowMs = this.clock.now();
+  private canHandOff(hold: HeldLock, { endsAtMs }: HandoffWindow, nowMs: number): boolean {
     return hold.isAwaited && hold.isWhole && nowMs < endsAtMs && nowMs < hold.renewAtMs;
   }
 

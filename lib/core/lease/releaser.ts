@@ -221,21 +221,22 @@ export class Releaser implements ReleaseHost {
     if (hold.state !== 'held') return done(false);
     hold.state = 'released';
     this.pending++;
+    const nowMs = this.clock.now();
     // After a blocked event loop, the work can end before the renewal timer has noticed the expiry.
-    if (hold.expired) this.reportLoss(hold, 'silent');
-    else if (hold.handoffWindow) return this.handOff(hold, done);
+    if (nowMs >= hold.deadlineMs) this.reportLoss(hold, 'silent');
+    else if (hold.handoffWindow) return this.handOff(hold, nowMs, done);
     this.sendAfterRenewal(hold, done);
     this.renewer.remove(hold);
   }
 
-  private handOff(hold: HeldLock, done: (release: ReleaseResult) => void): void {
+  private handOff(hold: HeldLock, nowMs: number, done: (release: ReleaseResult) => void): void {
     this.renewer.remove(hold);
     const onHandedOff = (): void => {
       this.emitReleased(hold, true);
       this.noteSettled();
       done(true);
     };
-    this.handoff.handOff(hold, onHandedOff, () => this.sendAfterRenewal(hold, done));
+    this.handoff.handOff(hold, nowMs, onHandedOff, () => this.sendAfterRenewal(hold, done));
   }
 
   private noteSettled(): void {
