@@ -35,7 +35,7 @@ export interface HandlerMethod {
   readonly name: string;
   readonly site: string;
   readonly concurrency: number;
-  /** Whether one of its guards, such as `@LeaderOnly`, would refuse a call now. */
+  /** Whether one of its decorators, such as `@LeaderOnly`, would refuse a call now. */
   isRefused(): boolean;
   call(context: JobContext): Promise<{ readonly result: unknown; readonly skipped: string | undefined }>;
 }

@@ -8,7 +8,7 @@ import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import ts from 'typescript';
 import { RELEASES } from '../../test/compat/releases/index.mjs';
-import { renameReplicas } from '../../test/compat/releases/wording.mjs';
+import { renameTerms } from '../../test/compat/releases/wording.mjs';
 import { root, run, script } from '../run.mjs';
 import { compile } from '../ts-hooks.mjs';
 
@@ -109,7 +109,7 @@ function prepareTests(release) {
       if (!text.includes(before)) throw new Error(`${file} of ${commit} does not contain: ${before}`);
       return text.replaceAll(before, () => now);
     });
-  for (const source of sources) edit(source, renameReplicas);
+  for (const source of sources) edit(source, renameTerms);
 }
 
 /**

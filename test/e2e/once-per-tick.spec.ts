@@ -398,7 +398,7 @@ describe('a job that runs once per tick', () => {
     const run = app.get(Lazy).run() as unknown as Promise<unknown>;
     expect(await failureOf(run)).toMatchObject({
       message:
-        '@OncePerTick is on Lazy.run, but an Observable runs only when it is subscribed to, after the guard has ended; return a Promise instead.',
+        '@OncePerTick is on Lazy.run, but an Observable runs only when it is subscribed to, after the decorated call has ended; return a Promise instead.',
     });
   });
 
@@ -950,7 +950,7 @@ describe('validation', () => {
       [Late, 'the tick is determined only after waiting for the key, when a later tick may be due'],
     ] as const) {
       expect(await start(type)).toBe(
-        `LockConfigurationError: The guards of ${type.name}.run lose ticks: ${why}. ${order}`,
+        `LockConfigurationError: The decorators of ${type.name}.run lose ticks: ${why}. ${order}`,
       );
     }
   });

@@ -77,6 +77,6 @@ function warningOf({ site, name }: NamedListener, known: readonly string[]): str
   const remedy =
     known.length > 0
       ? `Use one of ${listed.join(', ')}${others}, or no name for all jobs.`
-      : 'This instance has no jobs; a @Cron method becomes one with a guard such as @OncePerTick.';
+      : 'This instance has no jobs; a @Cron method becomes one with a decorator such as @OncePerTick.';
   return `@OnJobFailed(${quote(name)}) on ${site} matches no job or handler, so it will not be called unless one of that name is added later. ${remedy}`;
 }

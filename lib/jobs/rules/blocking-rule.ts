@@ -17,7 +17,7 @@ const MAX_STREAK = 15;
 
 export const BLOCKED_BY_GUARD = explain(
   'blocked',
-  'Its ticks keep being skipped, because one of its guards refuses them. Find out what holds its lock.',
+  'Its ticks keep being skipped, because one of its decorators refuses them. Find out what holds its lock.',
 );
 
 /** Whether a schedule has enough ticks in (`afterMs`, `untilMs`] for an alert. */

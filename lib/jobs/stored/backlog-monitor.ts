@@ -54,7 +54,7 @@ export class BacklogMonitor {
     const { context, membership, reportFailure } = this.host;
     const { name, site, concurrency } = this.handler;
     const remedy = this.handler.isRefused()
-      ? `Check that an instance passes the guards of ${site}, and has a free slot.`
+      ? `Check that the decorators of ${site} let it run on an instance with a free slot.`
       : `Look for runs of ${site} that hang, or raise its concurrency of ${concurrency}.`;
     const error = `The due jobs of the handler "${name}" have been waiting for over two minutes. ${remedy}`;
     context.server.problems.report(this.problemName, error);

@@ -20,7 +20,7 @@ export function checkGuardOrder({ name, prototype }: { name: string; prototype: 
     for (const upper of guards.slice(index + 1)) {
       const why = upper.property === property ? lossOf(upper, lower) : undefined;
       if (why === undefined) continue;
-      throw new LockConfigurationError(`The guards of ${name}.${String(property)} lose ticks: ${why}`);
+      throw new LockConfigurationError(`The decorators of ${name}.${String(property)} lose ticks: ${why}`);
     }
   });
 }

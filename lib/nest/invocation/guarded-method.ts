@@ -72,7 +72,7 @@ function isAsyncGenerator(value: unknown): boolean {
 export function refuseLazy<T>(decorator: string, value: T, site: string): T {
   if (!needsSubscriber(value)) return refuseGenerator(decorator, value, site);
   throw new LockConfigurationError(
-    `${nameOf(decorator)} is on ${site}, but an Observable runs only when it is subscribed to, after the guard has ended; return a Promise instead.`,
+    `${nameOf(decorator)} is on ${site}, but an Observable runs only when it is subscribed to, after the decorated call has ended; return a Promise instead.`,
   );
 }
 

@@ -14,10 +14,13 @@ export function wordingReplacements(commit) {
 }
 
 /**
- * The releases say "replica" where messages now say "instance". The preceding word tells prose from identifiers;
- * identities such as `replica-1` and replica sets keep their names.
+ * The releases say "replica" and "guard" where messages now say "instance" and "decorator". The preceding word tells
+ * prose from identifiers; identities such as `replica-1` and replica sets keep their names.
  * @param {string} source a released test, after its other replacements
  */
-export function renameReplicas(source) {
-  return source.replace(/\b(all|live|no|one|other|the|this) replica(?=s?\b(?!-| set))/gi, '$1 instance');
+export function renameTerms(source) {
+  return source
+    .replace(/\b(all|live|no|one|other|the|this) replica(?=s?\b(?!-| set))/gi, '$1 instance')
+    .replaceAll('The guards of', 'The decorators of')
+    .replaceAll('after the guard has ended', 'after the decorated call has ended');
 }
