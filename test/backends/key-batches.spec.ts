@@ -1,6 +1,7 @@
 /** The requests for one key that share a statement or script. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { createClient } from 'redis';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
@@ -28,8 +29,19 @@ interface Server {
   create(url: string, settings: { lockDelay?: number }): LockBackend;
 }
 
+let nodeRedis: ReturnType<typeof createClient>;
+
+async function openWithNodeRedis(): Promise<RedisFixture> {
+  const fixture = await RedisFixture.open();
+  // The client ends with its server.
+  nodeRedis = createClient({ url: fixture.server.url, socket: { reconnectStrategy: false } });
+  await nodeRedis.on('error', () => undefined).connect();
+  return fixture;
+}
+
 const SERVERS: readonly Server[] = [
   { name: 'Redis', open: () => RedisFixture.open(), create: redis },
+  { name: 'node-redis', open: openWithNodeRedis, create: (_, settings) => redis(nodeRedis, settings) },
   ...SQL_DATABASES.map((sql) => ({
     name: sql.name,
     sql,
@@ -49,7 +61,7 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
 
   beforeAll(async () => {
     fixture = await server.open();
-    backend = (await fixture.connect()).backend;
+    backend = (await fixture.connect(server.create(fixture.server.url, {}))).backend;
     other = (await fixture.connect()).backend;
   });
   beforeEach(() => {

@@ -574,4 +574,15 @@ describe('forceRelease', () => {
     await clock.settle();
     expect(lines('an operator (operator) released it')).toHaveLength(1);
   });
+
+  it('delays a shutdown until the loss is logged', async () => {
+    const reports = () => ({ read: () => sleep(200).then(() => []), write: () => Promise.resolve() });
+    const web = await instance('web', { reports });
+    const lease = await web.acquire('k');
+    server.evict('interlock:k');
+    await lease.release();
+    const loggedAtStop = web.stop().then(() => lines('was lost'));
+    await clock.advance(200);
+    expect(await loggedAtStop).toHaveLength(1);
+  });
 });
