@@ -1,6 +1,20 @@
 /** Bounded waits on an injected clock. */
-import type { Clock } from './clock.js';
+import type { Clock, Timer } from './clock.js';
 import { forgetAbort, onceAborted } from './abort.js';
+
+/**
+ * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that
+ * responses already received are read first.
+ */
+export const TIMEOUT_DEFERRAL_MS = 0;
+
+/** Sets the timeout of a request, deferred by {@link TIMEOUT_DEFERRAL_MS}. */
+export function setResponseTimer(clock: Clock, onTimeout: () => void, limitMs: number): Timer {
+  let timer = clock.setTimer(() => {
+    timer = clock.setTimer(onTimeout, TIMEOUT_DEFERRAL_MS);
+  }, limitMs);
+  return { clear: () => timer.clear() };
+}
 
 /** Resolves with true when the work settles, or with false after `limitMs`. Never rejects. */
 export function settledWithin(clock: Clock, limitMs: number, work: Promise<unknown>): Promise<boolean> {
@@ -31,7 +45,11 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
 /** Settles like `work`, or rejects after `limitMs`. The work is not cancelled. */
 export function within<T>(clock: Clock, limitMs: number, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = clock.setTimer(() => reject(new Error(`no response within ${limitMs} ms`)), limitMs);
+    const timer = setResponseTimer(
+      clock,
+      () => reject(new Error(`no response within ${limitMs} ms`)),
+      limitMs,
+    );
     work.then(resolve, reject).finally(() => timer.clear());
   });
 }

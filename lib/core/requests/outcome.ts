@@ -3,6 +3,7 @@ import { BackendError, type Certainty } from '../../spi/backend-error.js';
 import { LinkedList, type Link } from '../../common/linked-list.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import { show } from '../../common/errors.js';
+import { setResponseTimer, TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
 
 /** A failed call. With `unknown` certainty, it may still have been executed. */
 export interface Failure {
@@ -15,12 +16,6 @@ export interface Failure {
 
 /** The result of a backend call. */
 export type Outcome<T> = { readonly ok: true; readonly value: T } | Failure;
-
-/**
- * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that
- * responses already received are read first.
- */
-export const TIMEOUT_DEFERRAL_MS = 0;
 
 /** Receives the outcome of a call, once. */
 export interface OutcomeListener<T> {
@@ -128,9 +123,7 @@ function runWithOwnTimer<T>(clock: Clock, call: Call<T>, timeoutMs: number): voi
     timer.clear();
     call.onOutcome(outcome);
   };
-  let timer = clock.setTimer(() => {
-    timer = clock.setTimer(() => onOutcome(timeoutFailure(timeoutMs)), TIMEOUT_DEFERRAL_MS);
-  }, timeoutMs);
+  const timer = setResponseTimer(clock, () => onOutcome(timeoutFailure(timeoutMs)), timeoutMs);
   settle(sendSafely(call), { onOutcome });
 }
 

@@ -4,7 +4,8 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { LinkedList, type Link } from '../../common/linked-list.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Batch, GroupCommit } from './group-commit.js';
-import { TIMEOUT_DEFERRAL_MS, type Failure } from './outcome.js';
+import { TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
+import type { Failure } from './outcome.js';
 
 /** Congestion is reported at this queue length and at each doubling. */
 const CONGESTION_THRESHOLD = 1_000;
