@@ -9,12 +9,15 @@ const BEGIN = /^(?:begin|start transaction|set transaction)\b/i;
 type BeginListener = (connection: object) => void;
 
 const newModules = watchLoadedModules();
+const connectionClasses: (object | undefined)[] = [];
 const listeners = new Set<BeginListener>();
 
-/** Calls the listener, on the sender's stack, when a driver that is loaded by now begins a transaction. */
+/** Calls the listener at least once, on the sender's stack, when a driver that is loaded by now begins a transaction. */
 export function onDriverBegin(listener: BeginListener): void {
   for (const module of newModules())
-    if (CONNECTION_FILES.test(module.path)) patchMethod(exportedClass(module.exports), 'query', observeQuery);
+    if (CONNECTION_FILES.test(module.path)) connectionClasses.push(exportedClass(module.exports));
+  // Every time, because instrumentation such as @nestjs/observe restores the original method when it starts again.
+  for (const prototype of connectionClasses) patchMethod(prototype, 'query', observeQuery);
   listeners.add(listener);
 }
 
