@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import fc from 'fast-check';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import type { BackendFixture } from './backend-fixture.js';
@@ -29,10 +30,16 @@ export async function runAttemptMix(fixture: BackendFixture, mix: AttemptMix): P
     action: fc.constantFrom('release', 'linger', 'renew', 'abandon', 'resend'),
   });
   const attempts = fc.sample(attempt, { seed: mix.seed, numRuns: ATTEMPTS }).entries();
+  // The server refuses an owner that an earlier mix has abandoned.
+  const run = randomUUID();
   const outcomes = new Set<string>();
   const work = async (): Promise<void> => {
     for (const [nth, { backend, action, ...terms }] of attempts) {
-      const claim = fixture.claim({ ...terms, ...(terms.mode === 'permits' && { of: 2 }) });
+      const claim = fixture.claim({
+        ...terms,
+        owner: `${run}.${nth}`,
+        ...(terms.mode === 'permits' && { of: 2 }),
+      });
       const abandon = (): Promise<void> => untilDone(() => backend.abandon(claim));
       if (action === 'resend') backend.claim(claim).catch(() => undefined);
       const sent = backend.claim(claim).catch(() => undefined);

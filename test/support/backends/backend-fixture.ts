@@ -8,7 +8,7 @@ export interface Client {
   readonly reports: Error[];
 }
 
-/** Tracks the backends that a test starts and creates claims with unique ownerCount. */
+/** Tracks the backends that a test starts and creates claims with unique owners. */
 export class BackendFixture {
   readonly clock = new SystemClock();
   private readonly clients: Client[] = [];
