@@ -1,7 +1,15 @@
 const asyncHooks = require('node:async_hooks');
+const { runInContext } = require('node:vm');
 const { TestEnvironment } = require('jest-environment-node');
 
 const { AsyncLocalStorage } = asyncHooks;
+
+/**
+ * In a VM context, each read of a global property calls into Node.js. Constants of the same names avoid that cost, so
+ * list only globals that no test replaces.
+ */
+const DECLARE_BUILT_INS = `const { Array, BigInt, Boolean, Error, Function, JSON, Map, Math, Number, Object, Promise,
+  Proxy, Reflect, RegExp, Set, String, Symbol, WeakMap, WeakSet } = globalThis;`;
 
 /**
  * Replaces the export, which Node.js 24 defines as a getter that cannot be assigned to.
@@ -22,6 +30,7 @@ module.exports = class extends TestEnvironment {
   /** @override */
   async setup() {
     await super.setup();
+    if (this.context) runInContext(DECLARE_BUILT_INS, this.context);
     const storages = this.#storages;
     const tracked = new Proxy(AsyncLocalStorage, {
       construct(target, args, newTarget) {
