@@ -134,8 +134,7 @@ export function testMoves(
       return found;
     };
     const [first] = await listening();
-    await first!.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
-    await until(async () => (await listening()).length < 3, 'the end of a subscription');
+    expect(await first!.call('CLIENT', 'KILL', 'TYPE', 'pubsub')).toBeGreaterThan(0);
     const { hints } = listener;
     await backend.release(holder);
     await until(() => listener.hints > hints, 'a hint over the others');
