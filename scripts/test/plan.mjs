@@ -43,7 +43,9 @@ const isExhaustive = matcher(
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
   // scale and duration
   'test/{console/load,core/soak,locks/once/scale,backends/redis/scale,backends/redis/line-cost,backends/sql/history,backends/sql/many-holders,backends/postgres/open-snapshot}',
-  'test/jobs/schedule-stores-scale',
+  'test/{jobs/schedule-stores-scale,faults/stored-burst,backends/sql/grown-tables,console/page/many-jobs}',
+  // real crashes and outages that the job model simulates
+  'test/faults/records',
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,jobs/model/mutants,core/sharing-model/mutants,backends/redis/*-world}',
   'test/bench/{against,all-scenarios}',
@@ -78,12 +80,14 @@ const isSlow = matcher(
   'test/{queues,backends/redis}/{faults,sentinel,model}',
 );
 
-/** These measure recovery times, and run alone after the others. */
+/** These measure recovery times or have short timeouts, and run alone after the others. */
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
   'test/leadership/processes',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
+  // beside other files, the majority writes of MongoDB exceed the timeouts of these
+  'test/{conformance/mongodb-locks,sample/ticket-shop,sample/nightly-report}',
 );
 
 /**

@@ -13,7 +13,6 @@ import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/su
 import { RECORD_CHILD, RecordReplica } from '../jobs/support/record-replica.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { variants } from '../support/variants.js';
 
 /** The repetitions of each fault, as in `INTERLOCK_RUNS=25`. */
 const RUNS = Number(process.env['INTERLOCK_RUNS'] ?? 1);
@@ -37,7 +36,7 @@ interface Deployment {
   start(): Promise<void>;
 }
 
-describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, backend }) => {
+describe.each(WORLDS)('job records on $name are accurate', ({ Server, backend }) => {
   let library: CompiledLibrary;
   let server: RunningServer;
   /** Sequential, because concurrent starts can stall a small machine for longer than the call timeout. */

@@ -1,21 +1,38 @@
 import { HANDED_OFF_TICK, WITHOUT_TURNS } from './additions.mjs';
 import fourth from './e4ddc57.mjs';
 
+/** The features that are new in this release. */
+const ADDED = [
+  'cli/once',
+  'jobs/{listener-names,one-off}',
+  'once/{decorator,interceptor,once}',
+  'single-flight/single-flight',
+  'testing/triggered-jobs',
+];
+
+/** The main tests of each earlier feature. */
+const SAMPLE = [
+  'cli/dead-letters',
+  'core/{deprecated-names,strict}',
+  'e2e/{entry-points,error-codes,exception-filter,interceptor-http,keys,leader-only,module,once-per-tick,results,scheduled,shutdown,signals,telemetry,testing-module}',
+  'jobs/{admin-actions,retries,stored}',
+  'leadership/election',
+  'queues/consumes',
+  'testing/features',
+];
+
+/** Without the tests of internals, and those that repeat a behaviour on each server or transport. */
+const ALL = fourth.specs.map((glob) =>
+  glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|'),
+);
+
 /** @type {import('./index.mjs').Release} */
 export default {
   commit: '2652ebb2',
   project: 'tsconfig.build.json',
   generator: 'scripts/build/embed-scripts.mjs',
   entries: fourth.entries,
-  // without the tests of internals, and those that repeat a behaviour on each server or transport
-  specs: [
-    ...fourth.specs.map((glob) => glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|')),
-    'cli/once',
-    'jobs/{listener-names,one-off}',
-    'once/{decorator,interceptor,once}',
-    'single-flight/single-flight',
-    'testing/triggered-jobs',
-  ],
+  specs: [...(process.env['INTERLOCK_SAMPLE'] ? SAMPLE : ALL), ...ADDED],
   excluded: [
     ...fourth.excluded.filter(({ title }) => !title.includes('doctor')),
     ...[
