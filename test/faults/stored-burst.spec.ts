@@ -13,10 +13,9 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until, untilReady } from '../support/until.js';
-import { IS_SAMPLED, variants } from '../support/variants.js';
 
 const CHILD = 'test/jobs/support/burst-child';
-const JOBS = IS_SAMPLED ? 2_000 : 10_000;
+const JOBS = 10_000;
 const LIMIT_MS = 600_000;
 const SERVERS = [
   { name: 'Redis', start: () => RedisServer.start() },
@@ -73,7 +72,7 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).toReversed()) await cleanup();
 }, 60_000);
 
-test.each(variants(SERVERS))(
+test.each(SERVERS)(
   'a burst of stored jobs on $name survives killed and replaced instances',
   async ({ start }) => {
     const server = await start();

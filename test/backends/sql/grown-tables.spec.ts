@@ -12,7 +12,6 @@ import type { SqlLink } from '../../../lib/spi/server-link.js';
 import type { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { busy, granted } from '../../support/backends/redis-fixture.js';
 import { SQL_DATABASES } from '../../support/backends/sql-databases.js';
-import { variants } from '../../support/variants.js';
 
 const ROWS = 10_000;
 /** PostgreSQL caches a generic plan from a statement's sixth execution on. */
@@ -211,7 +210,7 @@ async function signals(link: SqlLink, { clock }: BackendFixture): Promise<Worklo
   };
 }
 
-describe.each(variants(SQL_DATABASES))('statements that $name first ran on empty tables', (database) => {
+describe.each(SQL_DATABASES)('statements that $name first ran on empty tables', (database) => {
   const dialect = DIALECTS[database.kind];
   let trial: Awaited<ReturnType<typeof database.open>>;
   beforeAll(async () => {

@@ -10,7 +10,6 @@ import { root, run } from '../../../scripts/run.mjs';
 import { consoleApp, isAdmin, StaffGuard } from '../../support/apps/console-app.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/until.js';
-import { variants } from '../../support/variants.js';
 import { barriers, go, useBrowser, visitUrl } from './visit.js';
 
 useBrowser();
@@ -92,95 +91,92 @@ const link = (page: Page, name: string) => page.getByRole('link', { name, exact:
 const field = (page: Page, name: string) => page.getByRole('textbox', { name });
 const tab = (page: Page, name: string) => page.getByRole('navigation', { name: 'Views' }).getByText(name);
 
-describe.each(variants(SIZES))(
-  'with $schedules stored schedules and $messages messages',
-  ({ schedules, messages }) => {
-    it('an operator reaches an error in two clicks, finds a job and edits its schedule, with small updates', async () => {
-      const { jobs, queues, open } = await start(`size-${schedules}`);
-      const customers = Array.from({ length: schedules - 1 }, (_, customer) => customer);
-      for (let sent = 0; sent < messages; sent += 1_000)
-        await queues.pushAll(
-          'mail',
-          Array.from({ length: 1_000 }, (_, nth) => ({ data: `mail ${sent + nth}` })),
-        );
-      for (const batch of chunksOf(customers, 200))
-        await Promise.all(
-          batch.map((customer) => jobs.schedule(`report:${customer}`, { ...LEAP_DAY, data: { customer } })),
-        );
-      await jobs.schedule(BROKEN, LEAP_DAY);
-      const id = await jobs.trigger(BROKEN);
-      await until(async () => (await jobs.run(id))?.outcome === 'failed', 'the failure');
-
-      const page = await open('');
-      const traffic = await watchTraffic(page);
-      await page.reload();
-      await page.getByRole('heading', { name: '1 failed job' }).waitFor();
-      await page.getByText(`${schedules.toLocaleString('en')} jobs`).waitFor();
-      await page.getByText(`${messages.toLocaleString('en')} waiting`).waitFor();
-      expect(await barriers(page)).toEqual([]);
-
-      await link(page, BROKEN).click();
-      await link(page, 'View the stack trace and log').click();
-      await page.getByText(/The template is missing.*at Reports\.send/s).waitFor();
-
-      await tab(page, 'Jobs').click();
-      await page.getByText(`1–20 of ${schedules.toLocaleString('en')}`).waitFor();
-      expect(await page.locator('.jobs a').first().innerText()).toBe(BROKEN);
-      expect(await barriers(page)).toEqual([]);
-      const wanted = `report:${schedules - 7}`;
-      await page.getByRole('searchbox').fill(wanted);
-      await page.getByText('1 found').waitFor();
-      await link(page, wanted).click();
-      await page.getByText(`{"customer":${schedules - 7}}`).waitFor();
-
-      await button(page, `Edit schedule…: ${wanted}`).click();
-      await field(page, 'Cron expression').fill('61 9 29 2 *');
-      await page.getByText('is invalid').waitFor();
-      expect(await button(page, 'Save schedule').isDisabled()).toBe(true);
-      await field(page, 'Cron expression').fill('30 9 29 2 *');
-      await page.getByLabel('Time zone').fill('Asia/Tokyo');
-      const previewed = page
-        .getByRole('dialog')
-        .locator('.ticks li', { hasText: /29 Feb \d+, 09:30:00 GMT\+9/ });
-      const firstTick = await previewed.first().locator('time').getAttribute('datetime');
-      await button(page, 'Save schedule').click();
-      await page.getByText(`Changed the schedule of "${wanted}"`).waitFor();
-      await button(page, 'Close').click();
-      await page.getByText('Original: At 00:00').waitFor();
-      const [edited] = (await jobs.schedules({ prefix: wanted })).jobs;
-      expect(edited).toMatchObject({
-        pattern: '30 9 29 2 *',
-        timeZone: 'Asia/Tokyo',
-        nextTick: new Date(firstTick ?? ''),
-      });
-      expect(await barriers(page)).toEqual([]);
-      await button(page, `Reset…: ${wanted}`).click();
-      await button(page, 'Reset schedule').click();
-      await button(page, 'Close').click();
-      await page.getByText('Original: At 00:00').waitFor({ state: 'detached' });
-
-      await tab(page, 'Overview').click();
-      await link(page, '1 queue without a consumer').click();
-      await link(page, 'mail').click();
-      await page.getByText('"mail 9"').waitFor();
-      expect(await queues.inspect('mail')).toMatchObject({ waiting: messages, inFlight: 0 });
-      await tab(page, 'Instances').click();
-      await page.getByText('up for').waitFor();
-      await tab(page, 'Locks').click();
-      await page.getByText('No lock is held at the moment.').waitFor();
-
-      const views = ['jobs', 'job', 'run', 'queues', 'queue', 'messages', 'instances', 'locks'];
-      await until(
-        () => ['state', 'events', ...views].every((route) => traffic.has(route)),
-        'each route is measured',
+describe.each(SIZES)('with $schedules stored schedules and $messages messages', ({ schedules, messages }) => {
+  it('an operator reaches an error in two clicks, finds a job and edits its schedule, with small updates', async () => {
+    const { jobs, queues, open } = await start(`size-${schedules}`);
+    const customers = Array.from({ length: schedules - 1 }, (_, customer) => customer);
+    for (let sent = 0; sent < messages; sent += 1_000)
+      await queues.pushAll(
+        'mail',
+        Array.from({ length: 1_000 }, (_, nth) => ({ data: `mail ${sent + nth}` })),
       );
-      const [summaryBytes, viewBytes] = [['state', 'events'], views].map((routes) =>
-        Math.max(...routes.map((route) => traffic.get(route) ?? 0)),
+    for (const batch of chunksOf(customers, 200))
+      await Promise.all(
+        batch.map((customer) => jobs.schedule(`report:${customer}`, { ...LEAP_DAY, data: { customer } })),
       );
-      expect(summaryBytes! + viewBytes!).toBeLessThan(UPDATE_BYTES);
+    await jobs.schedule(BROKEN, LEAP_DAY);
+    const id = await jobs.trigger(BROKEN);
+    await until(async () => (await jobs.run(id))?.outcome === 'failed', 'the failure');
+
+    const page = await open('');
+    const traffic = await watchTraffic(page);
+    await page.reload();
+    await page.getByRole('heading', { name: '1 failed job' }).waitFor();
+    await page.getByText(`${schedules.toLocaleString('en')} jobs`).waitFor();
+    await page.getByText(`${messages.toLocaleString('en')} waiting`).waitFor();
+    expect(await barriers(page)).toEqual([]);
+
+    await link(page, BROKEN).click();
+    await link(page, 'View the stack trace and log').click();
+    await page.getByText(/The template is missing.*at Reports\.send/s).waitFor();
+
+    await tab(page, 'Jobs').click();
+    await page.getByText(`1–20 of ${schedules.toLocaleString('en')}`).waitFor();
+    expect(await page.locator('.jobs a').first().innerText()).toBe(BROKEN);
+    expect(await barriers(page)).toEqual([]);
+    const wanted = `report:${schedules - 7}`;
+    await page.getByRole('searchbox').fill(wanted);
+    await page.getByText('1 found').waitFor();
+    await link(page, wanted).click();
+    await page.getByText(`{"customer":${schedules - 7}}`).waitFor();
+
+    await button(page, `Edit schedule…: ${wanted}`).click();
+    await field(page, 'Cron expression').fill('61 9 29 2 *');
+    await page.getByText('is invalid').waitFor();
+    expect(await button(page, 'Save schedule').isDisabled()).toBe(true);
+    await field(page, 'Cron expression').fill('30 9 29 2 *');
+    await page.getByLabel('Time zone').fill('Asia/Tokyo');
+    const previewed = page
+      .getByRole('dialog')
+      .locator('.ticks li', { hasText: /29 Feb \d+, 09:30:00 GMT\+9/ });
+    const firstTick = await previewed.first().locator('time').getAttribute('datetime');
+    await button(page, 'Save schedule').click();
+    await page.getByText(`Changed the schedule of "${wanted}"`).waitFor();
+    await button(page, 'Close').click();
+    await page.getByText('Original: At 00:00').waitFor();
+    const [edited] = (await jobs.schedules({ prefix: wanted })).jobs;
+    expect(edited).toMatchObject({
+      pattern: '30 9 29 2 *',
+      timeZone: 'Asia/Tokyo',
+      nextTick: new Date(firstTick ?? ''),
     });
-  },
-);
+    expect(await barriers(page)).toEqual([]);
+    await button(page, `Reset…: ${wanted}`).click();
+    await button(page, 'Reset schedule').click();
+    await button(page, 'Close').click();
+    await page.getByText('Original: At 00:00').waitFor({ state: 'detached' });
+
+    await tab(page, 'Overview').click();
+    await link(page, '1 queue without a consumer').click();
+    await link(page, 'mail').click();
+    await page.getByText('"mail 9"').waitFor();
+    expect(await queues.inspect('mail')).toMatchObject({ waiting: messages, inFlight: 0 });
+    await tab(page, 'Instances').click();
+    await page.getByText('up for').waitFor();
+    await tab(page, 'Locks').click();
+    await page.getByText('No lock is held at the moment.').waitFor();
+
+    const views = ['jobs', 'job', 'run', 'queues', 'queue', 'messages', 'instances', 'locks'];
+    await until(
+      () => ['state', 'events', ...views].every((route) => traffic.has(route)),
+      'each route is measured',
+    );
+    const [summaryBytes, viewBytes] = [['state', 'events'], views].map((routes) =>
+      Math.max(...routes.map((route) => traffic.get(route) ?? 0)),
+    );
+    expect(summaryBytes! + viewBytes!).toBeLessThan(UPDATE_BYTES);
+  });
+});
 
 it('an operator creates a job, corrects a refusal, and pauses a selection; a reader sees no payload', async () => {
   const { jobs, reports, open } = await start('create');
