@@ -87,7 +87,7 @@ export const needsBothCores = matcher(
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
   // beside other files, the majority writes of MongoDB exceed the timeouts of these
-  'test/{conformance/mongodb-locks,sample/ticket-shop,sample/nightly-report}',
+  'test/{conformance/mongodb-locks,latches/stores/mongodb-replica-set,sample/ticket-shop,sample/nightly-report}',
 );
 
 /**

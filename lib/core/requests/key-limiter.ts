@@ -65,6 +65,10 @@ export class KeyLimiter implements Limiter {
     return this.backlog.size - this.slotRequests.size;
   }
 
+  get isIdle(): boolean {
+    return this.inFlight === 0 && this.backlog.size === 0;
+  }
+
   enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
     const isNext = this.backlog.size === 0 && !this.isDispatching && !this.isBatchable(request);
     if (isNext && this.inFlight < this.capacity && this.context.server.tryEnter()) {
@@ -150,7 +154,7 @@ export class KeyLimiter implements Limiter {
         if (ticket) this.slotRequests.set(hasPriority, ticket);
       }
     this.isScheduled = false;
-    if (this.inFlight === 0 && this.backlog.size === 0) this.context.onIdle();
+    if (this.isIdle) this.context.onIdle();
   };
 
   /** A queued one keeps its position while the other fills the key's last slot, and may then exceed the limit by one. */

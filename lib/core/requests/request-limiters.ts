@@ -68,7 +68,7 @@ export class RequestLimiters {
 
   /** Whether the key's own limiter has requests, which a later claim should follow. */
   isLimiting(key: string): boolean {
-    return this.byKey.size > 0 && this.byKey.has(key);
+    return this.byKey.size > 0 && this.byKey.get(key)?.isIdle === false;
   }
 
   /** Sends a priority request and resolves with its outcome. Never rejects. */

@@ -8,6 +8,7 @@ import { TABLES } from '../../../lib/backends/mysql/mysql-names.js';
 import { fenceGuard as postgresGuard, postgres } from '../../../lib/backends/postgres/index.js';
 import { SqlBackend } from '../../../lib/backends/shared/sql/sql-backend.js';
 import { Locks } from '../../../lib/core/locks.js';
+import { LockService } from '../../../lib/locks/lock.service.js';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { faulty } from '../../../lib/testing/index.js';
 import { batch, countBatches, grantedInBatch, outcomes, times } from '../../support/backends/batches.js';
@@ -336,6 +337,16 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     const results = await Promise.allSettled(keys.map((key) => locks.acquire(key, { wait: 0 })));
     expect(keys.filter((_, n) => results[n]?.status === 'rejected')).toEqual(['bad']);
     expect(counts.failed).toBe(1);
+  });
+
+  it('batches the claims of once-per-key calls, which follow a read of their key', async () => {
+    const own = create(4);
+    const counts = countBatches(own);
+    const locks = new LockService(own, { prefix: 'trial', wait: '4m', callTimeout: '10s' });
+    closers.push(() => locks.stop());
+    await locks.start();
+    await Promise.all(times(200, (n) => locks.once(`event:${n}`, { within: '1h' }, () => undefined)));
+    expect(counts.applied).toBeGreaterThan(150);
   });
 
   it('ignores a claim that arrives after its abandon, even if the row was swept or deleted', async () => {
