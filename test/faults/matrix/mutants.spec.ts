@@ -24,7 +24,7 @@ function runMutant(mutant: string, cell: string): Promise<string> {
 async function find(mutant: string, cell: string): Promise<void> {
   const printed = await runMutant(mutant, cell);
   // Expect a violated invariant, not a library that fails to run.
-  expect(printed).toMatch(new RegExp(`^${cell} run \\d+: I\\d `, 'm'));
+  expect(printed).toMatch(new RegExp(`^${cell} run \\d+: I\\d+ `, 'm'));
   expect(printed).not.toContain('could not be run');
 }
 
