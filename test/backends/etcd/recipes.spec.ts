@@ -13,7 +13,11 @@ import { isEpochChange, isClaim, isRelease } from '../../support/network/etcd-pr
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
+import { beforeExpiry } from '../../support/before-expiry.js';
 import { until } from '../../support/until.js';
+
+/** How long a queue entry lives without a heartbeat. */
+const ENTRY_TTL_MS = 1_000;
 
 let server: EtcdServer;
 beforeAll(async () => {
@@ -52,13 +56,15 @@ describe('a lost response', () => {
     const { backend, proxy } = await fixture.client();
     const claim = fixture.claim();
     const { arrived } = proxy.loseReply(isClaim);
-    const lost = failureOf(backend.claim(claim));
-    await arrived;
-    expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
-    const entries = await fixture.entries();
-    expect(entries).toHaveLength(1);
-    granted(await backend.claim(claim));
-    expect(await fixture.entries()).toEqual(entries);
+    await beforeExpiry(ENTRY_TTL_MS, async () => {
+      const lost = failureOf(backend.claim(claim));
+      await arrived;
+      expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+      const entries = await fixture.entries();
+      expect(entries).toHaveLength(1);
+      granted(await backend.claim(claim));
+      expect(await fixture.entries()).toEqual(entries);
+    });
   });
 
   it('to a claim that is retried during the removal of its old entry yields a lasting lock', async () => {
