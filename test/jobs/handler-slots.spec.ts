@@ -103,7 +103,7 @@ describe('a handler whose due jobs wait for minutes', () => {
     expect(await Promise.all(instances.map(healthOf))).toEqual(['up', 'up']);
   });
 
-  it('is reported if no instance passes its guards', async () => {
+  it('is reported if its decorators refuse it on every instance', async () => {
     const leader = await fixture.start(() => [
       providerWith([JobHandler('other'), LeaderOnly()], () => undefined),
     ]);
@@ -112,7 +112,7 @@ describe('a handler whose due jobs wait for minutes', () => {
     await leader.jobs.schedule('a', { handler, at: at('03:00:00') });
     await fixture.until('03:02:25');
     expect(fixture.alerts).toMatchObject([
-      { reason: 'backlog', error: expect.stringContaining('guards of Job.run') },
+      { reason: 'backlog', error: expect.stringContaining('decorators of Job.run') },
     ]);
   });
 
