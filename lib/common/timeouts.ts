@@ -44,12 +44,21 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
 
 /** Settles like `work`, or rejects after `limitMs`. The work is not cancelled. */
 export function within<T>(clock: Clock, limitMs: number, work: Promise<T>): Promise<T> {
+  return raceTimer(work, limitMs, (onTimeout) => clock.setTimer(onTimeout, limitMs));
+}
+
+/** Like {@link within}, but accepts a response that arrived while the event loop was blocked. */
+export function responseWithin<T>(clock: Clock, limitMs: number, response: Promise<T>): Promise<T> {
+  return raceTimer(response, limitMs, (onTimeout) => setResponseTimer(clock, onTimeout, limitMs));
+}
+
+function raceTimer<T>(
+  work: Promise<T>,
+  limitMs: number,
+  setTimer: (onTimeout: () => void) => Timer,
+): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = setResponseTimer(
-      clock,
-      () => reject(new Error(`no response within ${limitMs} ms`)),
-      limitMs,
-    );
+    const timer = setTimer(() => reject(new Error(`no response within ${limitMs} ms`)));
     work.then(resolve, reject).finally(() => timer.clear());
   });
 }

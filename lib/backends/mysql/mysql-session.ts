@@ -10,7 +10,7 @@ import { ConnectionGate, connectionLimitWarning } from '../shared/sql/connection
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
 import type { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
-import { within } from '../../common/timeouts.js';
+import { responseWithin, within } from '../../common/timeouts.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import type { ConnectionConfig } from '../shared/connection/connection-options.js';
 import { untestedDriver } from '../shared/connection/driver-version.js';
@@ -239,7 +239,7 @@ export class MysqlSession implements SqlSession {
     const startedAtMs = this.clock.now();
     try {
       const response = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
-      const rows = await within(this.clock, limitMs, response);
+      const rows = await responseWithin(this.clock, limitMs, response);
       const [version = '', readOnly] = (rows as [string, unknown][])[0] ?? [];
       if (isReadOnly(readOnly))
         return [{ node, role: 'replica', state: 'down', version, error: REFUSALS.readOnly }];
