@@ -149,11 +149,11 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     if (due.length === 0) return decline('its shards have already run for this tick');
     const free = due.filter((shard) => this.isFree(shard, guard));
     if (free.length === 0) return decline('its previous run is still working on all of the shards');
-    const signals = free.map(({ signal }) => signal);
-    const checks = free.map((shard) => shard.checks);
+    const signals = free.map(({ leaseSignal }) => leaseSignal);
+    const wasChecked = free.map((shard) => shard.watchChecks());
     // work that never looked at its shard cannot have stopped early
-    const abandoned = (): bigint =>
-      maskOf(free.filter((shard, at) => !shard.owned && shard.checks !== checks[at]));
+    const abandoned = (run: object): bigint =>
+      maskOf(free.filter((shard, at) => !shard.owned && wasChecked[at]?.(run)));
     const result = steps.enter({
       signals,
       shards: { of: sharding.shards, mask: maskOf(free), abandoned },

@@ -1,5 +1,6 @@
 import { LockError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
+import { runStorage } from '../nest/invocation/run-storage.js';
 
 /** A partition of a group's work, owned by this instance. */
 export interface Shard {
@@ -27,8 +28,9 @@ export function maskOf(shards: readonly Pick<Shard, 'index'>[]): bigint {
 export class OwnedShard implements Shard {
   readonly fence: bigint;
   declare readonly signal: AbortSignal;
-  /** How often work has read `signal` or called `assertOwned`. */
-  checks = 0;
+  /** The job runs that have read `signal` or called `assertOwned`. */
+  private readonly checkingRuns = new WeakSet<object>();
+  private checksOutsideRuns = 0;
   private readonly revocation = new AbortController();
   /** Work in progress, mapped to its guarded method. */
   private readonly work = new Map<Promise<unknown>, object>();
@@ -45,11 +47,16 @@ export class OwnedShard implements Shard {
     lease.limitBy(this.revocation.signal);
     const { signal } = lease;
     const get = (): AbortSignal => {
-      this.checks++;
+      this.recordCheck();
       return signal;
     };
     // an own property, so that a copy of the shard has it
     Object.defineProperty(this, 'signal', { get, enumerable: true });
+  }
+
+  /** The same as `signal`, but reading it does not count as a check. */
+  get leaseSignal(): AbortSignal {
+    return this.lease.signal;
   }
 
   /** Reads the clock. */
@@ -58,8 +65,17 @@ export class OwnedShard implements Shard {
   }
 
   assertOwned(): void {
-    this.checks++;
+    this.recordCheck();
     this.lease.assertHeld();
+  }
+
+  /**
+   * Returns a function that reports whether a job run has read `signal` or called `assertOwned`. From now on, a check
+   * outside of any run counts too, because it may come from a callback that has lost the run's async context.
+   */
+  watchChecks(): (run: object) => boolean {
+    const before = this.checksOutsideRuns;
+    return (run) => this.checkingRuns.has(run) || this.checksOutsideRuns > before;
   }
 
   isIn(mask: bigint): boolean {
@@ -87,5 +103,11 @@ export class OwnedShard implements Shard {
 
   async release(): Promise<void> {
     await this.lease[Symbol.asyncDispose]();
+  }
+
+  private recordCheck(): void {
+    const run = runStorage.getStore();
+    if (run?.isOpen) this.checkingRuns.add(run);
+    else this.checksOutsideRuns++;
   }
 }

@@ -26,6 +26,14 @@ class Billing {
   }
 }
 
+class Reminders {
+  @Cron('1-2 3 * * *', { name: 'reminders', timeZone: 'UTC' })
+  @Sharded({ group: 'billing', shards: 8 })
+  run(shards: readonly Shard[]): void {
+    for (const shard of shards) shard.assertOwned();
+  }
+}
+
 const sorted = (indexes: readonly number[]): number[] => [...indexes].sort((a, b) => a - b);
 
 describe.each(['logs', 'documents'])('the shards of a tick, with %s', (store) => {
@@ -111,5 +119,38 @@ describe.each(['logs', 'documents'])('the shards of a tick, with %s', (store) =>
     await fixture.until('03:01:10');
     const run = { cause: 'manual', by: 'anna', outcome: 'done', tick: new Date('2026-06-01T03:00:59Z') };
     expect([sorted(ran), await jobs.runs(JOB)]).toMatchObject([ALL, [run, run]]);
+  });
+});
+
+describe('a run that loses shards', () => {
+  let instance: LeaderApp;
+  let given: readonly Shard[];
+
+  beforeEach(async () => {
+    ran = [];
+    work = (shards) => {
+      given = shards;
+      return sleep(instance.clock, 4_000);
+    };
+    instance = await fixture.apps.start(Billing, Reminders);
+    await fixture.until('03:01:00');
+    await fixture.apps.tick('job', instance);
+    await fixture.apps.tick('reminders', instance);
+  });
+
+  async function outcomesAfterReassignment(): Promise<unknown[]> {
+    await fixture.apps.start(Billing, Reminders);
+    await fixture.until('03:01:55');
+    return (await jobsOf(instance).runs(JOB)).map(({ outcome }) => outcome);
+  }
+
+  it('succeeds if only another job has checked them', async () => {
+    expect(await outcomesAfterReassignment()).toEqual(['done']);
+    expect(fixture.alerts).toEqual([]);
+  });
+
+  it('fails if a callback without an async context has checked them', async () => {
+    for (const shard of given) shard.assertOwned();
+    expect(await outcomesAfterReassignment()).toEqual(['failed']);
   });
 });

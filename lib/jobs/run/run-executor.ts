@@ -136,7 +136,7 @@ export class RunExecutor {
     } finally {
       for (const signal of signals) forgetAbort(signal, follow);
       if (execution && shards)
-        execution.abandoned = (scope.shards ?? 0n) & (shards.abandoned() | ~shards.mask);
+        execution.abandoned = (scope.shards ?? 0n) & (shards.abandoned(scope) | ~shards.mask);
     }
   }
 

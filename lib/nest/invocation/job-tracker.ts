@@ -31,8 +31,8 @@ export interface CallGrant {
   readonly timeLimit?: AbortSignal | undefined;
   /** Whether later ticks cannot start while it lasts. */
   readonly blocksTicks?: boolean;
-  /** `abandoned` returns those whose work was told to stop. */
-  readonly shards?: ShardSet & { abandoned(): bigint };
+  /** `abandoned` returns the shards on which the run may have stopped early. */
+  readonly shards?: ShardSet & { abandoned(run: object): bigint };
 }
 
 /** The rest of the pipeline, as an admission policy sees it. */

@@ -11,5 +11,10 @@ export interface CallListener {
   readonly hasTimeLimit?: boolean;
 }
 
+interface EnclosingRun extends CallListener {
+  /** False in a callback that has outlived the run. */
+  readonly isOpen?: boolean;
+}
+
 /** The job run around the caller. */
-export const runStorage = jobRunStorage as AsyncLocalStorage<CallListener | undefined>;
+export const runStorage = jobRunStorage as AsyncLocalStorage<EnclosingRun | undefined>;
