@@ -16,6 +16,7 @@ import type { Leader } from './leader-watcher.js';
 import { DEFAULT_GROUP, type LeadershipSettings } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import type { Leadership } from './term.js';
+import { runStorage } from '../nest/invocation/run-storage.js';
 import { runAsBoundary } from '../nest/invocation/boundary.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
 import type { MethodTimer } from '../runtime/group-work.js';
@@ -175,13 +176,15 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const site = fn.name || 'a wrapped function';
     this.join(group);
     this.context.skippableSites?.add(site);
-    return (...args) =>
-      this.runner.runJob({
+    return (...args) => {
+      runStorage.getStore()?.onGuardedCall?.(fn, fn);
+      return this.runner.runJob({
         site,
         group,
         onFollower,
         body: () => runAsBoundary(() => fn(...args)),
       }) as Promise<T | undefined>;
+    };
   }
 
   /** @internal Campaigns in the group from bootstrap on, for work that has no timer. */

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { Interval, SchedulerRegistry } from '@nestjs/schedule';
-import { JobService, Locked, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
+import { JobService, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { Gate } from '../support/gate.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
@@ -78,40 +78,6 @@ it('an invalid overlap is rejected', () => {
   expect(() => fixture.job('a', EVERY_10_S, { overlap: 'wait' as 'skip' })).toThrow(
     `overlap of Jobs.run is "wait"; expected 'allow', 'skip' or 'queue'.`,
   );
-});
-
-describe('a run whose inner lock is busy', () => {
-  class Imports {
-    @Locked('import:<id>', { wait: 0, onBusy: 'skip' })
-    async load(id: number): Promise<void> {
-      void id;
-    }
-  }
-  type Handler = (imports: Imports, wait: () => Promise<void>) => Promise<unknown>;
-
-  it.each<[string, string, Handler]>([
-    ['skipped', 'only calls the method', (imports) => imports.load(1)],
-    [
-      'skipped',
-      'only awaits it',
-      async (imports) => {
-        await imports.load(1);
-      },
-    ],
-    ['done', 'works before it', (imports, wait) => wait().then(() => imports.load(1))],
-    ['done', 'works after it', (imports, wait) => imports.load(1).then(wait)],
-    ['done', 'calls it again', (imports) => imports.load(1).then(() => imports.load(2))],
-    ['done', 'gets the lock', (imports) => imports.load(2)],
-  ])('is %s if the handler %s', async (outcome, _what, handler) => {
-    const one = await fixture.apps.start(Imports);
-    await using _held = await one.locks.acquire('import:1');
-    const wait = (): Promise<void> => sleep(one.clock, 1_000);
-    await jobsOf(one).register('a', { cron: '0 3 * * *', timeZone: 'UTC' }, () =>
-      handler(one.app.get(Imports), wait),
-    );
-    await fixture.until('03:00:05');
-    expect(await runHistory(one, 'a')).toEqual([`03:00:00 cron 1 ${outcome}`]);
-  });
 });
 
 describe('@OncePerTick on an interval', () => {

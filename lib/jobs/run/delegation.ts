@@ -1,49 +1,75 @@
-import type { Clock } from '../../common/clock.js';
+import { nextTick } from '../../common/native-scheduling.js';
+import type { ResultListener } from '../../nest/invocation/run-storage.js';
+
+/** The first call of a guarded method in a job's body. */
+interface GuardedCall {
+  readonly self: object | undefined;
+  readonly name: string;
+  /** The method's decorators that the call has entered. */
+  readonly wrappers: Set<object>;
+  result?: unknown;
+}
 
 /**
  * Recognizes a job whose body only calls another guarded method, as `() => imports.load()` does. If that method is
  * skipped, so is the run. A body that waits for anything before or after the call, or makes a second one, has done work
- * of its own.
+ * of its own. The time that the job's or the method's decorators take to release their locks is not such work.
  */
 export class Delegation {
-  private readonly wrappers = new Set<{ readonly name: string }>();
-  private state: 'starting' | 'started' | 'working' = 'started';
+  private call: GuardedCall | undefined;
+  /** Whether the body has yet to reach its first `await`. */
+  private isStarting = false;
+  private hasEnded = false;
+  private hasOwnWork = false;
   private why: string | undefined;
 
   /** @param sites the labels of the job's own guards */
-  constructor(
-    private readonly clock: Clock,
-    private readonly sites: ReadonlySet<string>,
-  ) {}
+  constructor(private readonly sites: ReadonlySet<string>) {}
 
   /** The reason why the method was skipped, if the body has done nothing else. */
   get skipReason(): string | undefined {
-    return this.state === 'working' ? undefined : this.why;
+    return this.hasOwnWork ? undefined : this.why;
   }
 
   start<T>(body: () => T): T {
-    if (this.state === 'started') this.state = 'starting';
+    this.isStarting = true;
     try {
       return body();
     } finally {
-      if (this.state === 'starting') this.state = 'started';
+      this.isStarting = false;
     }
   }
 
+  /** Call it when the body has settled, before the job's locks are released. */
+  noteEnd(): void {
+    this.hasEnded = true;
+  }
+
   /** A method with several decorators is noted once for each. */
-  noteCall(self: object | undefined, wrapper: { readonly name: string }): void {
-    if (this.state === 'working' || this.sites.has(`${self?.constructor.name}.${wrapper.name}`)) return;
-    const [first] = this.wrappers;
-    const isSole = first
-      ? first.name === wrapper.name && !this.wrappers.has(wrapper)
-      : this.state === 'starting';
-    if (isSole) this.wrappers.add(wrapper);
-    else this.state = 'working';
+  noteCall(self: object | undefined, wrapper: { readonly name: string }): ResultListener | undefined {
+    const { call } = this;
+    const { name } = wrapper;
+    if (this.hasOwnWork || this.sites.has(`${self?.constructor.name}.${name}`)) return undefined;
+    if (!call && this.isStarting) {
+      const first: GuardedCall = { self, name, wrappers: new Set([wrapper]) };
+      this.call = first;
+      return (result) => (first.result = result);
+    }
+    const isInnerDecorator = call?.name === name && call.self === self && !call.wrappers.has(wrapper);
+    if (isInnerDecorator) call.wrappers.add(wrapper);
+    else this.hasOwnWork = true;
+    return undefined;
   }
 
   noteSkip(why: string): void {
-    if (this.state === 'working' || this.wrappers.size === 0) return;
+    const { call } = this;
+    if (this.hasOwnWork || !call) return;
     this.why = why;
-    this.clock.setTimer(() => (this.state = 'working'), 0, true);
+    // the tick follows all pending promise callbacks, so a body that has not ended by then waits for something else
+    const onSettled = (): void => nextTick(() => (this.hasOwnWork ||= !this.hasEnded));
+    // a decorator can skip synchronously, before the call has a result
+    Promise.resolve()
+      .then(() => call.result)
+      .then(onSettled, onSettled);
   }
 }

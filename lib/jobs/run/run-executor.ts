@@ -49,7 +49,7 @@ class Execution {
     readonly grant: RunGrant,
   ) {
     this.blocksTicks = job.skipsWhileBusy;
-    this.delegation = new Delegation(clock, job.sites);
+    this.delegation = new Delegation(job.sites);
     this.scope = new RunScope(job.name, started.order, journal.isRecorded, started.dueShards, {
       hasTimeLimit: job.policy.atMostMs !== undefined,
       onGuardedCall: (self, wrapper) => this.delegation.noteCall(self, wrapper),
@@ -134,6 +134,7 @@ export class RunExecutor {
     try {
       return await (execution ? execution.delegation.start(() => body(scope.shards)) : body(scope.shards));
     } finally {
+      execution?.delegation.noteEnd();
       for (const signal of signals) forgetAbort(signal, follow);
       if (execution && shards)
         execution.abandoned = (scope.shards ?? 0n) & (shards.abandoned(scope) | ~shards.mask);

@@ -28,8 +28,8 @@ export class TickGrants {
     const { lease, retain } = claimed;
     const work = (): Promise<unknown> =>
       this.leases.within(lease, () =>
-        this.under(lease, () =>
-          this.underFormerName(claim, claimed, () => this.withoutOverlap(call, claimed)),
+        this.underFormerName(claim, claimed, () =>
+          this.under(lease, () => this.withoutOverlap(call, claimed)),
         ),
       );
     const body = (): Promise<unknown> => {

@@ -13,8 +13,10 @@ type Around = (self: object, args: unknown[]) => unknown;
 /** Wraps a method for a decorator, and reports its calls to the job run around them. */
 export function wrapMethod(method: Method, around: Around): Method {
   const wrapper = wrapTransparently(method, (self, args) => {
-    runStorage.getStore()?.onGuardedCall?.(self, wrapper);
-    return around(self, args);
+    const onResult = runStorage.getStore()?.onGuardedCall?.(self, wrapper);
+    const result = around(self, args);
+    onResult?.(result);
+    return result;
   });
   return wrapper;
 }

@@ -1,10 +1,13 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
 import { jobRunStorage } from '../../core/context/scope-storage.js';
 
+/** Receives the return value of a guarded call. */
+export type ResultListener = (result: unknown) => void;
+
 /** What decorators know of a job run. A run of an older release has no listener. */
 export interface CallListener {
   /** @param wrapper one of the decorators around the method */
-  readonly onGuardedCall?: (self: object, wrapper: { readonly name: string }) => void;
+  readonly onGuardedCall?: (self: object, wrapper: { readonly name: string }) => ResultListener | undefined;
   /** @param signal of a lock that the method at `site` holds with an `atMost` */
   readonly onTimeLimit?: (site: string, signal: AbortSignal) => void;
   /** Whether the run's job has an `atMost`. */
