@@ -10,6 +10,8 @@ import type { LockModuleOptions } from './module-options.js';
 import type { OptionsSource } from './options-source.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
 import { announceLibraries } from '../integrations/transactions/tracking-log.js';
+import { isBlank } from '../common/option-values.js';
+import { writtenOptionsOf } from '../spi/written-options.js';
 
 /** A large cluster would otherwise fill the line. */
 const MAX_ADDRESSES = 7;
@@ -47,7 +49,12 @@ function checkSettings(context: RuntimeContext, settings: LockModuleOptions): vo
   const input = inputWarningsOf(context);
   const { leadership = {}, prefix, identity } = settings;
   input.checkDurations('the locks', settings);
-  input.checkDurations('the backend', { lockDelay: context.traits.lockDelayMs });
+  const ofBackend = writtenOptionsOf(settings.backend);
+  input.checkDurations('the backend', ofBackend ?? { lockDelay: context.traits.lockDelayMs });
+  if (prefix === undefined && isBlank(ofBackend?.keyPrefix))
+    context.log.warn(
+      'The keyPrefix of the backend is blank, so other environments on this server may share its locks. Set it, or omit it if that is intended.',
+    );
   input.checkDurations('leadership', leadership);
   for (const [group, election] of Object.entries(leadership.groups ?? {}))
     input.checkDurations(`the leadership of "${group}"`, election);

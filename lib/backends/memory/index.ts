@@ -9,6 +9,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import { lockDelayMsOf } from '../shared/lock-settings.js';
 import { MemoryBackend } from './memory-backend.js';
 import { MemoryServer } from './memory-server.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
 
 export { MemoryServer } from './memory-server.js';
 
@@ -44,5 +45,6 @@ export function memory(options: MemoryOptions = {}): LockBackend {
   const warnings = ignoredOptions('memory', options, (name) =>
     OPTIONS.has(name) ? undefined : (moduleRemedyFor(name) ?? 'Remove it.'),
   );
-  return new MemoryBackend(server, lockDelayMsOf(coerceOptions(options)), warnings);
+  const backend = new MemoryBackend(server, lockDelayMsOf(coerceOptions(options)), warnings);
+  return withWrittenOptions(backend, { lockDelay: options.lockDelay });
 }

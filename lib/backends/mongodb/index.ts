@@ -8,6 +8,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import type { MongodbClient, MongooseConnection, MongooseInstance } from './connection/supplied-client.js';
 import { MongodbBackend } from './mongodb-backend.js';
 import { settingsOf, type MongodbLockSettings, type MongodbOptions } from './mongodb-settings.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
 
 export type { MongodbClient, MongooseConnection, MongooseInstance } from './connection/supplied-client.js';
 export type { MongodbLockSettings, MongodbOptions } from './mongodb-settings.js';
@@ -34,5 +35,6 @@ export function mongodb(
   settings?: MongodbLockSettings,
 ): LockBackend;
 export function mongodb(target: unknown, options?: MongodbLockSettings): LockBackend {
-  return new MongodbBackend(settingsOf(target, options));
+  const backend = new MongodbBackend(settingsOf(target, options));
+  return withWrittenOptions(backend, { lockDelay: options?.lockDelay });
 }

@@ -37,6 +37,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
 
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
@@ -92,7 +93,8 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
     lockDelayMs,
     maxConcurrency,
   } as const;
-  return new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
+  const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
+  return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 
 /**

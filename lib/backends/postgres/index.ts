@@ -29,6 +29,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
 
 /** The release function takes the time as a 32-bit number of milliseconds. */
 const MAX_LINGER_MS = 24 * 86_400_000;
@@ -85,7 +86,8 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
     maxLingerMs: MAX_LINGER_MS,
     maxConcurrency: concurrencyOf(max),
   } as const;
-  return new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
+  const backend = new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
+  return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 
 /**

@@ -13,6 +13,8 @@ import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
 import { assertSupportedVersion, isSuppliedClient, type SuppliedClient } from './client/supplied-client.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
 import { lockSettingsOf, withoutLockSettings, type RedisLockSettings } from './redis-settings.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
+import { parametersOf } from '../shared/connection/connection-string.js';
 
 export type {
   RedisAddress,
@@ -59,12 +61,16 @@ export function redis(
   if (isSuppliedClient(target)) {
     assertSupportedVersion(target);
     const warnings = ignoredBesideClient('redis', more, withoutLockSettings(more));
-    return new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
+    const backend = new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
+    return withWrittenOptions(backend, { lockDelay: more?.lockDelay, replicaTimeout: more?.replicaTimeout });
   }
   assertNoClient(target);
   const config = redisConfig(target, more);
-  return new RedisBackend(
+  const backend = new RedisBackend(
     { ...config, options: withoutLockSettings(config.options) },
     lockSettingsOf(config.options),
   );
+  const { lockDelay, replicaTimeout } = config.options;
+  const keyPrefix = parametersOf(config.url).get('keyPrefix') ?? config.options['keyPrefix'];
+  return withWrittenOptions(backend, { lockDelay, replicaTimeout, keyPrefix });
 }

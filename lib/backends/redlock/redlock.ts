@@ -2,6 +2,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import { QuorumBackend } from './quorum-backend.js';
 import { resolveRedlock, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';
+import { withWrittenOptions } from '../../spi/written-options.js';
 
 /**
  * Creates a Redlock backend on independent Redis or Valkey primaries, so that the failover of one server
@@ -13,5 +14,6 @@ import { RedisNodes } from './redis-nodes.js';
  * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })
  */
 export function redlock(options: RedlockOptions): LockBackend {
-  return new QuorumBackend(new RedisNodes(resolveRedlock(options)));
+  const backend = new QuorumBackend(new RedisNodes(resolveRedlock(options)));
+  return withWrittenOptions(backend, { maxTtl: options.maxTtl });
 }
