@@ -34,13 +34,15 @@ export function namesIn(list: string): string[] {
 const NAMES_BY_KIND = {
   boolean: `candidate changeStream create durable fenced global keys metrics nodes once open queues records reentrant
     renew requestScope spans startWithoutServer strict strictPayloads tls write`,
-  integer: `concurrency count max maxDead maxDeliveries maxLength parties permits prefetch replicas
+  integer: `concurrency count limit max maxDead maxDeliveries maxLength parties permits prefetch replicas
     shards take times`,
   duration: `atMost backoff callTimeout delay every failoverTime keep keepDead localHandoff lockDelay maxAge maxBackoff
     maxTtl minHold nodeTimeout pollInterval remember renewDeadline replicaTimeout requestTimeout retry shutdownTimeout
     startTimeout stepDownTimeout timeout ttl turns visibility wait within`,
-  text: `address collection csrfHeader folder group holdUntil identity listen misfire mode name onBusy onCrash
-    onDuplicate onFollower onLost onUnavailable order overlap path place prefix priority probe recipe schema version`,
+  text: `address collection csrfHeader database folder group holdUntil identity listen misfire mode name onBusy onCrash
+    onDuplicate onFollower onLost onUnavailable order overlap path place prefix priority probe recipe schema timeZone
+    version`,
+  cron: 'cron',
 };
 const KINDS: ReadonlyMap<string, string> = new Map(
   Object.entries(NAMES_BY_KIND).flatMap(([kind, names]) =>
@@ -51,9 +53,9 @@ const KINDS: ReadonlyMap<string, string> = new Map(
 /** A blank value of these options is left for the validation to refuse. */
 const NEVER_BLANK: ReadonlySet<string> = new Set([
   // Their defaults would let two environments share their locks.
-  ...namesIn('collection folder name prefix schema'),
+  ...namesIn('collection database folder name prefix schema'),
   // They are required, or limit how many messages a call takes.
-  ...namesIn('count every group max parties shards times within'),
+  ...namesIn('count cron every group max parties shards times within'),
 ]);
 
 /** Options whose values are options. */
@@ -83,6 +85,8 @@ function coerceValue(value: unknown, name: string): unknown {
   if (kind === undefined) return value;
   const text = unquote(value);
   if (text === '') return NEVER_BLANK.has(name) ? text : undefined;
+  // A padded pattern is valid, and must stay equal to the one that running instances have stored.
+  if (kind === 'cron' && text === value.trim()) return value;
   if (kind === 'integer') return text === 'Infinity' ? Infinity : coerceInteger(text);
   return kind === 'boolean' ? coerceBoolean(text) : text;
 }

@@ -30,6 +30,7 @@ import type { JobAdmin } from './stored/index.js';
 import { definitionAsWritten, type ScheduleOptions } from './stored/schedule-options.js';
 import type { StoredJobFilter, StoredJobPage } from './stored/stored-jobs.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
+import { coerceOptions } from '../common/option-values.js';
 
 const CHANGE_OPTIONS: ReadonlySet<string> = new Set(['by', 'transaction']);
 
@@ -70,6 +71,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    */
   async register(name: string, options: RegisterJobOptions, handler: JobHandler): Promise<void> {
     const { runtime } = this;
+    options = coerceOptions(options);
     const job = registeredJob((call) => runtime.runTick(call), name, options, handler);
     this.checkInput('register()', name, options);
     void runtime.times.timers.timeClass;
@@ -120,7 +122,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockConfigurationError if the schedule is invalid, or no job records are kept
    */
   async reschedule(name: string, schedule: JobSchedule | null, options?: JobChangeOptions): Promise<void> {
-    await this.changes.reschedule(this.callOf('reschedule', name, options), schedule);
+    await this.changes.reschedule(this.callOf('reschedule', name, options), coerceOptions(schedule));
   }
 
   /**

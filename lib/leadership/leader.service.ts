@@ -1,7 +1,7 @@
 /** The public API of leader election. */
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { safeStream } from '../common/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -109,7 +109,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws the reason of `signal` if it aborts first
    */
   async waitForLeadership(options: LeadershipWait = {}): Promise<Leadership> {
-    assertKnownKeys('option of waitForLeadership', options, WAIT_OPTIONS);
+    options = readOptions('option of waitForLeadership', options, WAIT_OPTIONS);
     const { group = DEFAULT_GROUP, signal } = options;
     const { closed } = this.elections;
     const signals = signal ? [signal, closed] : [closed];
@@ -171,7 +171,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     options: LeaderWrapOptions = {},
   ): (...args: A) => Promise<T | undefined> {
     if (typeof fn !== 'function') throw new LockConfigurationError('wrap has no function to wrap.');
-    assertKnownKeys('option of LeaderService.wrap', options, WRAP_OPTIONS);
+    options = readOptions('option of LeaderService.wrap', options, WRAP_OPTIONS);
     const onFollower = checkOnFollower(options.onFollower ?? 'skip', 'wrap');
     const site = fn.name || 'a wrapped function';
     this.join(group);

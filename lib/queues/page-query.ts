@@ -1,5 +1,5 @@
 /** Validates the paging options of the methods that list messages. */
-import { assertKnownKeys } from '../core/input/options.js';
+import { readOptions } from '../core/input/options.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkCount, MAX_RESPONSE_BYTES } from './queue-settings.js';
 
@@ -16,7 +16,7 @@ export function pageQueryOf<Cursor>(
   options: { readonly limit?: number; readonly cursor?: string | undefined },
   decode: (cursor: string) => Cursor | undefined,
 ): { readonly limit: number; readonly maxBytes: number; readonly after?: Cursor } {
-  assertKnownKeys(`option of ${method}`, options, OPTIONS);
+  options = readOptions(`option of ${method}`, options, OPTIONS);
   const { limit = DEFAULT_LIMIT, cursor } = options;
   const query = { limit: checkCount('limit', limit, MAX_LIMIT), maxBytes: MAX_RESPONSE_BYTES };
   if (cursor === undefined) return query;

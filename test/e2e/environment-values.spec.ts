@@ -1,8 +1,10 @@
 /** Options as `ConfigService` returns them: strings, which may be quoted, padded or blank. */
 import { describe, expect, it } from '@jest/globals';
+import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import {
   JobHandler,
+  JobService,
   LeaderOnly,
   LeaderService,
   Locked,
@@ -14,12 +16,15 @@ import {
   Sharded,
 } from 'nestjs-interlock';
 import { LatchModule, LatchService } from 'nestjs-interlock/latches';
+import * as mysqlApi from 'nestjs-interlock/mysql';
+import * as postgresApi from 'nestjs-interlock/postgres';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { SignalModule } from 'nestjs-interlock/signals';
 import { LockDriver, LockTestingModule } from 'nestjs-interlock/testing';
 import * as etcd from '../../lib/backends/etcd/etcd-settings.js';
 import * as mongodb from '../../lib/backends/mongodb/mongodb-settings.js';
 import * as mysql from '../../lib/backends/mysql/mysql-settings.js';
+import { postgresConfig } from '../../lib/backends/postgres/connection-config.js';
 import * as postgres from '../../lib/backends/postgres/postgres-settings.js';
 import * as redis from '../../lib/backends/redis/redis-settings.js';
 import { resolveRedlock } from '../../lib/backends/redlock/quorum-settings.js';
@@ -251,4 +256,71 @@ it('applies a quoted onUnavailable to a single flight', async () => {
 
   const [value] = await Promise.all([flight, driver.advance('3s')]).finally(() => app.close());
   expect(value).toBe(1);
+});
+
+it('converts the timeouts of pg', () => {
+  const read: Read = (options) => postgresConfig('postgres://db.invalid', options).options;
+
+  expect(read({ query_timeout: '0', statement_timeout: '"0"', lock_timeout: '\r' })).toEqual({
+    query_timeout: 0,
+    statement_timeout: '0',
+    lock_timeout: '',
+  });
+});
+
+it("unquotes MongoDB's database", () => {
+  expect(mongodbSettings({ database: '"shop"\r' })).toMatchObject({ database: 'shop' });
+});
+
+it("names the value of etcd's tls that is no boolean", () => {
+  expect(() => etcd.settingsOf('db.invalid', { tls: env('yes') })).toThrow('tls is "yes"');
+});
+
+it.each([
+  ['postgres', postgresApi],
+  ['mysql', mysqlApi],
+])('reads the names in the SQL helpers as %s() does', (_, { migration, fenceGuard }) => {
+  const typed = { schema: 'shop', name: 'locks', prefix: 'eu' };
+  const written = { schema: '"shop"', name: 'locks\r', prefix: ' eu' };
+  const lease = { key: 'seat', fence: 1n };
+
+  expect(migration(written)).toBe(migration(typed));
+  expect(fenceGuard(lease, written)).toBe(fenceGuard(lease, typed));
+});
+
+it('converts schedules and page sizes', async () => {
+  class Billing {
+    @JobHandler('bill')
+    async bill(): Promise<void> {}
+  }
+  const imports = [LockModule.forRoot(), ScheduleModule.forRoot(), QueueModule.forRoot()];
+  const app = await (await Test.createTestingModule({ imports, providers: [Billing] }).compile()).init();
+  const jobs = app.get(JobService);
+  const page = { limit: env('1') };
+  try {
+    await jobs.register('sync', { cron: '"0 3 1 1 *"', timeZone: '' }, () => undefined);
+    for (const name of ['"a"', '"a"2'])
+      await jobs.schedule(name, { handler: 'bill', cron: '"0 3 1 1 *"', timeZone: 'Asia/Tokyo\r' });
+    await jobs.reschedule('"a"', { cron: "'0 4 1 1 *'", timeZone: '' });
+
+    expect((await jobs.schedules({ ...page, prefix: '"a"' })).jobs).toMatchObject([
+      { pattern: '0 4 1 1 *', timeZone: 'Asia/Tokyo' },
+    ]);
+    expect(await jobs.runs('sync', page)).toEqual([]);
+    await expect(app.get(QueueService).listDead('mail', page)).resolves.toBeDefined();
+  } finally {
+    await app.close();
+  }
+});
+
+it('converts the options of LeaderService', async () => {
+  const app = await (await Test.createTestingModule({ imports: [LockModule.forRoot()] }).compile()).init();
+  const leaders = app.get(LeaderService);
+  try {
+    await leaders.waitForLeadership({ group: 'g\r' });
+
+    expect(await leaders.wrap(() => 'led', 'g', { onFollower: env('') })()).toBe('led');
+  } finally {
+    await app.close();
+  }
 });

@@ -86,6 +86,10 @@ function partsOf(text: string, list: string): Parts {
 
 function tlsOf(tls: boolean | EtcdCertificates): EtcdCertificates | undefined {
   if (typeof tls === 'boolean') return tls ? {} : undefined;
+  if (typeof tls === 'string')
+    throw new LockConfigurationError(
+      `tls is ${/^\w{1,10}$/.test(tls) ? show(tls) : 'a string'}; pass true, false or { ca } to etcd().`,
+    );
   const wrong = Object.keys(tls).find((name) => !CERTIFICATES.has(name));
   if (wrong !== undefined)
     throw new LockConfigurationError(

@@ -1,6 +1,7 @@
 /** Builds the MySQL condition that rejects writes from a stale lock holder. */
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { mysqlNames } from './mysql-names.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 const ALIAS = '`held`';
 
@@ -28,6 +29,7 @@ export interface MysqlGuardSettings extends GuardSettings {
  * await connection.execute(`UPDATE orders SET state = 'paid' WHERE id = ? AND ${fenceGuard(lease)}`, [id]);
  */
 export function fenceGuard(lease: GuardedLease, settings: MysqlGuardSettings = {}): string {
+  settings = coerceOptions(settings);
   const { lock, holder } = mysqlNames(settings.schema, settings.name);
   const key = serverKeyOf(lease, settings);
   const literal = `CONVERT(x'${Buffer.from(key, 'ascii').toString('hex')}' USING 'ascii') COLLATE 'ascii_bin'`;

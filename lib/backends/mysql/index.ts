@@ -38,6 +38,7 @@ import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
@@ -116,6 +117,7 @@ export function migration(settings: Pick<MysqlLockSettings, 'schema' | 'name'> =
 export function migrationStatements(
   settings: Pick<MysqlLockSettings, 'schema' | 'name'> = {},
 ): readonly string[] {
+  settings = coerceOptions(settings);
   const names = mysqlNames(settings.schema, settings.name);
   return [...migrationOf(names), ...featuresOf(names).map(({ definition }) => definition)];
 }

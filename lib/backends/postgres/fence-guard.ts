@@ -2,6 +2,7 @@
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { guardTriggerName } from './guards.js';
 import { postgresNames } from './postgres-names.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 /** Location of the lease's lock. */
 export interface PostgresGuardSettings extends GuardSettings {
@@ -26,6 +27,7 @@ export interface PostgresGuardSettings extends GuardSettings {
  * await client.query(`UPDATE orders SET state = 'paid' WHERE id = $1 AND ${fenceGuard(lease)}`, [id]);
  */
 export function fenceGuard(lease: GuardedLease, settings: PostgresGuardSettings = {}): string {
+  settings = coerceOptions(settings);
   const names = postgresNames(settings.schema, settings.name);
   const { lock, holder } = names;
   const key = serverKeyOf(lease, settings);

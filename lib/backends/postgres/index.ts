@@ -30,6 +30,7 @@ import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 /** The release function takes the time as a 32-bit number of milliseconds. */
 const MAX_LINGER_MS = 24 * 86_400_000;
@@ -98,5 +99,6 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
  * @throws LockConfigurationError if a name is invalid
  */
 export function migration(settings: Pick<PostgresLockSettings, 'schema' | 'name'> = {}): string {
+  settings = coerceOptions(settings);
   return `${differenceOf(postgresNames(settings.schema, settings.name), () => false, true)}\n`;
 }

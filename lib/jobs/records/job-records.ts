@@ -1,5 +1,5 @@
 /** Job history queries and admin actions, and their public result types. */
-import { assertKnownKeys } from '../../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../../core/input/options.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js';
@@ -144,7 +144,7 @@ export class JobRecords {
   }
 
   async runs(job: string, options: JobRunsOptions = {}): Promise<readonly JobRecord[]> {
-    assertKnownKeys('option of runs', options, RUNS);
+    options = readOptions('option of runs', options, RUNS);
     const { limit = 20 } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > MAX_RUNS)
       throw new LockConfigurationError(`limit is ${show(limit)}; expected an integer from 1 to ${MAX_RUNS}.`);

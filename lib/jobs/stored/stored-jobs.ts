@@ -25,6 +25,7 @@ import { ScheduleClient } from './schedule-client.js';
 import { checkHandlerName, isHandlerName, isStoredName, type StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
 import { STORED_JOB_STATES, StoredJob, type StoredJobState } from './stored-job.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 const FILTERS: ReadonlySet<string> = new Set(['prefix', 'handler', 'state', 'after', 'limit']);
 const MAX_PAGE_SIZE = 1_000;
@@ -170,7 +171,7 @@ export class StoredJobs {
 
   /** @throws LockConfigurationError if the filter is invalid */
   async list(filter: StoredJobFilter = {}): Promise<StoredJobPage> {
-    const { prefix = '', handler, state, after, limit = 100 } = checked(filter);
+    const { prefix = '', handler, state, after, limit } = checked(filter);
     const states = state === undefined ? STORED_JOB_STATES.filter((one) => one !== 'finished') : [state];
     await this.logs.readInstances();
     const jobs: StoredJobInfo[] = [];
@@ -264,9 +265,11 @@ function patternsOf({ definition, plan }: StoredJob): readonly string[] {
   return [definition.schedule.pattern, plan.pattern];
 }
 
-function checked(filter: StoredJobFilter): StoredJobFilter {
+function checked(filter: StoredJobFilter): StoredJobFilter & { readonly limit: number } {
   assertKnownKeys('option of schedules', filter, FILTERS);
-  const { prefix = '', handler, state, after, limit = 1 } = filter;
+  const { prefix = '', handler, state, after } = filter;
+  // only the limit, because `prefix` is part of a job's name here
+  const { limit = 100 } = coerceOptions(filter);
   const refuse = (option: string, value: unknown, expected: string): never => {
     throw new LockConfigurationError(`${option} is ${show(value)}; expected ${expected}.`);
   };
@@ -277,5 +280,5 @@ function checked(filter: StoredJobFilter): StoredJobFilter {
   if (after !== undefined && !isStoredName(after)) refuse('after', after, 'the next of the previous page');
   if (!Number.isInteger(limit) || limit < 1 || limit > MAX_PAGE_SIZE)
     refuse('limit', limit, `an integer from 1 to ${MAX_PAGE_SIZE}`);
-  return filter;
+  return { ...filter, limit };
 }

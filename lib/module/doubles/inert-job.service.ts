@@ -10,6 +10,7 @@ import {
 } from '../../jobs/definitions/registered-job.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';
 import type { JobSchedule } from '../../jobs/definitions/job-schedule.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 /**
  * The test double of `JobService` beside mocked locks, and the base of the one for pass-through locks. It runs
@@ -21,7 +22,7 @@ export class InertJobService extends JobService {
 
   /** Validates the arguments as the real service does. */
   override async register(name: string, options: RegisterJobOptions, handler: JobHandler): Promise<void> {
-    registeredJob((call) => this.runtime.runTick(call), name, options, handler);
+    registeredJob((call) => this.runtime.runTick(call), name, coerceOptions(options), handler);
   }
 
   override async schedule(name: string, options: ScheduleOptions): Promise<void> {

@@ -11,6 +11,7 @@ import type { JobActor, JobRecord, JobRunDetails, JobRunsOptions } from '../../j
 import { currentRunScope, type RunScope } from '../../jobs/run-scope.js';
 import { InertJobService } from './inert-job.service.js';
 import type { TriggeredJob, TriggeredRuns } from './triggered-runs.js';
+import { coerceOptions } from '../../common/option-values.js';
 
 const DEFAULT_RUNS = 20;
 
@@ -26,7 +27,7 @@ export class PassThroughJobService extends InertJobService {
   override async register(name: string, options: RegisterJobOptions, handler: JobHandler): Promise<void> {
     this.registered.set(
       name,
-      registeredJob((call) => this.runtime.runTick(call), name, options, handler),
+      registeredJob((call) => this.runtime.runTick(call), name, coerceOptions(options), handler),
     );
   }
 

@@ -35,9 +35,11 @@ export interface ConnectionConfig {
 }
 
 const NUMERIC_OPTION =
-  /^(?:db|family|protocol|min|max|max[A-Z]\w+|keepAlive)$|(?:Limit|Timeout|Millis|Delay)$/;
+  /^(?:db|family|protocol|min|max|max[A-Z]\w+|keepAlive|query_timeout)$|(?:Limit|Timeout|Millis|Delay)$/;
 const BOOLEAN_OPTION =
   /^(?:ssl|tls|keepAlive|noDelay|compress|waitForConnections|resetOnRelease|rejectUnauthorized|(?:enable|allow)[A-Z]\w+)$/;
+/** These stay strings: pg sends '0' to the server, which turns the timeout off, but omits the number 0. */
+const SERVER_TIMEOUT = /^(?:statement|lock|idle_in_transaction_session)_timeout$/;
 const NESTED_OPTIONS: ReadonlySet<string> = new Set(['ssl', 'tls', 'redisOptions']);
 /** The backends warn before they use the defaults of these options. */
 const REPORTED_IF_BLANK: ReadonlySet<string> = new Set(['db', 'max', 'connectionLimit']);
@@ -194,6 +196,7 @@ function coerceDriverOptions(given: object): DriverOptions {
     if (NUMERIC_OPTION.test(name)) options[name] = coerceInteger(options[name]);
     if (BOOLEAN_OPTION.test(name)) options[name] = coerceBoolean(options[name]);
     const value = options[name];
+    if (SERVER_TIMEOUT.test(name) && typeof value === 'string') options[name] = unquote(value);
     if (!NESTED_OPTIONS.has(name) || typeof value !== 'object' || value === null) continue;
     const nested = coerceDriverOptions(value);
     // Copied only if necessary: applications rotate certificates in place, and pg hides `key` from copies.
