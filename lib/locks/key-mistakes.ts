@@ -4,6 +4,7 @@ import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
 import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { parametersOf } from './parameter-names.js';
+import { sourceNamesOf } from './renamed-parameters.js';
 
 /** The parameters in the path of one HTTP handler. */
 export interface RouteParameters {
@@ -34,7 +35,8 @@ export function methodKeyMistakes(
 ): string[] {
   const declared = parametersOf(originalOf(Reflect.get(prototype, property) as Method));
   const marked = keyParamsOf(prototype, property);
-  const { names = [], properties = [] } = declared ?? {};
+  const names = sourceNamesOf(declared, text);
+  const { properties = [] } = declared ?? {};
   const known = [...names, ...properties.flat(), ...marked.keys()];
   const types = (Reflect.getMetadata('design:paramtypes', prototype, property) ?? []) as readonly unknown[];
   const { placeholders } = new KeyTemplate(text, site);

@@ -12,7 +12,10 @@ const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
  */
 export function KeyParam(name: string): ParameterDecorator {
   return (target, property, index) => {
-    const site = methodLabel(target, property ?? 'constructor');
+    const site =
+      property === undefined && typeof target === 'function'
+        ? target.name
+        : methodLabel(target, property ?? 'constructor');
     if (typeof name !== 'string' || !/^[^<>.\s\d][^<>.\s]*$/.test(name)) {
       throw new LockConfigurationError(
         `@KeyParam on ${site} has the name ${show(name)}; expected a placeholder name: no leading digit, dot or space.`,

@@ -31,3 +31,9 @@ export function withSourceNames(
     return { ...signature, names };
   });
 }
+
+/** Like {@link withSourceNames}, for warnings: a mistyped template may name a parameter outside its placeholders. */
+export function sourceNamesOf(signature: Parameters | null, template: string): Parameters['names'] {
+  const words = (template.match(/\w+/g) ?? []).filter((word) => word !== 'this' && word !== 'class');
+  return withSourceNames(signature ? [signature] : [], words)[0]?.names ?? [];
+}

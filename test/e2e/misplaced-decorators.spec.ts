@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import {
   JobHandler,
+  KeyParam,
   LeaderOnly,
   Locked,
   OncePerKey,
@@ -41,4 +42,8 @@ describe.each(
       `${name} is on Seats.rows,`,
     );
   });
+});
+
+it('@KeyParam names the class whose constructor it is on', () => {
+  expect(() => KeyParam('id')(class Seats {}, undefined, 0)).toThrow('is on a constructor of Seats, which');
 });

@@ -526,3 +526,49 @@ describe('an interceptor', () => {
     ]);
   });
 });
+
+describe('a parameter that a bundler has renamed', () => {
+  it('hides no mistake in a key', async () => {
+    class Orders {
+      @Locked('order:orderId')
+      async settle(orderId2: string): Promise<unknown> {
+        return orderId2;
+      }
+
+      @Locked('day:<day>')
+      async close(day2: Date): Promise<unknown> {
+        return day2;
+      }
+
+      @Locked('order:<order>')
+      async ship(order2: string): Promise<unknown> {
+        return order2;
+      }
+    }
+    await start({ providers: [Orders] });
+
+    expect(lines.warn.toSorted()).toEqual([
+      expect.stringMatching(/^<day> .* is declared as Date/),
+      expect.stringMatching(/^orderId .* is literal text/),
+    ]);
+  });
+
+  it('hides no key that two listeners share', async () => {
+    class Orders {
+      @OnSignal('paid')
+      @OncePerKey('paid:<signal.data>', { within: '1h' })
+      async mail(signal2: unknown): Promise<unknown> {
+        return signal2;
+      }
+
+      @OnSignal('paid')
+      @OncePerKey('paid:<event.data>', { within: '1h' })
+      async ship(event: unknown): Promise<unknown> {
+        return event;
+      }
+    }
+    await start({ providers: [Orders], imports: [SignalModule.forRoot()] });
+
+    expect(lines.warn).toEqual([expect.stringContaining('both listen to "paid"')]);
+  });
+});

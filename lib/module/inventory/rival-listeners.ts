@@ -10,6 +10,7 @@ import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
 import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
 import { originalOf, type Method } from '../../nest/invocation/method-wrapper.js';
+import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 
 /** The metadata key of `@OnSignal`, whose feature the root entry point must not load. */
 const ON_SIGNAL = Symbol.for('nestjs-interlock.on-signal');
@@ -63,7 +64,8 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
       // The value of a function, or of a property of the instance, is not known yet.
       if (typeof key !== 'string' || key.includes('<this.')) continue;
       const template = keyOfClass(key, prototype, property)?.(prototype) ?? key;
-      const keyId = withPositions(template, enhancer ? ['data'] : parametersOf(originalOf(method))?.names);
+      const names = enhancer ? ['data'] : sourceNamesOf(parametersOf(originalOf(method)), key);
+      const keyId = withPositions(template, names);
       for (const event of events)
         if (!enhancer || event.source.startsWith('transport'))
           yield { ...event, site: methodLabel(prototype, property), template, keyId };
@@ -78,7 +80,7 @@ function signalsOf(prototype: object, property: string): ListenedEvent[] {
 }
 
 /** Two listeners may give the same argument different names. */
-function withPositions(template: string, names: readonly (string | undefined)[] = []): string {
+function withPositions(template: string, names: readonly (string | undefined)[]): string {
   return template.replace(/(?<=<)[^.>]+/g, (name) =>
     names.includes(name) ? String(names.indexOf(name)) : name,
   );
