@@ -120,7 +120,7 @@ function isFolder(path) {
 /**
  * Adds a file to the input of VitePress.
  * @param {string} path
- * @param {string | Buffer} content
+ * @param {string | Uint8Array} content
  */
 export async function writePage(path, content) {
   await mkdir(dirname(join(PAGES, path)), { recursive: true });
