@@ -557,7 +557,7 @@ describe('class definition fails', () => {
     );
     expect(decorate(Locked('a'), Seats.prototype, 'rows', undefined)).toThrow(
       new LockConfigurationError(
-        "@Locked is on Seats.rows, which is undefined; put it on a method, with parentheses: @Locked('key').",
+        "@Locked is on Seats.rows, which is not a method; put it on a method, with parentheses: @Locked('key').",
       ),
     );
   });

@@ -686,7 +686,7 @@ describe('the inventory', () => {
   });
 
   it('rejects misplaced decorators', () => {
-    expect(() => LeaderOnly()({}, 'x', {})).toThrow(/@LeaderOnly is on Object\.x, which is undefined/);
+    expect(() => LeaderOnly()({}, 'x', {})).toThrow(/@LeaderOnly is on Object\.x, which is not a method/);
     expect(() => LeaderOnly('a b')({}, 'x', { value: () => undefined })).toThrow(/The name of a group/);
     expect(() =>
       LeaderOnly('a', { onFollower: 'wait' as never })({}, 'x', { value: () => undefined }),

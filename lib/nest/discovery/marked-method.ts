@@ -1,6 +1,6 @@
 /** Marks, discovers and calls feature handlers, such as `@Consumes` and `@OnSignal` methods. */
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors.js';
 import { refuseClass } from '../invocation/guarded-method.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
@@ -59,7 +59,7 @@ export function markMethod<T>(
     refuseClass(decorator, target, descriptor, site);
     if (typeof descriptor?.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
-        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor?.value)}; put it on an instance method of a provider.`,
+        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : 'not a method'}; put it on an instance method of a provider.`,
       );
     }
     const mark: Mark<T> = { decorator, property, note: note(site) };

@@ -1,6 +1,6 @@
 /** Rejects methods and results that a decorator cannot guard. */
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors.js';
 import type { Method } from './method-wrapper.js';
 
 /**
@@ -20,7 +20,7 @@ export function guardedMethod(
   const value = descriptor?.value;
   if (typeof value !== 'function') {
     throw new LockConfigurationError(
-      `${name} is on ${site}, which is ${show(value)}; put it on a method, with parentheses: ${decorator}.`,
+      `${name} is on ${site}, which is not a method; put it on a method, with parentheses: ${decorator}.`,
     );
   }
   if (typeof target === 'function') {

@@ -21,6 +21,7 @@ export function wordingReplacements(commit) {
 export function renameTerms(source) {
   return source
     .replace(/\b(all|live|no|one|other|the|this) replica(?=s?\b(?!-| set))/gi, '$1 instance')
+    .replaceAll(', which is undefined', ', which is not a method')
     .replaceAll('The guards of', 'The decorators of')
     .replaceAll('after the guard has ended', 'after the decorated call has ended');
 }
