@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { Cron, type CronOptions } from '@nestjs/schedule';
 import {
@@ -247,4 +247,63 @@ it('a leader on an earlier schedule raises no alert during a rollout', async () 
   await apps.tick('job', follower);
   await fixture.until('03:01:00');
   expect([await runHistory(follower, JOB), alerts()]).toEqual([['03:00:00 cron 1 skipped'], []]);
+});
+
+const stacked =
+  (outer: () => MethodDecorator, inner: () => MethodDecorator) =>
+  (): MethodDecorator =>
+  (...args) => {
+    inner()(...args);
+    outer()(...args);
+  };
+
+describe.each([
+  ...GUARDS,
+  ['@LeaderOnly and @Locked', stacked(LeaderOnly, () => Locked('job'))],
+  ['@LeaderOnly and a waiting @Locked', stacked(LeaderOnly, () => Locked('job', { wait: '5s' }))],
+  ['@LeaderOnly and @OncePerTick', stacked(LeaderOnly, OncePerTick)],
+  ['@OncePerTick and @Locked', stacked(OncePerTick, () => Locked('job'))],
+  ['@Sharded and @Locked', stacked(GUARDS[3][1], () => Locked('job'))],
+  [
+    'two @Locked',
+    stacked(
+      () => Locked('outer'),
+      () => Locked('job'),
+    ),
+  ],
+] as const)('a tick under %s whose responses take 100 ms', (_name, guard) => {
+  it.each([50, 150, 250])('runs once if its instance shuts down after %i ms', async (afterMs) => {
+    const { apps } = fixture;
+    const one = await apps.start(jobWith(guard));
+    const two = await apps.start(jobWith(guard));
+    await fixture.until('03:00:00');
+    const delay = () => sleep(one.clock, 100);
+    const claim = one.backend.claim.bind(one.backend);
+    jest.spyOn(one.backend, 'claim').mockImplementation((...args) => claim(...args).finally(delay));
+    const { add } = JobLogClient.prototype;
+    jest.spyOn(JobLogClient.prototype, 'add').mockImplementation(function (this: JobLogClient, ...args) {
+      return add.apply(this, args).finally(delay);
+    });
+    await apps.tick('job', one, two);
+    await apps.pass(afterMs);
+    await apps.stop(one);
+    await fixture.until('03:01:00');
+    expect([fixture.ran, alerts()]).toEqual([[`${JOB} 03:00:00`], []]);
+  });
+});
+
+it.each([
+  ['is reported if it was waiting', '1m', ['03:00:00 skipped']],
+  ['is not reported if it never waits', 0, []],
+])("a leader's tick whose lock is busy at shutdown %s", async (_title, wait, expected) => {
+  const { apps } = fixture;
+  const job = jobWith(stacked(LeaderOnly, () => Locked('job', { wait })));
+  const one = await apps.start(job);
+  const two = await apps.start(job);
+  await using _held = await two.locks.acquire('job');
+  await fixture.until('03:00:00');
+  await apps.tick('job', one, two);
+  await apps.stop(one);
+  await fixture.until('03:01:00');
+  expect([fixture.ran, alerts()]).toEqual([[], expected]);
 });

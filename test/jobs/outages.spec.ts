@@ -1,5 +1,6 @@
+import { once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
-import { BackendError, LockService, ShardService } from 'nestjs-interlock';
+import { BackendError, LockService, ShardService, type JobService } from 'nestjs-interlock';
 import { Membership } from '../../lib/jobs/records/membership.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
@@ -133,5 +134,29 @@ describe('a failover of 30 s', () => {
     await fixture.apps.fire('a', first, other);
     await outage([first], '03:01:10');
     expect(runs).toBe(2);
+  });
+});
+
+describe("a run with onCrash: 'retry' that loses its claim and throws", () => {
+  const work = async ({ current }: JobService): Promise<void> => {
+    if (current?.attempt !== 1) return;
+    await once(current.signal, 'abort');
+    current.signal.throwIfAborted();
+  };
+
+  it.each([
+    ['its only instance', 1, 1],
+    ['one of two instances', 2, 1],
+    ['both instances', 2, 2],
+  ])('is repeated once, without a report, after an outage of %s', async (_title, count, cut) => {
+    const job = fixture.job('a', '0 3 * * *', { onCrash: 'retry', work });
+    const instances: LeaderApp[] = [];
+    while (instances.length < count) instances.push(await fixture.apps.start(job));
+    await fixture.until('03:00:00');
+    await fixture.apps.tick('a', ...instances);
+    await outage(instances.slice(0, cut), '03:00:14');
+    await fixture.until('03:01:30');
+    expect([fixture.ran, fixture.alerts]).toEqual([['a 03:00:00', 'a 03:00:00'], []]);
+    expect((await runHistory(instances[0]!, 'a')).at(-1)).toBe('03:00:00 retry 2 done');
   });
 });

@@ -275,6 +275,23 @@ describe('a run whose instance ends', () => {
   });
 });
 
+it("a partitioned run that throws at its signal is not reported if onCrash: 'retry' repeats it", async () => {
+  const { apps } = fixture;
+  work = async ({ attempt, signal }) => {
+    if (attempt === 1) await once(signal, 'abort');
+    signal.throwIfAborted();
+  };
+  const one = await apps.start(Reports);
+  await jobs.schedule('a', { ...DAILY, onCrash: 'retry' });
+  await fixture.until('03:00:01');
+  apps.cut(one);
+  await apps.start(Reports);
+  await fixture.until('03:00:40');
+  apps.heal(one);
+  await fixture.until('03:01:20');
+  expect([fixture.ran.length, alerts()]).toEqual([2, []]);
+});
+
 it('a burst waits for free slots, and a deployment during it loses nothing', async () => {
   const { apps } = fixture;
   let inside = 0;

@@ -176,12 +176,20 @@ export class RunExecutor {
     // no later tick makes up for the run of a one-off job or for a retry, so this counts as a failed attempt
     if ((isOneOff(job.plan) && !isTriggered(scope.order)) || scope.order.cause === 'retry')
       return { ...skip, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: true };
-    return { ...skip, needsReport: false };
+    // only a once-per-tick job can leave a started tick to another instance
+    const isTickLost = reason === 'shutdown' && !isOnlyHere && cronOptionsOf(job.plan) !== undefined;
+    return { ...skip, needsReport: isTickLost && !scope.isCancelled };
   }
 
   private failureOf(execution: Execution, cause: Pick<RunEnding, 'error' | 'reason' | 'stack'>): RunEnding {
     const { isTimedOut, isReported } = execution.watchdog;
-    const ending = { ...cause, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: !isReported };
+    // a run that has lost its lock was interrupted as by a crash, and the other instances may have taken it for one
+    const isInterrupted =
+      execution.started.isNoted && execution.scope.cancelling.signal.aborted && !isTimedOut;
+    const retryInMs =
+      execution.retryInMs(retryAfterFailure) ??
+      (isInterrupted ? execution.retryInMs(retryAfterCrash) : undefined);
+    const ending = { ...cause, retryInMs, needsReport: !isReported };
     return isTimedOut
       ? { ...ending, outcome: 'timed-out', reason: 'at-most' }
       : { ...ending, outcome: 'failed' };

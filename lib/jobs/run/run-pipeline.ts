@@ -89,6 +89,7 @@ export class RunPipeline {
     return this.admit(run, admission, () =>
       admission.admit({
         excludedShards: enclosing?.shards === undefined ? (started ?? 0n) : ~enclosing.shards,
+        ownsTick: ownsTick(run),
         decline: (key, why) =>
           timed &&
           recording.recorder?.declined.add(timed.job, { ...timed, part: partOf(key), why, reason: 'guard' }),
@@ -186,7 +187,7 @@ export class RunPipeline {
   private admit(run: Run, subject: Subject, policy: () => Promise<unknown>): unknown {
     const { context, claimer, duplicates, recording } = this.parts;
     const { call, job, tick } = run;
-    if (context.shutdown.closing.aborted && (tick || !claimer.enclosing()))
+    if (context.shutdown.closing.aborted && !ownsTick(run) && (tick || !claimer.enclosing()))
       return this.skip(run, subject, CLOSING);
     if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
       return this.skip(run, subject, 'its last runs crashed, and this instance has only just started');
@@ -248,6 +249,11 @@ type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'claimsShards'>;
 function scopeOf(job: string | undefined): RunScope | undefined {
   const scope = currentRunScope();
   return job !== undefined && scope?.job === job ? scope : undefined;
+}
+
+/** Whether the call comes from an inner decorator of a run that has started for a cron tick. */
+function ownsTick({ call, job, tick }: Run): boolean {
+  return !tick && call.schedule.kind === 'cron' && scopeOf(job?.name)?.order.cause === 'cron';
 }
 
 /** The log accepts one run per id, so instances that compute the same id claim the tick against each other. */

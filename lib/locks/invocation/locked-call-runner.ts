@@ -81,7 +81,7 @@ export class LockedCallRunner {
     const { jobs = this.jobs } = call;
     return jobs.run(scheduled, {
       key: () => firstKeyOf(call),
-      admit: (steps) => runAsBoundary(() => this.admit(call, steps)),
+      admit: (steps) => runAsBoundary(() => this.admit(call, scheduled, steps)),
     });
   }
 
@@ -211,21 +211,30 @@ export class LockedCallRunner {
     this.context.clock.setTimer(check, ACKNOWLEDGE_MS, true);
   }
 
-  /** A claimed run may still start during shutdown, but no longer waits for its lock. */
-  private async admit(call: GuardedCall, steps: AdmissionSteps): Promise<unknown> {
-    const { closing } = this.context.shutdown;
+  /**
+   * Shutdown starts no new job, except for a tick that the other instances leave to this one. A claimed run therefore
+   * still starts, but no longer waits for its lock. A single attempt for a cron tick is completed too, because it may
+   * already have made the others skip that tick.
+   */
+  private async admit(
+    call: GuardedCall,
+    { schedule }: ScheduledCall,
+    steps: AdmissionSteps,
+  ): Promise<unknown> {
+    const { closing, drained } = this.context.shutdown;
+    const { mode, waitMs } = this.steps.terms(call.options);
     const claimed = (call.jobs ?? this.jobs).claimedRun();
+    const isClaimed = claimed !== undefined || steps.ownsTick === true;
+    const end = schedule.kind === 'cron' && waitMs === 0 && !claimed ? drained : closing;
     const skip = (): undefined => this.skip(call, firstKeyOf(call), CLOSING);
     const body = (lease: Lease): unknown => {
       if (claimed) claimed.isWaiting = false;
-      // a lock granted just as shutdown begins must not start a new job
-      if (closing.aborted && !claimed) return skip();
-      // a lock that waits or is shared lets several instances run a tick on purpose
-      const { mode, waitMs } = this.steps.terms(call.options);
+      if (end.aborted && !isClaimed) return skip();
       return steps.enter({
         signals: [lease.signal],
         timeLimit: call.atMostMs === undefined ? undefined : lease.signal,
         blocksTicks: mode === 'exclusive',
+        // a lock that waits or is shared lets several instances run a tick on purpose
         exclusiveKey: mode === 'exclusive' && waitMs === 0 ? lease.key : undefined,
         body: () => {
           if (lease instanceof HeldLease) lease.assertFresh();
@@ -247,10 +256,10 @@ export class LockedCallRunner {
     };
     if (claimed) claimed.isWaiting = true;
     try {
-      return await this.runUntil(closing, { ...call, body, whenBusy, outage });
+      return await this.runUntil(end, { ...call, body, whenBusy, outage });
     } catch (error) {
-      if (error !== closing.reason) throw error;
-      if (!claimed) return skip();
+      if (error !== end.reason) throw error;
+      if (!isClaimed || drained.aborted) return skip();
       return this.run({ ...call, options: { ...call.options, wait: 0 }, skips: false, whenBusy: skip });
     }
   }

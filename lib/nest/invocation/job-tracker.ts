@@ -39,6 +39,8 @@ export interface CallGrant {
 export interface AdmissionSteps<G = CallGrant> {
   /** The shards that this call must leave out. */
   readonly excludedShards: bigint;
+  /** Whether an outer decorator has started the run of a cron tick, which no other instance will then run. */
+  readonly ownsTick?: boolean;
   enter(grant: G): Promise<unknown>;
   /** Notes that the key is busy, so that the tick may run nowhere. */
   decline(key: string, why: string): void;
