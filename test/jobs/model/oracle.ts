@@ -172,11 +172,13 @@ class Oracle {
   /** A run that returned is final. Any other is either retried or reported, as its options say. */
   private *checkEnd(run: Execution, { runs, alerts, skips }: Account, isJudged: boolean): Generator<string> {
     const isReported = alerts.some(({ attempt }) => attempt === run.attempt);
-    // an attempt may end before its body starts, as when it waits for an earlier run
+    // a rerun may be interrupted and retried before its body starts, as when it waits for an earlier run
+    const prefix = run.id.replace(/(#\d+)?$/, '#');
     const rerun = Math.min(
-      ...[...runs, ...alerts, ...skips]
-        .filter(({ attempt, cause }) => attempt > run.attempt && cause === 'manual')
-        .map(({ attempt }) => attempt),
+      ...[...this.timeline.reruns]
+        .filter((id) => id.startsWith(prefix))
+        .map((id) => Number(id.slice(prefix.length)))
+        .filter((attempt) => attempt > run.attempt),
     );
     const isRetry = ({ attempt, cause }: Attempt): boolean =>
       cause === 'retry' && run.attempt < attempt && attempt < rerun;
