@@ -177,7 +177,8 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     this.join(group);
     this.context.skippableSites?.add(site);
     return (...args) => {
-      runStorage.getStore()?.onGuardedCall?.(fn, fn);
+      // on the leader, the calls that `fn` makes decide whether the job run around it counts as skipped
+      if (!this.elections.term(group)) runStorage.getStore()?.onGuardedCall?.(fn, fn);
       return this.runner.runJob({
         site,
         group,

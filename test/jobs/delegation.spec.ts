@@ -87,6 +87,13 @@ it.each<[string, string, (imports: Imports, wrapped: () => Promise<void>) => Pro
   expect(await outcomesOf(follower)).toEqual([outcome, outcome]);
 });
 
+it('a leader-only function that only calls a skipped method is skipped on the leader', async () => {
+  const leader = await start();
+  const handler = leader.app.get(LeaderService).wrap(() => leader.app.get(Imports).load(1));
+  await jobsOf(leader).register('a', SCHEDULE, handler);
+  expect(await outcomesOf(leader)).toEqual(['skipped', 'skipped']);
+});
+
 it.each([
   { title: '@OncePerTick', decorators: [OncePerTick()] },
   { title: '@OncePerTick in a bundle', decorators: [OncePerTick()], className: 'Jobs2' },
