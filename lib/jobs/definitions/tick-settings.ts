@@ -19,7 +19,8 @@ export interface OncePerTickOptions {
   readonly keep?: Duration;
   /**
    * Handling of a tick whose instance crashes or shuts down during the run. `skip` (default): no retry (at most once).
-   * `retry`: another instance runs it again (at least once).
+   * `retry`: another instance runs it again (at least once). With history, that also happens if the run throws after
+   * losing its lock.
    */
   readonly onCrash?: 'skip' | 'retry';
   /**

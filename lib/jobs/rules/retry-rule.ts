@@ -22,7 +22,7 @@ export function retryAfterFailure(
     : Math.round(withJitter(backoffMs({ initialMs, maxMs }, attempt - 1)));
 }
 
-/** For a run whose instance has crashed or shut down. */
+/** For a run whose instance has crashed, shut down or lost the run's lock. */
 export function retryAfterCrash(policy: JobPolicy, run: Attempt): number | undefined {
   if (policy.repeatsForMs === undefined) return retryAfterFailure(policy, run);
   return !run.isCancelled && run.attempt <= MAX_CRASH_RETRIES ? 0 : undefined;

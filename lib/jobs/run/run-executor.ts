@@ -186,9 +186,7 @@ export class RunExecutor {
     // a run that has lost its lock was interrupted as by a crash, and the other instances may have taken it for one
     const isInterrupted =
       execution.started.isNoted && execution.scope.cancelling.signal.aborted && !isTimedOut;
-    const retryInMs =
-      execution.retryInMs(retryAfterFailure) ??
-      (isInterrupted ? execution.retryInMs(retryAfterCrash) : undefined);
+    const retryInMs = execution.retryInMs(isInterrupted ? retryAfterCrash : retryAfterFailure);
     const ending = { ...cause, retryInMs, needsReport: !isReported };
     return isTimedOut
       ? { ...ending, outcome: 'timed-out', reason: 'at-most' }
