@@ -1,4 +1,5 @@
 /** Checks PostgreSQL connections out of an owned or user-supplied pool. */
+import type { EventEmitter } from 'node:events';
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { NotSent } from '../shared/sql/sql-error.js';
@@ -17,7 +18,13 @@ import {
   type PostgresPool,
   type PostgresPoolClient,
 } from './postgres-client.js';
-import { isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
+import {
+  isCancelledReplication,
+  isLostStatement,
+  NotCommitted,
+  NotReplicated,
+  refusalOf,
+} from './postgres-error.js';
 import { SharedPool } from './shared-pool.js';
 import { clientLike, destroyClient, destroySocket, setIdleTimeout, streamsOf } from './driver-internals.js';
 import { DeadConnections } from '../shared/sql/dead-connections.js';
@@ -118,18 +125,26 @@ export class PostgresConnections {
     const onError = (): void => {
       broken = true;
     };
-    connection.on('error', onError);
+    let isReplicated = true;
+    const onNotice = (notice: object): void => {
+      if (isCancelledReplication(notice)) isReplicated = false;
+    };
+    const events = connection as unknown as EventEmitter;
+    events.on('error', onError);
+    events.on('notice', onNotice);
     this.dead.onSent(connection);
     try {
       const result = await work(connection);
       // A transaction left open by the previous user could still roll this result back.
       if (isInTransaction(connection)) throw new NotCommitted();
+      if (!isReplicated) throw new NotReplicated();
       return result;
     } catch (error) {
       broken ||= isInTransaction(connection) || breaksConnection(error);
       throw error;
     } finally {
-      connection.off('error', onError);
+      events.off('error', onError);
+      events.off('notice', onNotice);
       if (broken) this.dead.onClosed(connection);
       else this.dead.onAnswered(connection);
       connection.release(broken);

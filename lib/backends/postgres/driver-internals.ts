@@ -117,18 +117,15 @@ type Callback = (error: Error | undefined, rows: readonly string[]) => void;
  * pg-cursor does, because pg's own query requests a row description each time, which costs more than the result.
  */
 export class PreparedQuery {
-  /**
-   * @param name '' to parse the statement each time
-   * @param callback wrapped by pg when a query timeout is set
-   * @param rows receives the result, also if an error follows it
-   */
+  private readonly rows: string[] = [];
+
+  /** @param callback wrapped by pg when a query timeout is set */
   constructor(
     readonly name: string,
     readonly text: string,
     private readonly values: readonly string[],
     readonly query_timeout: number,
     public callback: Callback,
-    private readonly rows: string[] = [],
   ) {}
 
   /** Called by pg, as are the handlers below. */
@@ -139,7 +136,7 @@ export class PreparedQuery {
     try {
       if ((parsedStatements[name] ?? submittedNamedStatements[name]) === undefined) {
         wire.parse({ name, text });
-        if (name !== '') submittedNamedStatements[name] = text;
+        submittedNamedStatements[name] = text;
       }
       wire.bind({ statement: name, values });
       wire.execute({});

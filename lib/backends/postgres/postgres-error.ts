@@ -31,11 +31,6 @@ const ENDS = /^(08|40003|57P)/;
 /** States that close it if their severity exceeds ERROR. */
 const MAY_END = /^(25P03|25P04|53100|58|XX)/;
 
-/** Without a context, these classes arise only while a statement is routed, parsed or authorized. */
-const BEFORE_EXECUTION = /^(08|25|26|3F|42)/;
-/** A procedure tried to commit inside a transaction block. */
-const COMMIT_FORBIDDEN = '2D000';
-
 /** PgBouncer uses one state for all its own errors. */
 const POOLER_WITHOUT_SERVER =
   /server login has been failing|cannot connect to server|client_login_timeout|pooler is shutting down/;
@@ -44,7 +39,6 @@ const POOLER_FULL = /no more connections allowed/;
 interface PostgresFailure {
   readonly code?: unknown;
   readonly severity?: unknown;
-  readonly where?: unknown;
 }
 
 /** The statement ran inside a transaction left open by another user. Closing the connection rolls it back. */
@@ -52,6 +46,18 @@ export class NotCommitted extends Error {
   constructor() {
     super('it was not committed');
   }
+}
+
+/** The commit was cancelled while it waited for a synchronous standby, so a failover may undo it. */
+export class NotReplicated extends Error {
+  constructor() {
+    super('its wait for the synchronous standby was cancelled');
+  }
+}
+
+/** The server reports such a commit as successful, with a warning. Only the routine's name is not localized. */
+export function isCancelledReplication(notice: { readonly routine?: string }): boolean {
+  return notice.routine === 'SyncRepWaitForLSN';
 }
 
 /**
@@ -104,21 +110,4 @@ export function isLostStatement(reason: unknown): boolean {
 /** Whether `lock_timeout` expired. */
 export function isBusy(reason: unknown): boolean {
   return stateOf(reason) === '55P03';
-}
-
-/**
- * Whether a server error in a call of `commit_and_notify` may have followed its commit. The context of an error names
- * the routine that raised it, in every language. The lock function runs before the procedure, as its argument.
- */
-export function mayFollowCommit(reason: unknown): boolean {
-  const state = stateOf(reason);
-  if (state === undefined || state === COMMIT_FORBIDDEN || reason instanceof NotSent) return false;
-  const { where } = reason as PostgresFailure;
-  return typeof where === 'string' ? where.includes('_commit_and_notify_v') : !BEFORE_EXECUTION.test(state);
-}
-
-/** Whether the server refused a procedure, without effect: it is missing, not granted, or may not commit. */
-export function cannotCallProcedure(reason: unknown): boolean {
-  const state = stateOf(reason);
-  return state === '42501' || state === '42883' || state === COMMIT_FORBIDDEN;
 }

@@ -19,7 +19,6 @@ const FUNCTIONS = [
   'batch_key',
   'claim',
   'clean_up',
-  'commit_and_notify',
   'delete_orphans',
   'pass',
   'release',

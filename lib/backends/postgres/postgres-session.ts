@@ -5,7 +5,7 @@ import type { SuppliedTarget } from '../shared/connection/ignored-options.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
-import type { SqlLink, SqlStep } from '../../spi/server-link.js';
+import type { SqlLink, SqlNotification, SqlStep } from '../../spi/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS } from '../shared/sql/sql-error.js';
 import { connectionLimitWarning } from '../shared/sql/connection-gate.js';
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
@@ -40,7 +40,7 @@ import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { keepsSession } from './pooler.js';
 import { SkippedChanges } from './skipped-changes.js';
 import { checkDatabase, retryChanges, START_LIMIT_MS } from './start-check.js';
-import { NotifyingCalls } from './notifying-calls.js';
+import { splitReply } from './reply-notifications.js';
 import { RowVersionMonitor } from './row-version-monitor.js';
 import { StatementRunner, arrayLiteral } from './statement-runner.js';
 import {
@@ -89,7 +89,6 @@ export class PostgresSession implements SqlSession {
   fastPath: FastPath | undefined;
   private subscription: PostgresSubscription | undefined;
   private readonly notifier: PostgresNotifier;
-  private readonly calls: NotifyingCalls;
 
   private constructor(
     private readonly connections: PostgresConnections,
@@ -106,7 +105,6 @@ export class PostgresSession implements SqlSession {
       (reason) => this.reportDropped(reason),
       context,
     );
-    this.calls = new NotifyingCalls(this.runner, this.notifier, this);
     this.names = settings.names;
     this.statements = statementsOf(settings.names, false);
     const { page, anchor } = rowStatementsOf(settings.names);
@@ -195,11 +193,8 @@ export class PostgresSession implements SqlSession {
   execute(request: SqlRequest): Promise<readonly string[]> {
     if (request.verb === 'batch') return this.batch(request);
     if (request.verb === 'evict') return this.evict(request);
-    const statement = this.statements[request.verb];
     const call = (): Promise<readonly string[]> =>
-      statement.notifying
-        ? this.calls.call(statement, parametersOf(request)).then(async ([reply = '']) => [await reply])
-        : this.runner.send(statement, parametersOf(request)).then(this.dispatchNotifications);
+      this.runner.send(this.statements[request.verb], parametersOf(request)).then(this.dispatchNotifications);
     if (!isLockRequest(request)) return this.runner.withRetries(describeRequest(request), call);
     const write = (): Promise<readonly string[]> => this.fastPath?.execute(request, call) ?? call();
     const sample = this.rows.beforeWrite(request.claim.key);
@@ -210,9 +205,20 @@ export class PostgresSession implements SqlSession {
     rows: readonly string[],
   ): readonly string[] | Promise<readonly string[]> => {
     // Listings are JSON, which escapes line breaks.
-    const reply = this.calls.deliver(rows[0] ?? '');
+    const reply = this.notifyFrom(rows[0] ?? '');
     return typeof reply === 'string' ? rows : reply.then((rest) => [rest]);
   };
+
+  /** Sends the notifications at the end of a function's reply, if any, and then resolves with the rest. */
+  private notifyFrom(text: string): string | Promise<string> {
+    if (!text.includes('\n')) return text;
+    const { reply, notifications } = splitReply(text);
+    const isLocal = ({ channel }: SqlNotification): boolean =>
+      channel === this.channel || channel === this.handoffChannel;
+    const sent = this.notifier.notify(notifications.filter((notification) => !isLocal(notification)));
+    for (const { payload } of notifications.filter(isLocal)) this.hints.receive(payload);
+    return sent.then(() => reply);
+  }
 
   private async evict(request: Extract<SqlRequest, { verb: 'evict' }>): Promise<readonly string[]> {
     const send = (text: string, values: readonly string[]): Promise<readonly string[]> =>
@@ -236,7 +242,10 @@ export class PostgresSession implements SqlSession {
     const values = [...BATCH_COLUMNS.map((name) => arrayLiteral(rows.map((row) => row[name]))), lockDelayMs];
     const what = describeRequest({ verb: 'batch', rows, lockDelayMs });
     await this.beforeBatch(rows);
-    return this.runner.withRetries(what, () => this.calls.call(this.statements.batch_call, values));
+    const [replies = ''] = await this.runner.withRetries(what, () =>
+      this.runner.send(this.statements.batch_call, values),
+    );
+    return replies.split('\t').map((reply) => this.notifyFrom(reply));
   };
 
   get keyBatchSize(): number {
@@ -247,9 +256,10 @@ export class PostgresSession implements SqlSession {
     const { key, released, lockDelayMs } = request;
     const values = [key, ...[released, ...claimColumns(request)].map(arrayLiteral), lockDelayMs];
     await this.rows.beforeWrite(key);
-    return this.runner.withRetries(`acquire or release ${key}`, () =>
-      this.calls.call(this.statements.batch_key, values),
+    const [replies = ''] = await this.runner.withRetries(`acquire or release ${key}`, () =>
+      this.runner.send(this.statements.batch_key, values),
     );
+    return replies.split('\t').map((reply) => this.notifyFrom(reply));
   }
 
   /** A batch counts as a write to one of its rows. */
@@ -278,10 +288,9 @@ export class PostgresSession implements SqlSession {
 
   async checkSchema(create: boolean): Promise<void> {
     const settings = { ...this.settings, create };
-    const { names, hasProcedure } = await this.connections.using((connection) =>
+    const { names } = await this.connections.using((connection) =>
       within(this.clock, START_LIMIT_MS, checkDatabase(connection, this.server, settings)),
     );
-    this.calls.hasProcedure = hasProcedure;
     if (names.version !== this.names.version) this.useFunctions(names);
   }
 
@@ -297,11 +306,7 @@ export class PostgresSession implements SqlSession {
   private async begin(source: Source): Promise<void> {
     const { connections, settings } = this;
     const pooled = await connections.using(async (connection) => {
-      const { relayed, names, hasProcedure, skipped } = await checkDatabase(
-        connection,
-        this.server,
-        settings,
-      );
+      const { relayed, names, skipped } = await checkDatabase(connection, this.server, settings);
       if (names.isPrevious) reportWarning(this.context, previousRoutinesWarning(this.server, this.link));
       this.skippedChanges.report(this.server, names, skipped);
       const exposure = await exposureWarning(connection, settings.names);
@@ -315,7 +320,6 @@ export class PostgresSession implements SqlSession {
       const isPooled = relayed && !(await keepsSession(this.clock, connection, connections.createClient()));
       if (!isPooled) await this.setUp(connection);
       this.useFunctions(names);
-      this.calls.hasProcedure = hasProcedure;
       return isPooled;
     });
     this.runner.prepares = !pooled;

@@ -1,6 +1,6 @@
 /**
  * The lock functions call no `pg_notify`, which would serialize their commits. They append a line `CHANNEL PAYLOAD` per
- * notification to their reply, and `notifying-calls.ts` has those sent after the commit.
+ * notification to their reply, and the caller sends those afterwards.
  */
 import type { SqlNotification } from '../../spi/server-link.js';
 

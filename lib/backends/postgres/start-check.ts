@@ -30,8 +30,6 @@ export interface ConnectionTraits {
   readonly relayed: boolean;
   /** The functions to call. */
   readonly names: PostgresNames;
-  /** Whether the user may call `commit_and_notify`, which `GRANT … ON ALL FUNCTIONS` omits. */
-  readonly hasProcedure: boolean;
   /** The table changes that remain pending. Locks are exclusive without them. */
   readonly skipped: readonly TableChange[];
 }
@@ -109,14 +107,12 @@ async function checkVersion(
     refuse(
       `the user is not allowed to read and write ${missing.join(', ')}: GRANT SELECT, INSERT, UPDATE, DELETE`,
     );
-  const [hasFunctions, hasProcedure] = await mayExecute(connection, names);
-  if (!hasFunctions)
+  if (!(await mayExecute(connection, names)))
     refuse(
       `the user is not allowed to execute the functions "${names.schema}"."${names.name}_*": GRANT EXECUTE`,
     );
   return {
     names,
-    hasProcedure,
     skipped,
     relayed: typeof connection.processID === 'number' && connection.processID !== state.process,
   };
@@ -200,14 +196,10 @@ async function missingPrivileges(
   )) as readonly string[];
 }
 
-/** Checks one function, since all are created together, and the procedure. */
-async function mayExecute(connection: PostgresConnection, names: PostgresNames): Promise<[boolean, boolean]> {
-  const routines = [lastOf(names), `to_regprocedure('${names.commit_and_notify}(text, text)')`];
-  const checks = routines.map((routine) => `has_function_privilege(${routine}, 'EXECUTE') IS TRUE`);
-  return (await queryJson(connection, `SELECT json_build_array(${checks.join(', ')})::text`)) as [
-    boolean,
-    boolean,
-  ];
+/** Checks one function, since all are created together. */
+async function mayExecute(connection: PostgresConnection, names: PostgresNames): Promise<boolean> {
+  const text = `SELECT has_function_privilege(${lastOf(names)}, 'EXECUTE')::text`;
+  return (await queryJson(connection, text)) as boolean;
 }
 
 async function queryJson(connection: PostgresConnection, text: string, values?: unknown[]): Promise<unknown> {

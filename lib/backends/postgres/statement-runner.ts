@@ -51,30 +51,6 @@ export class StatementRunner {
       return (rows as [string][]).map(([first]) => first);
     });
   }
-
-  /**
-   * Sends a call with scalar parameters, and appends its result to `rows` even if an error follows that.
-   *
-   * @returns false, without sending, if the driver cannot do that
-   */
-  sendInto(rows: string[], { name, text }: Statement, given: readonly SqlValue[]): Promise<boolean> {
-    return this.connections.using(
-      (connection) =>
-        new Promise((resolve, reject) => {
-          const done = (error: Error | undefined): void => (error ? reject(error) : resolve(true));
-          const query = new PreparedQuery(
-            this.prepares ? name : '',
-            text,
-            given.map(String),
-            RESPONSE_TIMEOUT_MS,
-            done,
-            rows,
-          );
-          if (acceptsCustomQueries(connection)) connection.query(query);
-          else resolve(false);
-        }),
-    );
-  }
 }
 
 /** Encodes an array as a scalar parameter, so that its statement can use the cheaper `PreparedQuery`. */

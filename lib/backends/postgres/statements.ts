@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 import type { FastVerb } from '../shared/sql/fast-path.js';
 import { MICROS } from '../../storage/sql/postgres/timestamps.js';
-import { WITH_LOCK_TIMEOUT, withLockTimeout } from '../../storage/sql/postgres/lock-timeout.js';
+import { WITH_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import { anchor, latest } from '../../storage/sql/postgres/latest.js';
-import type { SqlVerb } from '../shared/sql/sql-request.js';
+import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
 import { fastPathSql } from './fast-path-sql.js';
 import { batchSql } from './batch-sql.js';
@@ -15,8 +15,6 @@ export interface Statement {
   readonly text: string;
   /** Whether it only calls a stored function, so that its plan does not depend on the size of a table. */
   readonly isCall?: boolean;
-  /** The same call inside `commit_and_notify`, with the caller's channel as one more parameter. */
-  readonly notifying?: Statement;
 }
 
 /** An eviction takes several statements, which `eviction.ts` builds. */
@@ -30,10 +28,8 @@ export function isFunctionCall(text: string): boolean {
 }
 
 /** The number of arguments of each function. */
-const CALLS = {
+const CALLS: Readonly<Record<Exclude<SqlRoutine, 'evict'>, number>> = {
   abandon: 3,
-  batch_call: 6,
-  batch_key: 10,
   claim: 9,
   pass: 10,
   release: 3,
@@ -46,44 +42,29 @@ const CALLS = {
 /** Hot functions, which leave the row lock timeout to the statement or the connection. */
 const UNLIMITED = new Set<string>(['claim', 'pass', 'release'] satisfies SqlVerb[]);
 
-/** The functions that release locks, and so often have a waiter to notify. */
-const NOTIFYING = new Set<string>([
-  'batch_call',
-  'batch_key',
-  'pass',
-  'release',
-] satisfies (keyof Statements)[]);
-
 /**
  * Every statement returns text in its first column, so that custom type parsers do not affect it.
  *
  * @param limited whether the connections have a row lock timeout
  */
 export function statementsOf(names: PostgresNames, limited: boolean): Statements {
-  const verbs = Object.keys(CALLS) as (keyof typeof CALLS)[];
-  const calls = verbs.map((verb) => [verb, callOf(names, verb, !limited && UNLIMITED.has(verb))]);
-  return {
-    ...(Object.fromEntries(calls) as Record<keyof typeof CALLS, Statement>),
-    ...named({
-      batch: batchSql(names),
-      keys: keys(names),
-      list: list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3'),
-      inspect: list(names, 'l.key = ANY ($1::text[])'),
-      reserve: reserve(names),
-    }),
-  };
-}
-
-function callOf(names: PostgresNames, verb: keyof typeof CALLS, needsTimeout: boolean): Statement {
-  const values = Array.from({ length: CALLS[verb] }, (_, nth) => `$${nth + 1}`);
-  const call = `${names[verb === 'batch_call' ? 'batch' : verb]}(${values.join(', ')})`;
-  const plain = statementOf(verb, needsTimeout ? `SELECT ${call} ${WITH_LOCK_TIMEOUT}` : `SELECT ${call}`);
-  if (!NOTIFYING.has(verb)) return plain;
-  const reply = needsTimeout ? withLockTimeout(call) : call;
-  return {
-    ...plain,
-    notifying: statementOf(verb, `CALL ${names.commit_and_notify}(${reply}, $${values.length + 1})`),
-  };
+  const calls = Object.entries(CALLS).map(([verb, count]) => {
+    const values = Array.from({ length: count }, (_, nth) => `$${nth + 1}`);
+    const call = `SELECT ${names[verb as keyof typeof CALLS]}(${values.join(', ')})`;
+    return [verb, limited || !UNLIMITED.has(verb) ? call : `${call} ${WITH_LOCK_TIMEOUT}`];
+  });
+  return named(
+    Object.fromEntries([
+      ...calls,
+      ['batch', batchSql(names)],
+      ['batch_call', `SELECT ${names.batch}($1, $2, $3, $4, $5, $6)`],
+      ['batch_key', `SELECT ${names.batch_key}($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`],
+      ['keys', keys(names)],
+      ['list', list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3')],
+      ['inspect', list(names, 'l.key = ANY ($1::text[])')],
+      ['reserve', reserve(names)],
+    ]) as Record<keyof Statements, string>,
+  );
 }
 
 /**
@@ -107,13 +88,11 @@ export function rowStatementsOf({ lock }: PostgresNames): Readonly<Record<'page'
 }
 
 function named<Verb extends string>(texts: Readonly<Record<Verb, string>>): Record<Verb, Statement> {
-  const statements = Object.entries<string>(texts).map(([verb, text]) => [verb, statementOf(verb, text)]);
+  const statements = Object.entries<string>(texts).map(([verb, text]) => {
+    const hash = createHash('sha256').update(text).digest('hex').slice(0, 12);
+    return [verb, { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text) }];
+  });
   return Object.fromEntries(statements) as Record<Verb, Statement>;
-}
-
-function statementOf(verb: string, text: string): Statement {
-  const hash = createHash('sha256').update(text).digest('hex').slice(0, 12);
-  return { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text) };
 }
 
 /** Reserves nothing if the row is locked; the caller then releases the lock. */

@@ -221,11 +221,7 @@ describe('a PostgreSQL batch of contended keys', () => {
     expect((await client.query('SHOW synchronous_commit')).rows).toEqual([{ synchronous_commit: mode }]);
   });
 
-  it('resolves a release after a notification that takes a second request, and the other entries before', async () => {
-    await fixture.server.query('ALTER PROCEDURE interlock_commit_and_notify_v8 RENAME TO hidden');
-    closers.push(() =>
-      fixture.server.query('ALTER PROCEDURE hidden RENAME TO interlock_commit_and_notify_v8'),
-    );
+  it('resolves a release after its notification was sent, and the other entries before', async () => {
     const [a, b] = [await granted(backend, claim('a')), await granted(backend, claim('b'))];
     await beforeExpiry(ENTRY_TTL_MS, async () => {
       const listener = listenTo(await busy(other, claim('a')));

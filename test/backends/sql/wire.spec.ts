@@ -74,14 +74,14 @@ describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open
 
   if (name !== 'PostgreSQL') return;
 
-  it('sees one statement for the release of a contended lock and its notification', async () => {
+  it('sees one statement for the release of a contended lock, and one for its notification', async () => {
     const { backend: near } = await trial.connect();
     const { backend: far } = await trial.connect(backend(wire.port));
     const grant = await granted(far, await known(far, 'trial:awaited'));
     const ear = listenTo(await busy(near, trial.claim({ key: 'trial:awaited', queue: true })));
     const before = wire.commands;
     expect(await far.release(grant)).toBe('released');
-    expect(wire.commands - before).toBe(1);
+    expect(wire.commands - before).toBe(2);
     await until(() => ear.hints > 0, 'the hint');
   });
 

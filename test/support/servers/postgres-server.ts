@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import pg from 'pg';
 import { scratchPostgres } from '../../../scripts/servers/programs.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
@@ -30,6 +30,17 @@ export class PostgresServer extends DatabaseServer {
     const server = new PostgresServer(await freePort(), folder, settings);
     await server.boot();
     return server;
+  }
+
+  /** Starts a streaming standby from a base backup of this server. */
+  async startStandby(): Promise<PostgresServer> {
+    const folder = await scratchFolder('postgres', UNPRIVILEGED);
+    const backUp = join(dirname(plan().make[0]), 'pg_basebackup');
+    const given = ['--no-sync', '--write-recovery-conf', '--checkpoint=fast', '-d', this.url, '-D', 'data'];
+    await run(...asUser(UNPRIVILEGED, backUp, given), { cwd: folder });
+    const standby = new PostgresServer(await freePort(), folder, []);
+    await standby.boot();
+    return standby;
   }
 
   get url(): string {

@@ -9,7 +9,7 @@
 --   w MS AHEAD HOLDER EXPIRY   The same, if a guarded transaction blocks the claim.
 --   x                          The owner was abandoned.
 --
--- As in all replies, lines of the form `CHANNEL PAYLOAD` may follow. They are sent as notifications after the
+-- As in all replies, lines of the form `CHANNEL PAYLOAD` may follow. The caller sends them as notifications after the
 -- commit, because commits with a NOTIFY run one at a time across the server.
 CREATE OR REPLACE FUNCTION {{claim}}(
   p_key text, p_owner text, p_mode text, p_take integer, p_permits integer,

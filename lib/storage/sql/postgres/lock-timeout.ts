@@ -17,17 +17,10 @@ export const LOCK_TIMEOUT = `
 export const SHORT_LOCK_TIMEOUT = `
   PERFORM set_config('lock_timeout', '50', true);`;
 
-const LOCAL_SETTINGS = `CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LOCK_TIMEOUT_MS}', true) END, ${SET_BY_INDEX}`;
-
 /** A FROM clause that applies the settings before a single-row SELECT is evaluated, on unconfigured connections. */
 export const WITH_LOCK_TIMEOUT = `FROM (
-  SELECT ${LOCAL_SETTINGS}
+  SELECT CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LOCK_TIMEOUT_MS}', true) END, ${SET_BY_INDEX}
 ) AS limited`;
-
-/** The same for an expression where no query is allowed, such as the argument of a procedure. */
-export function withLockTimeout(expression: string): string {
-  return `CASE WHEN concat(${LOCAL_SETTINGS}) IS NOT NULL THEN ${expression} END`;
-}
 
 /** For the rest of a transaction. Overrides a user-defined timeout. */
 export const SET_LOCAL_LOCK_TIMEOUT = `SET LOCAL lock_timeout = '${LOCK_TIMEOUT_MS}ms'`;
