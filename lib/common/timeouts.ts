@@ -8,18 +8,60 @@ import { forgetAbort, onceAborted } from './abort.js';
  */
 export const TIMEOUT_DEFERRAL_MS = 0;
 
-/** Sets the timeout of a request, deferred by {@link TIMEOUT_DEFERRAL_MS}. */
-export function setResponseTimer(clock: Clock, onTimeout: () => void, limitMs: number): Timer {
-  let timer = clock.setTimer(() => {
-    timer = clock.setTimer(onTimeout, TIMEOUT_DEFERRAL_MS);
-  }, limitMs);
+/**
+ * Sets the timeout of a request, which a stall of this process does not use up. The limit runs as two consecutive
+ * halves, so a request that a stall kept from being sent still gets the second one, and a response that arrived during a
+ * stall is read before `onTimeout` is called. Without a stall, it fires after `limitMs`.
+ *
+ * @param background true if it must not keep the process alive
+ */
+export function setResponseTimer(
+  clock: Clock,
+  onTimeout: () => void,
+  limitMs: number,
+  background = false,
+): Timer {
+  const after = (delayMs: number, next: () => void): Timer =>
+    (timer = clock.setTimer(next, delayMs, background));
+  let timer: Timer = clock.setTimer(
+    () => after(limitMs / 2, () => after(TIMEOUT_DEFERRAL_MS, onTimeout)),
+    limitMs / 2,
+    background,
+  );
   return { clear: () => timer.clear() };
 }
 
-/** Resolves with true when the work settles, or with false after `limitMs`. Never rejects. */
-export function settledWithin(clock: Clock, limitMs: number, work: Promise<unknown>): Promise<boolean> {
+/** Settles like `response`, or rejects when its {@link setResponseTimer} fires. The request is not cancelled. */
+export function within<T>(clock: Clock, limitMs: number, response: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setResponseTimer(clock, () => reject(noResponse(limitMs)), limitMs);
+    const clear = (): void => timer.clear();
+    response.then(clear, clear);
+    response.then(resolve, reject);
+  });
+}
+
+/** The error of a request that timed out. */
+export function noResponse(limitMs: number): Error {
+  return new Error(`no response within ${limitMs} ms`);
+}
+
+/** Like {@link within}, but only resolves with whether `response` settled in time. Never rejects. */
+export function settledWithin(clock: Clock, limitMs: number, response: Promise<unknown>): Promise<boolean> {
+  return settledBefore(response, (onEnd) => setResponseTimer(clock, onEnd, limitMs));
+}
+
+/**
+ * Like {@link settledWithin}, for a limit that the user has set on the application's own work. A blocked event loop
+ * counts against it.
+ */
+export function finishedWithin(clock: Clock, limitMs: number, work: Promise<unknown>): Promise<boolean> {
+  return settledBefore(work, (onEnd) => clock.setTimer(onEnd, limitMs));
+}
+
+function settledBefore(work: Promise<unknown>, setTimer: (onEnd: () => void) => Timer): Promise<boolean> {
   return new Promise((resolve) => {
-    const timer = clock.setTimer(() => resolve(false), limitMs);
+    const timer = setTimer(() => resolve(false));
     const settled = (): void => {
       timer.clear();
       resolve(true);
@@ -39,27 +81,6 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
     };
     const timer = clock.setTimer(end, ms, true);
     if (signal) onceAborted(signal, end);
-  });
-}
-
-/** Settles like `work`, or rejects after `limitMs`. The work is not cancelled. */
-export function within<T>(clock: Clock, limitMs: number, work: Promise<T>): Promise<T> {
-  return raceTimer(work, limitMs, (onTimeout) => clock.setTimer(onTimeout, limitMs));
-}
-
-/** Like {@link within}, but accepts a response that arrived while the event loop was blocked. */
-export function responseWithin<T>(clock: Clock, limitMs: number, response: Promise<T>): Promise<T> {
-  return raceTimer(response, limitMs, (onTimeout) => setResponseTimer(clock, onTimeout, limitMs));
-}
-
-function raceTimer<T>(
-  work: Promise<T>,
-  limitMs: number,
-  setTimer: (onTimeout: () => void) => Timer,
-): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimer(() => reject(new Error(`no response within ${limitMs} ms`)));
-    work.then(resolve, reject).finally(() => timer.clear());
   });
 }
 

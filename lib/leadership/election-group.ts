@@ -10,7 +10,7 @@ import type { Leadership, Term } from './term.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { serializable } from '../common/serializable.js';
 import { describeError } from '../common/describe-error.js';
-import { settledWithin } from '../common/timeouts.js';
+import { finishedWithin } from '../common/timeouts.js';
 import { ElectedSupervisor, type ElectionListener, type SupervisorHost } from './elected-supervisor.js';
 import { FailureResignations } from './failure-resignations.js';
 import { StoppedTimerMonitor } from './stopped-timer-monitor.js';
@@ -174,7 +174,7 @@ export class ElectionGroup implements ElectionCallbacks {
       const { error, stack } = describeError(thrown);
       log.error(`${site} failed ${when}; the election continues. ${error}`, stack);
     });
-    if (await settledWithin(clock, stepDownMs, calling)) return;
+    if (await finishedWithin(clock, stepDownMs, calling)) return;
     log.warn(
       `${site} did not return within stepDownTimeout (${stepDownMs} ms) ${when}, so it can overlap the next leader. Shorten it, or increase stepDownTimeout.`,
     );

@@ -3,7 +3,7 @@ import { isInScopeOf } from '../core/context/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
 import { detached } from '../core/context/scope-storage.js';
-import { settledWithin } from '../common/timeouts.js';
+import { finishedWithin } from '../common/timeouts.js';
 import type { ResolvedElection } from './leadership-settings.js';
 
 /** One leadership term of this instance. */
@@ -103,7 +103,7 @@ export class Term implements Leadership {
   /** Resolves when the term's work has finished, or after `limitMs`. */
   async drain(limitMs: number): Promise<void> {
     if (this.isWorking && limitMs > 0)
-      await settledWithin(this.host.clock, limitMs, Promise.allSettled(this.work));
+      await finishedWithin(this.host.clock, limitMs, Promise.allSettled(this.work));
   }
 
   async release(): Promise<void> {

@@ -1,5 +1,5 @@
 import { describeError } from '../common/describe-error.js';
-import { settledWithin } from '../common/timeouts.js';
+import { finishedWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { MarkedMethod } from '../nest/discovery/marked-method.js';
@@ -129,7 +129,7 @@ export class HandlerRunner {
     // Not the message's signal: an Observable cut short by a loss or by shutdown would count as completed.
     const timeout = new AbortController();
     const result = callUntil(timeout.signal, message);
-    const handling = settledWithin(this.clock, timeoutMs, result);
+    const handling = finishedWithin(this.clock, timeoutMs, result);
     // A handler within its timeout is healthy, however long that is.
     message.hold.isKnownToLast = true;
     if (timeoutMs > STUCK_HANDLER_MS) void this.timeouts.watch(message.queue, timeoutMs, handling);

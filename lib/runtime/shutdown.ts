@@ -1,5 +1,5 @@
 /** Tracks running jobs and open features, so that graceful shutdown can end them in order. */
-import { settledWithin } from '../common/timeouts.js';
+import { finishedWithin } from '../common/timeouts.js';
 import type { Clock } from '../common/clock.js';
 import { LockError } from '../common/errors.js';
 
@@ -64,7 +64,7 @@ export class GracefulShutdown implements Shutdown {
       this.start.abort(new LockError('The application is closing.'));
     }
     const leftMs = this.endMs - this.clock.now();
-    if (this.running.size > 0 && leftMs > 0) await settledWithin(this.clock, leftMs, this.idle());
+    if (this.running.size > 0 && leftMs > 0) await finishedWithin(this.clock, leftMs, this.idle());
     this.end.abort();
   }
 

@@ -3,7 +3,7 @@ import type { LeaseSource } from '../runtime/lease-source.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { pause, settledWithin } from '../common/timeouts.js';
+import { pause, finishedWithin } from '../common/timeouts.js';
 import type { GroupWork } from '../runtime/group-work.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
@@ -199,7 +199,8 @@ export class ShardGroup {
     if (shard.isReleasing) return;
     shard.isReleasing = true;
     const leave = async (): Promise<void> => {
-      if (!(await settledWithin(clock, this.settings.handoffTimeoutMs, shard.vacate()))) this.warnOfOverrun();
+      if (!(await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate())))
+        this.warnOfOverrun();
       await shard.release();
       this.shards.delete(shard.index);
     };

@@ -1,7 +1,7 @@
 /** Reports the role, version and alarms of an etcd member. */
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { responseWithin } from '../../common/timeouts.js';
+import { within } from '../../common/timeouts.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
 import type { Member } from './client/member.js';
@@ -41,7 +41,7 @@ export async function healthOf(
       // The user may lack the privilege.
       client.callAt(member, 'Maintenance/Alarm', { action: 'GET' }).catch(() => ({ alarms: [] })),
     ]);
-    const [{ memberId, ...status }, { alarms }] = await responseWithin(clock, limitMs, responses);
+    const [{ memberId, ...status }, { alarms }] = await within(clock, limitMs, responses);
     const health = { node, ...status, ...(status.role === 'learner' && { spare: true }) };
     // One full member blocks writes on all of them.
     const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === memberId);

@@ -1,4 +1,7 @@
 /** Turns the arguments of `mysql()` into mysql2 options and creates the backend's own pool. */
+import type { Duplex } from 'node:stream';
+import type { Clock } from '../../common/clock.js';
+import { noResponse, setResponseTimer } from '../../common/timeouts.js';
 import {
   resolveConnection,
   type AddressSyntax,
@@ -11,7 +14,7 @@ import { mysql2, type MysqlPool } from './mysql-client.js';
 import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
-import { coreOf } from './driver-internals.js';
+import { coreOf, onEachSocket } from './driver-internals.js';
 
 const SYNTAX: AddressSyntax<'mysql'> = {
   factory: 'mysql',
@@ -45,12 +48,14 @@ export function mysqlConfig(target: unknown, more?: object): ConnectionConfig {
 /** Creates a pool without connecting. */
 export async function createOwnPool(
   { url, options }: ConnectionConfig,
+  clock: Clock,
   connectionLimit?: number,
 ): Promise<MysqlPool> {
   const { createPool } = await mysql2.get();
   const pool = createPool({
     ...(url !== undefined && { uri: url }),
-    connectTimeout: RESPONSE_TIMEOUT_MS,
+    // Replaced below.
+    connectTimeout: 0,
     enableKeepAlive: true,
     // Firewalls drop idle connections long before the system's default of two hours.
     keepAliveInitialDelay: 10_000,
@@ -59,7 +64,16 @@ export async function createOwnPool(
     ...withoutLockSettings(options),
     ...(connectionLimit !== undefined && { connectionLimit }),
   });
+  if (options['connectTimeout'] === undefined)
+    onEachSocket(coreOf(pool), (socket) => limitGreeting(socket, clock));
   const option = 'allowPublicKeyRetrieval';
   if (options[option] === undefined && !parametersOf(url).has(option)) allowLocalKeyRetrieval(coreOf(pool));
   return pool;
+}
+
+/** Fails a new connection whose server stays silent, which frees its place in the pool. */
+function limitGreeting(socket: Duplex, clock: Clock): void {
+  const onTimeout = (): void => void socket.destroy(noResponse(RESPONSE_TIMEOUT_MS));
+  const timer = setResponseTimer(clock, onTimeout, RESPONSE_TIMEOUT_MS);
+  for (const event of ['data', 'close']) socket.once(event, () => timer.clear());
 }

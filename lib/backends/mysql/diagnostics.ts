@@ -1,4 +1,5 @@
 /** MySQL diagnostics for the CLI: performance warnings and the migration that a database still needs. */
+import { systemClock } from '../../common/clock.js';
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
@@ -54,7 +55,7 @@ export async function differenceAt(url: string, { schema, name }: TableLocation)
 function connect(url: string): Promise<MysqlPool> {
   const config = mysqlConfig(url);
   return config.diagnostics.connect({ report: () => undefined }, async () => {
-    const pool = await createOwnPool(config);
+    const pool = await createOwnPool(config, systemClock);
     try {
       (await pool.getConnection()).release();
       return pool;

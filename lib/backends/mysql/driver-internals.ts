@@ -1,4 +1,5 @@
 /** The uses of mysql2's undocumented members, each covered by a canary test. */
+import type { Duplex } from 'node:stream';
 import type { Stream } from '../shared/sql/pool.js';
 import type { CoreConnection, KnownMysqlOptions, MysqlConnection, MysqlPool } from './mysql-client.js';
 
@@ -35,6 +36,17 @@ export function destroyConnection(connection: CoreConnection | MysqlConnection):
 export function streamsOf({ _allConnections: all }: CorePool): readonly Stream[] {
   const streams = Array.from({ length: all?.length ?? 0 }, (_, nth) => all?.get(nth)?.stream);
   return streams.filter((stream) => stream !== undefined);
+}
+
+/** Passes on the socket of each connection that the pool opens. The pool's own events come only after the login. */
+export function onEachSocket(pool: CorePool, listener: (socket: Duplex) => void): void {
+  const getConnection = pool.getConnection.bind(pool);
+  pool.getConnection = (callback) => {
+    const before = pool._allConnections?.length ?? 0;
+    getConnection(callback);
+    const socket = pool._allConnections?.get(before)?.stream;
+    if (socket) listener(socket as Duplex);
+  };
 }
 
 /** Returns the mutable options from which the pool creates each new connection. */

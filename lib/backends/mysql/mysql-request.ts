@@ -1,5 +1,6 @@
 /** Runs one statement on a pooled MySQL connection, with a timeout. */
 import type { Clock, Timer } from '../../common/clock.js';
+import { noResponse, setResponseTimer } from '../../common/timeouts.js';
 import type { ConnectionGate } from '../shared/sql/connection-gate.js';
 import type { DeadConnections } from '../shared/sql/dead-connections.js';
 import { NotSent } from '../shared/sql/sql-error.js';
@@ -55,7 +56,7 @@ export class MysqlRequest {
       this.resolve = resolve;
       this.reject = reject;
     });
-    this.timer = context.clock.setTimer(this.onTimeout, RESPONSE_TIMEOUT_MS);
+    this.timer = setResponseTimer(context.clock, this.onTimeout, RESPONSE_TIMEOUT_MS);
     const blocking = context.dead.takeBlocking();
     if (blocking) destroyConnection(blocking);
     context.gate.enter(this);
@@ -131,7 +132,7 @@ export class MysqlRequest {
 
   private readonly onTimeout = (): void => {
     if (this.isSettled) return;
-    const timeout = new Error(`no response within ${RESPONSE_TIMEOUT_MS} ms`);
+    const timeout = noResponse(RESPONSE_TIMEOUT_MS);
     this.fail(this.isSent ? timeout : new NotSent(timeout));
   };
 

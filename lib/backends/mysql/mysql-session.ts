@@ -10,7 +10,7 @@ import { ConnectionGate, connectionLimitWarning } from '../shared/sql/connection
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
 import type { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
-import { responseWithin, within } from '../../common/timeouts.js';
+import { within } from '../../common/timeouts.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import type { ConnectionConfig } from '../shared/connection/connection-options.js';
 import { untestedDriver } from '../shared/connection/driver-version.js';
@@ -139,7 +139,8 @@ export class MysqlSession implements SqlSession {
       for (const warning of target.warnings ?? []) reportWarning(context, warning);
       return new MysqlSession(target.pool, undefined, context, settings).start();
     }
-    const connect = (connectionLimit?: number): Promise<MysqlPool> => createOwnPool(target, connectionLimit);
+    const connect = (connectionLimit?: number): Promise<MysqlPool> =>
+      createOwnPool(target, context.clock, connectionLimit);
     return target.diagnostics.connect(context, async () =>
       new MysqlSession(await connect(), connect, context, settings).start(),
     );
@@ -239,7 +240,7 @@ export class MysqlSession implements SqlSession {
     const startedAtMs = this.clock.now();
     try {
       const response = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
-      const rows = await responseWithin(this.clock, limitMs, response);
+      const rows = await within(this.clock, limitMs, response);
       const [version = '', readOnly] = (rows as [string, unknown][])[0] ?? [];
       if (isReadOnly(readOnly))
         return [{ node, role: 'replica', state: 'down', version, error: REFUSALS.readOnly }];
@@ -252,12 +253,13 @@ export class MysqlSession implements SqlSession {
 
   async close(): Promise<void> {
     this.hints.forgetAll();
-    if (!this.connect) return;
+    if (!this.connect) return this.requestContext.dead.close();
     await this.wakeups?.close(CLOSE_LIMIT_MS / 2, (name) =>
       this.query({ sql: wakeSql('?'), values: [name] }),
     );
     const streams = streamsOf(this.core);
     await closePool(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
+    this.requestContext.dead.close();
   }
 
   private async call(procedure: Procedure, parameters: readonly SqlValue[]): Promise<readonly string[]> {

@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/polling/wakeup-source.js';
 import { setImmediate } from '../../common/native-scheduling.js';
-import { within } from '../../common/timeouts.js';
+import { setResponseTimer, within } from '../../common/timeouts.js';
 import {
   procedureReply,
   send,
@@ -184,7 +184,7 @@ export class WakeupConnection implements WakeupSource {
   private watch(): void {
     const leftMs = this.sinceMs + (this.isAwake ? IDLE_MS : SLEEP_TIMEOUT_MS) - this.clock.now();
     if (leftMs > 0)
-      this.timer = this.clock.setTimer(() => this.watch(), Math.min(leftMs, SLEEP_TIMEOUT_MS), true);
+      this.timer = setResponseTimer(this.clock, () => this.watch(), Math.min(leftMs, SLEEP_TIMEOUT_MS), true);
     else if (this.isAwake) this.end();
     else this.suspend();
   }

@@ -1,6 +1,7 @@
 /** Checks PostgreSQL connections out of an owned or user-supplied pool. */
 import type { EventEmitter } from 'node:events';
 import type { Clock } from '../../common/clock.js';
+import { within } from '../../common/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import { redact } from '../../common/redact.js';
@@ -12,12 +13,13 @@ import {
   idleCountOf,
   isInTransaction,
   loadPg,
-  trackedClientClass,
   type KnownPoolOptions,
   type PostgresClient,
+  type PostgresModule,
   type PostgresPool,
   type PostgresPoolClient,
 } from './postgres-client.js';
+import { checkOut, NO_DRIVER_TIMEOUT, trackedClientClass } from './own-pool.js';
 import {
   isCancelledReplication,
   isLostStatement,
@@ -46,7 +48,6 @@ const COMMON = {
   keepAlive: true,
   // Firewalls drop idle connections long before the system's default of two hours.
   keepAliveInitialDelayMillis: 10_000,
-  connectionTimeoutMillis: RESPONSE_TIMEOUT_MS,
 };
 
 /** Lends connections to one database. A connection in an unknown state is closed instead of being reused. */
@@ -71,6 +72,7 @@ export class PostgresConnections {
     stallMs: number,
     /** The open and connecting clients of an owned pool. */
     private readonly clients: ReadonlySet<PostgresClient> = new Set(),
+    private readonly connectLimitMs = RESPONSE_TIMEOUT_MS,
   ) {
     this.shared = own ? undefined : new SharedPool(pool, clock, RESPONSE_TIMEOUT_MS);
     this.gate = new ConnectionGate(clock, {
@@ -95,18 +97,20 @@ export class PostgresConnections {
     const { options } = target;
     const { Pool, Client } = await loadPg();
     const clients = new Set<PostgresClient>();
-    const given = { ...COMMON, idleTimeoutMillis: IDLE_MS, ...options };
-    const pool = new Pool({ Client: trackedClientClass(Client, clients), ...given });
+    const given = { ...COMMON, idleTimeoutMillis: IDLE_MS, ...options, ...NO_DRIVER_TIMEOUT };
+    const limitMs = connectLimitOf(options);
+    const Base = (options['Client'] ?? Client) as PostgresModule['Client'];
+    const pool = new Pool({ ...given, Client: trackedClientClass(Base, clients, clock, limitMs) });
     if (options['idleTimeoutMillis'] === undefined)
       // Surplus connections close early, since many instances share a server's default limit of 100.
       setIdleTimeout(pool, () => (idleCountOf(pool) === 0 ? IDLE_MS : SURPLUS_IDLE_MS));
-    return new PostgresConnections(pool, true, () => new Client(given), clock, stallMs, clients);
+    return new PostgresConnections(pool, true, () => new Client(given), clock, stallMs, clients, limitMs);
   }
 
-  /** Returns a factory of unconnected clients for another address. */
+  /** Returns a factory of unconnected clients for another address. The caller limits the time to connect. */
   static async clientsTo(options: DriverOptions): Promise<() => PostgresClient> {
     const { Client } = await loadPg();
-    return () => new Client({ ...COMMON, ...options });
+    return () => new Client({ ...COMMON, ...options, ...NO_DRIVER_TIMEOUT });
   }
 
   get options(): KnownPoolOptions {
@@ -118,8 +122,12 @@ export class PostgresConnections {
     return addressOf(this.options);
   }
 
-  /** Runs `work` on a pooled connection, which is closed afterwards unless it is known to be reusable. */
-  async using<T>(work: (connection: PostgresPoolClient) => Promise<T>): Promise<T> {
+  /**
+   * Runs `work` on a pooled connection, which is closed afterwards unless it is known to be reusable.
+   *
+   * @param limitMs the timeout of `work`; default none
+   */
+  async using<T>(work: (connection: PostgresPoolClient) => Promise<T>, limitMs?: number): Promise<T> {
     const connection = await this.borrow();
     let broken = false;
     const onError = (): void => {
@@ -134,7 +142,8 @@ export class PostgresConnections {
     events.on('notice', onNotice);
     this.dead.onSent(connection);
     try {
-      const result = await work(connection);
+      const response = work(connection);
+      const result = await (limitMs === undefined ? response : within(this.clock, limitMs, response));
       // A transaction left open by the previous user could still roll this result back.
       if (isInTransaction(connection)) throw new NotCommitted();
       if (!isReplicated) throw new NotReplicated();
@@ -161,6 +170,7 @@ export class PostgresConnections {
 
   /** Leaves a user-supplied pool open. */
   async close(): Promise<void> {
+    this.dead.close();
     if (this.shared) {
       this.pool.off('error', this.onIdleError);
       return this.shared.close(CLOSE_LIMIT_MS);
@@ -182,7 +192,7 @@ export class PostgresConnections {
       for (;;) {
         const connection = await (shared?.connect(
           this.isStarted ? CHECKOUT_TIMEOUT_MS : RESPONSE_TIMEOUT_MS,
-        ) ?? this.pool.connect());
+        ) ?? checkOut(this.pool, this.clock, this.connectLimitMs));
         if (!dead.isSuspect(connection)) return connection;
         connection.release(true);
         destroySocket(connection);
@@ -191,6 +201,11 @@ export class PostgresConnections {
       throw new NotSent(error);
     }
   }
+}
+
+/** As in pg, `connectionTimeoutMillis: 0` means no limit. */
+function connectLimitOf({ connectionTimeoutMillis = RESPONSE_TIMEOUT_MS }: DriverOptions): number {
+  return Number(connectionTimeoutMillis) || Infinity;
 }
 
 /** Returns `host:port` for messages. */
@@ -206,12 +221,13 @@ export function addressOf({ connectionString = '', host, port }: KnownPoolOption
 /** Runs `work` on a connection of its own. */
 export async function withClient<T>(
   options: DriverOptions,
+  clock: Clock,
   work: (client: PostgresClient) => Promise<T>,
 ): Promise<T> {
   const client = (await PostgresConnections.clientsTo(options))();
   client.on('error', () => undefined);
   try {
-    await client.connect().catch((error: unknown) => {
+    await within(clock, connectLimitOf(options), client.connect()).catch((error: unknown) => {
       throw new NotSent(error);
     });
     return await work(client);

@@ -1,4 +1,5 @@
 /** PostgreSQL diagnostics for the CLI: performance warnings and the migration that a database still needs. */
+import { systemClock } from '../../common/clock.js';
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { postgresConfig } from './connection-config.js';
@@ -104,8 +105,8 @@ function withDatabase<T>(
   const config = postgresConfig(url, given);
   const requested = postgresNames(given.schema, given.name);
   return config.diagnostics.connect({ report: () => undefined }, async () => {
-    const { options, names } = await locateLocks(config, requested, () => undefined);
-    return withClient(options, (client) => work(client, names)).catch((error: unknown) => {
+    const { options, names } = await locateLocks(config, requested, systemClock, () => undefined);
+    return withClient(options, systemClock, (client) => work(client, names)).catch((error: unknown) => {
       throw cannotStart(`PostgreSQL at ${addressOf(options)}`, error, refusalOf(error), 'postgres');
     });
   });

@@ -1,14 +1,15 @@
 /** The uses of pg's undocumented members, each covered by a canary test. */
 import type { EventEmitter } from 'node:events';
+import type { Duplex } from 'node:stream';
 import type { Stream } from '../shared/sql/pool.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import {
   loadPg,
-  trackedClientClass,
   type KnownPoolOptions,
   type PostgresClient,
   type PostgresModule,
   type PostgresPool,
+  type PostgresPoolClient,
 } from './postgres-client.js';
 
 /** The values that pg connects with, after applying the URL, the environment and its defaults. */
@@ -43,12 +44,10 @@ export function clientLike(pool: PostgresPool): PostgresClient | undefined {
 /**
  * Creates a second pool with the same options and 'connect' listeners; undefined if the pool does not expose its client
  * class.
- *
- * @param clients tracks the new pool's connections from creation to close
  */
 export function poolLike(
   pool: PostgresPool,
-  clients: Set<PostgresClient>,
+  extend: (Client: PostgresModule['Client']) => PostgresModule['Client'],
   options: object,
 ): PostgresPool | undefined {
   const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
@@ -60,7 +59,7 @@ export function poolLike(
     ...pool.options,
     password,
     ...options,
-    Client: trackedClientClass(Client, clients),
+    Client: extend(Client),
   });
   clone.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
   return clone;
@@ -86,6 +85,37 @@ export function destroyClient(client: PostgresClient): void {
 /** Fails the query in flight, without waiting for the server. */
 export function destroySocket(client: object): void {
   (client as PostgresClient).connection?.stream?.destroy();
+}
+
+/** Fails a connection attempt. pg-native has no socket. */
+export function abortConnect(client: PostgresClient, reason: Error): void {
+  const socket = client.connection?.stream as Duplex | undefined;
+  if (socket) socket.destroy(reason);
+  else destroyClient(client);
+}
+
+/** Requests a connection. `withdraw` removes the request from the pool's queue, if it is still waiting there. */
+export function requestConnection(pool: PostgresPool): {
+  readonly connecting: Promise<PostgresPoolClient>;
+  readonly withdraw: () => void;
+} {
+  const { _pendingQueue: queue = [] } = pool as { readonly _pendingQueue?: object[] };
+  const before = queue.length;
+  const connecting = pool.connect();
+  const request = queue[before];
+  return {
+    connecting,
+    withdraw() {
+      const at = request ? queue.indexOf(request) : -1;
+      if (at >= 0) queue.splice(at, 1);
+    },
+  };
+}
+
+/** Returns a `query_timeout` that never expires. pg replaces 0 with the connection's own setting. */
+export function noQueryTimeout(client: object): number {
+  const { connectionParameters } = client as { readonly connectionParameters?: DriverOptions };
+  return connectionParameters?.['query_timeout'] ? 2 ** 31 - 1 : 0;
 }
 
 export function streamsOf(clients: Iterable<PostgresClient>): readonly Stream[] {

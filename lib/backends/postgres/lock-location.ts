@@ -4,7 +4,9 @@
 // give old and new processes different lock tables, so existing tables take precedence.
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
 import { show } from '../../common/errors.js';
+import { within } from '../../common/timeouts.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf } from '../shared/connection/connection-string.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
@@ -14,7 +16,7 @@ import { RESPONSE_TIMEOUT_MS, withClient } from './connections.js';
 import type { PostgresConnection } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
-import { resolveParameters, type ConnectionParameters } from './driver-internals.js';
+import { noQueryTimeout, resolveParameters, type ConnectionParameters } from './driver-internals.js';
 
 /** The database and schema of the lock tables. */
 export interface LockLocation {
@@ -28,6 +30,7 @@ export interface LockLocation {
 }
 
 type Warn = (message: string) => void;
+type Prober = (options: DriverOptions, names: PostgresNames) => Promise<Probe>;
 
 interface Probe {
   /** Set if the database rejected the login or does not exist. */
@@ -59,9 +62,11 @@ const PROBE = `SELECT json_build_object(
 export async function locateLocks(
   config: PostgresConfig,
   names: PostgresNames,
+  clock: Clock,
   warn: Warn,
 ): Promise<LockLocation> {
-  const location = await selectDatabase(config, names, warn);
+  const probe: Prober = (options, at) => probeDatabase(options, at, clock);
+  const location = await selectDatabase(config, names, probe, warn);
   const parameters = parametersOf(config.url);
   const schema = parameters.get('schema') ?? parameters.get('currentSchema');
   if (!schema || schema === 'public' || names.schema !== 'public' || config.options['schema'] !== undefined)
@@ -105,6 +110,7 @@ END $pin$`);
 async function selectDatabase(
   config: PostgresConfig,
   names: PostgresNames,
+  probe: Prober,
   warn: Warn,
 ): Promise<LockLocation> {
   const given = withoutLockSettings(config.options);
@@ -187,11 +193,19 @@ function hashOf(parameters: ConnectionParameters): string {
 }
 
 /** @throws BackendError for a failure that may be temporary, and so says nothing about the tables */
-async function probe(options: DriverOptions, { schema, name }: PostgresNames): Promise<Probe> {
+async function probeDatabase(
+  options: DriverOptions,
+  { schema, name }: PostgresNames,
+  clock: Clock,
+): Promise<Probe> {
   try {
     const values = [schema, `${name}_lock`];
-    const { rows } = await withClient(options, (client) =>
-      client.query({ text: PROBE, values, rowMode: 'array', query_timeout: RESPONSE_TIMEOUT_MS }),
+    const { rows } = await withClient(options, clock, (client) =>
+      within(
+        clock,
+        RESPONSE_TIMEOUT_MS,
+        client.query({ text: PROBE, values, rowMode: 'array', query_timeout: noQueryTimeout(client) }),
+      ),
     );
     const [[json = '{}'] = []] = rows as string[][];
     return JSON.parse(json) as Probe;

@@ -34,7 +34,7 @@ export interface PostgresClient extends PostgresConnection {
   connect(): Promise<unknown>;
   end(): Promise<void>;
   on(event: 'error', listener: (error: Error) => void): unknown;
-  on(event: 'end', listener: () => void): unknown;
+  on(event: 'connect' | 'end', listener: () => void): unknown;
   on(event: 'notification', listener: (message: { readonly payload?: string | undefined }) => void): unknown;
 }
 
@@ -100,20 +100,6 @@ export function isPool(target: unknown): target is PostgresPool {
     'connect' in target &&
     typeof target.connect === 'function'
   );
-}
-
-/** Returns a subclass whose instances are in `clients` from creation to close. */
-export function trackedClientClass(
-  Client: PostgresModule['Client'],
-  clients: Set<PostgresClient>,
-): PostgresModule['Client'] {
-  return class TrackedClient extends Client {
-    constructor(options: object) {
-      super(options);
-      clients.add(this);
-      this.on('end', () => clients.delete(this));
-    }
-  };
 }
 
 export function idleCountOf(pool: PostgresPool): number {

@@ -11,7 +11,7 @@ import { connectionLimitWarning } from '../shared/sql/connection-gate.js';
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { ContendedBatch, SqlSession } from '../shared/sql/sql-session.js';
-import { settledWithin, responseWithin, within } from '../../common/timeouts.js';
+import { settledWithin, within } from '../../common/timeouts.js';
 import { unreadableUrl } from '../shared/connection/unreadable-url.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { createPrivately, exposureWarning } from './api-roles.js';
@@ -129,7 +129,7 @@ export class PostgresSession implements SqlSession {
       return PostgresSession.start(target, settings, context);
     }
     return target.diagnostics.connect(context, async () => {
-      const { names, ...location } = await locateLocks(target, settings.names, (message) =>
+      const { names, ...location } = await locateLocks(target, settings.names, context.clock, (message) =>
         reportWarning(context, message),
       );
       return PostgresSession.start({ ...location, url: target.url }, { ...settings, names }, context);
@@ -273,11 +273,7 @@ export class PostgresSession implements SqlSession {
     try {
       const text = `SELECT (CASE WHEN pg_is_in_recovery() THEN 'replica ' ELSE 'primary ' END)
         || current_setting('transaction_read_only') || ' ' || current_setting('server_version')`;
-      const [answer = ''] = await responseWithin(
-        this.clock,
-        limitMs,
-        this.runner.send({ name: '', text }, []),
-      );
+      const [answer = ''] = await within(this.clock, limitMs, this.runner.send({ name: '', text }, []));
       const [role = '', readOnly = '', version = ''] = answer.split(' ');
       if (readOnly === 'on') return [{ node, role, state: 'down', version, error: REFUSALS.readOnly }];
       return [{ node, role, state: 'up', latencyMs: this.clock.now() - startedAtMs, version }];

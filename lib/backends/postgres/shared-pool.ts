@@ -8,6 +8,7 @@ import {
   type PostgresPool,
   type PostgresPoolClient,
 } from './postgres-client.js';
+import { checkOut, NO_DRIVER_TIMEOUT, trackedClientClass } from './own-pool.js';
 import { refusalOf } from './postgres-error.js';
 import { poolLike, streamsOf } from './driver-internals.js';
 
@@ -56,7 +57,7 @@ export class SharedPool {
     const startMs = this.clock.now();
     try {
       this.spare ??= this.createSpare();
-      return await this.spare?.connect();
+      return await (this.spare && checkOut(this.spare, this.clock, this.limitMs));
     } catch (error) {
       // The server is unresponsive, and the caller has timed out.
       if (this.clock.now() - startMs >= timeoutMs) throw error;
@@ -65,11 +66,12 @@ export class SharedPool {
   }
 
   private createSpare(): PostgresPool | undefined {
-    const spare = poolLike(this.pool, this.spareClients, {
+    const { pool, spareClients, clock, limitMs } = this;
+    const spare = poolLike(pool, (Client) => trackedClientClass(Client, spareClients, clock, limitMs), {
       max: SPARE_CONNECTIONS,
       min: 0,
       idleTimeoutMillis: SPARE_IDLE_MS,
-      connectionTimeoutMillis: this.limitMs,
+      ...NO_DRIVER_TIMEOUT,
     });
     // The pool discards a broken idle connection by itself.
     spare?.on('error', () => undefined);

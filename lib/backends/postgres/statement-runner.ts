@@ -2,7 +2,7 @@
 import { retrying, type RetryingCall } from '../shared/sql/sql-error.js';
 import type { SqlValue } from '../shared/sql/sql-request.js';
 import { RESPONSE_TIMEOUT_MS, type PostgresConnections } from './connections.js';
-import { acceptsCustomQueries, PreparedQuery } from './driver-internals.js';
+import { acceptsCustomQueries, noQueryTimeout, PreparedQuery } from './driver-internals.js';
 import { isConflict, isLostStatement, refusalOf } from './postgres-error.js';
 import type { Statement } from './statements.js';
 
@@ -35,7 +35,7 @@ export class StatementRunner {
       if (isPrepared && acceptsCustomQueries(connection) && given.every(isScalar)) {
         const values = given.map(String);
         return new Promise((resolve, reject) => {
-          const step = new PreparedQuery(name, text, values, RESPONSE_TIMEOUT_MS, (error, answers) =>
+          const step = new PreparedQuery(name, text, values, noQueryTimeout(connection), (error, answers) =>
             error ? reject(error) : resolve(answers),
           );
           connection.query(step);
@@ -45,11 +45,11 @@ export class StatementRunner {
         text,
         values: [...given],
         rowMode: 'array',
-        query_timeout: RESPONSE_TIMEOUT_MS,
+        query_timeout: noQueryTimeout(connection),
         ...(isPrepared && { name }),
       });
       return (rows as [string][]).map(([first]) => first);
-    });
+    }, RESPONSE_TIMEOUT_MS);
   }
 }
 

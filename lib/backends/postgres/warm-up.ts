@@ -4,6 +4,7 @@ import type { Clock } from '../../common/clock.js';
 import { settledWithin } from '../../common/timeouts.js';
 import { SET_LOCAL_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import type { PostgresConnections } from './connections.js';
+import { noQueryTimeout } from './driver-internals.js';
 import { NotCommitted } from './postgres-error.js';
 import type { PostgresNames } from './postgres-names.js';
 
@@ -27,12 +28,12 @@ function warmUpOne(connections: PostgresConnections, names: PostgresNames): Prom
   const text = scriptOf(names, `~${randomBytes(12).toString('hex')}`);
   return connections.using(async (connection) => {
     try {
-      await connection.query({ text, query_timeout: WARM_UP_LIMIT_MS });
+      await connection.query({ text, query_timeout: noQueryTimeout(connection) });
     } catch {
       // The ROLLBACK was not reached, so the connection must be closed.
       throw new NotCommitted();
     }
-  });
+  }, WARM_UP_LIMIT_MS);
 }
 
 /** Calls the functions once and rolls back. `key` must not be a real lock's. */

@@ -1,6 +1,6 @@
 /** Sends a request to all Redlock nodes concurrently and collects their responses. */
 import type { Clock } from '../../common/clock.js';
-import type { TimedRequest, TimeoutQueue } from './timeout-queue.js';
+import type { TimeoutQueue } from '../../common/timeout-queue.js';
 import type { Quorum, Voter } from './voter.js';
 
 export interface QuorumContext {
@@ -65,15 +65,11 @@ export class QuorumRequest<T> {
         isDecided = true;
         timeouts.delete(timeout);
       };
-      const timeout: TimedRequest = {
-        sentAtMs: this.sentAtMs,
-        expire: () => {
-          for (const [index, voter] of voters.entries()) if (pending[index]) voter.isUnresponsive = true;
-          this.awaited = 0;
-          decide();
-        },
-      };
-      timeouts.add(timeout);
+      const timeout = timeouts.add(() => {
+        for (const [index, voter] of voters.entries()) if (pending[index]) voter.isUnresponsive = true;
+        this.awaited = 0;
+        decide();
+      }, this.sentAtMs);
       voters.forEach((voter, index) => {
         const response = pending[index];
         if (!response) return;

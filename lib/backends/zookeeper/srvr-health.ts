@@ -1,7 +1,7 @@
 /** Checks a ZooKeeper server's health with the `srvr` command. */
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { responseWithin } from '../../common/timeouts.js';
+import { within } from '../../common/timeouts.js';
 import { dial, type Host, type TransportOptions } from './client/connection.js';
 import { nameOf } from './client/session.js';
 import { messageOf } from './client/zookeeper-failure.js';
@@ -71,7 +71,7 @@ async function sendSrvr(
       socket.on('error', reject).on('close', () => resolve(text));
       socket.once(transport.tls ? 'secureConnect' : 'connect', () => socket.write('srvr'));
     });
-    return await responseWithin(clock, limitMs, response);
+    return await within(clock, limitMs, response);
   } finally {
     socket.destroy();
   }

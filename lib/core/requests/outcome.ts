@@ -1,9 +1,9 @@
 /** Runs backend calls with a timeout and classifies each outcome as success, denial or unknown. */
 import { BackendError, type Certainty } from '../../spi/backend-error.js';
-import { LinkedList, type Link } from '../../common/linked-list.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock } from '../../common/clock.js';
 import { show } from '../../common/errors.js';
-import { setResponseTimer, TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
+import { TimeoutQueue } from '../../common/timeout-queue.js';
+import { setResponseTimer } from '../../common/timeouts.js';
 
 /** A failed call. With `unknown` certainty, it may still have been executed. */
 export interface Failure {
@@ -27,36 +27,18 @@ export interface Call<T> extends OutcomeListener<T> {
   send(): Promise<T>;
 }
 
-/** Delivers the response or the timeout of a call, whichever comes first. */
-class PendingCall<T = unknown> implements OutcomeListener<T>, Link<PendingCall> {
-  before: PendingCall | undefined;
-  after: PendingCall | undefined;
-
-  constructor(
-    private readonly list: LinkedList<PendingCall>,
-    private readonly listener: OutcomeListener<T>,
-    readonly deadlineMs: number,
-  ) {
-    list.add(this);
-  }
-
-  onOutcome(outcome: Outcome<T>): void {
-    if (this.list.delete(this)) this.listener.onOutcome(outcome);
-  }
-}
-
 /**
- * Runs backend calls and delivers exactly one outcome for each. Nearly all share one timeout, so their deadlines are in
- * call order and one list with one timer serves them. A timely response touches no timer.
+ * Runs backend calls and delivers exactly one outcome for each. Nearly all have the same timeout, and share one timer.
  */
 export class CallRunner {
-  private readonly pending = new LinkedList<PendingCall>();
-  private timer: Timer | undefined;
+  private readonly timeouts: TimeoutQueue;
 
   constructor(
     private readonly clock: Clock,
     readonly limitMs: number,
-  ) {}
+  ) {
+    this.timeouts = new TimeoutQueue(clock, limitMs);
+  }
 
   /**
    * Sends the call. A timeout, or any rejection other than a BackendError, is an unknown outcome.
@@ -71,9 +53,11 @@ export class CallRunner {
 
   /** Applies the timeout to a request that was already sent. */
   watch<T>(response: Promise<T>, listener: OutcomeListener<T>, nowMs: number): void {
-    const pending = new PendingCall(this.pending, listener, nowMs + this.limitMs);
-    this.timer ??= this.clock.setTimer(this.expireDue, this.limitMs, true);
-    settle(response, pending);
+    const { timeouts } = this;
+    const timeout = timeouts.add(() => listener.onOutcome(timeoutFailure(this.limitMs)), nowMs);
+    settle(response, (outcome) => {
+      if (timeouts.delete(timeout)) listener.onOutcome(outcome);
+    });
   }
 
   /** The promise form of {@link run}. Never rejects. */
@@ -89,22 +73,7 @@ export class CallRunner {
 
   /** Times out all pending calls, so that no caller waits forever. */
   stop(): void {
-    this.timer?.clear();
-    this.timer = undefined;
-    for (const call of this.pending.toArray()) call.onOutcome(timeoutFailure(this.limitMs));
-  }
-
-  private readonly expireDue = (): void => {
-    const nowMs = this.clock.now();
-    this.timer = this.clock.setTimer(() => this.expireUnanswered(nowMs), TIMEOUT_DEFERRAL_MS, true);
-  };
-
-  private expireUnanswered(nowMs: number): void {
-    for (let due = this.pending.first; due && due.deadlineMs <= nowMs; due = this.pending.first) {
-      due.onOutcome(timeoutFailure(this.limitMs));
-    }
-    const { first } = this.pending;
-    this.timer = first && this.clock.setTimer(this.expireDue, first.deadlineMs - this.clock.now(), true);
+    this.timeouts.close();
   }
 }
 
@@ -124,7 +93,7 @@ function runWithOwnTimer<T>(clock: Clock, call: Call<T>, timeoutMs: number): voi
     call.onOutcome(outcome);
   };
   const timer = setResponseTimer(clock, () => onOutcome(timeoutFailure(timeoutMs)), timeoutMs);
-  settle(sendSafely(call), { onOutcome });
+  settle(sendSafely(call), onOutcome);
 }
 
 /** Always returns a promise, even if a third-party backend throws or returns synchronously. */
@@ -137,10 +106,10 @@ export function sendSafely<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
   }
 }
 
-function settle<T>(response: Promise<T>, listener: OutcomeListener<T>): void {
+function settle<T>(response: Promise<T>, onOutcome: (outcome: Outcome<T>) => void): void {
   response.then(
-    (value) => listener.onOutcome({ ok: true, value }),
-    (reason: unknown) => listener.onOutcome(failureOf(reason)),
+    (value) => onOutcome({ ok: true, value }),
+    (reason: unknown) => onOutcome(failureOf(reason)),
   );
 }
 

@@ -4,7 +4,6 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { LinkedList, type Link } from '../../common/linked-list.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Batch, GroupCommit } from './group-commit.js';
-import { TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
 import type { Failure } from './outcome.js';
 
 /** Congestion is reported at this queue length and at each doubling. */
@@ -152,9 +151,11 @@ export class RequestBacklog {
     this.timer = this.clock.setTimer(this.wake, atMs - nowMs);
   }
 
+  /** A late timer shows that this process stalled. The requests in flight then get time to show progress, as they do to respond. */
   private readonly wake = (): void => {
     const nowMs = this.clock.now();
-    this.timer = this.clock.setTimer(() => this.expire(nowMs), TIMEOUT_DEFERRAL_MS);
+    const lateMs = nowMs - this.timerAtMs;
+    this.timer = this.clock.setTimer(() => this.expire(nowMs), Math.min(lateMs, this.limitMs / 2));
   };
 
   private expire(nowMs: number): void {

@@ -6,6 +6,7 @@ import {
   coreOf,
   destroyConnection,
   isOldDriver,
+  onEachSocket,
   optionsOf,
   streamsOf,
 } from '../../../lib/backends/mysql/driver-internals.js';
@@ -34,4 +35,17 @@ it('a socket is reachable from the pool while connecting, and from its connectio
   const streams = streamsOf(coreOf(pool));
   destroyConnection(await connecting);
   expect(streams.map(({ destroyed }) => destroyed)).toEqual([true]);
+});
+
+it('a pool reveals each socket that it opens, also for a request that was queued', async () => {
+  const sockets: unknown[] = [];
+  onEachSocket(coreOf(pool), (socket) => sockets.push(socket));
+  const connections = await Promise.all([1, 2, 3].map(() => pool.getConnection()));
+  const queued = pool.getConnection();
+  expect(sockets).toEqual(streamsOf(coreOf(pool)));
+  for (const connection of connections) destroyConnection(connection);
+  (await queued).release();
+  await pool.query('SELECT 1');
+  expect(new Set(sockets).size).toBe(4);
+  expect(sockets).toHaveLength(4);
 });

@@ -6,13 +6,17 @@ import {
   clientLike,
   destroyClient,
   isClient,
+  noQueryTimeout,
   poolLike,
   PreparedQuery,
+  requestConnection,
   resolveParameters,
   setIdleTimeout,
   streamsOf,
 } from '../../../lib/backends/postgres/driver-internals.js';
 import type { PostgresClient } from '../../../lib/backends/postgres/postgres-client.js';
+import { trackedClientClass } from '../../../lib/backends/postgres/own-pool.js';
+import { systemClock } from '../../../lib/common/clock.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 
@@ -41,10 +45,27 @@ it('a pool exposes its client class, and a client its process ID and socket', as
 
 it('a pool can be cloned with its hidden password', async () => {
   const clients = new Set<PostgresClient>();
-  const clone = poolLike(pool, clients, {})!;
+  const clone = poolLike(pool, (Client) => trackedClientClass(Client, clients, systemClock, 60_000), {})!;
   (await clone.connect()).release();
   expect([clients.size, Reflect.get(clone.options, 'password')]).toEqual([1, 'secret']);
   await clone.end();
+});
+
+it('a request can be withdrawn from the queue of a full pool', async () => {
+  pool.options.max = 1;
+  const only = await pool.connect();
+  const [withdrawn, kept] = [requestConnection(pool), requestConnection(pool)];
+  withdrawn.withdraw();
+  expect(pool.waitingCount).toBe(1);
+  only.release();
+  (await kept.connecting).release();
+});
+
+it("a query can opt out of its connection's timeout", async () => {
+  const client = new pg.Client({ connectionString: server.url, query_timeout: 1 });
+  await client.connect();
+  const query = { text: 'SELECT pg_sleep(0.05)', query_timeout: noQueryTimeout(client) };
+  expect((await client.query(query).finally(() => client.end())).rowCount).toBe(1);
 });
 
 it('a pool reads its idle timeout on each release', async () => {

@@ -1,6 +1,7 @@
 /** The gRPC connection to one etcd member, with stall detection. */
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, GrpcDriver } from './grpc.js';
 import type { AnyResponse, Methods } from './messages.js';
@@ -33,6 +34,7 @@ const CHANNEL = {
 interface Pending {
   readonly sentAtMs: number;
   readonly metadata: Metadata;
+  readonly timeout: QueuedTimeout;
   fail(failure: EtcdFailure): void;
 }
 
@@ -40,6 +42,7 @@ interface Pending {
 export class Member {
   private client: Client | undefined;
   private readonly pending = new Set<Pending>();
+  private readonly timeouts: TimeoutQueue;
   private readonly streams = new Set<{ cancel(): void }>();
   private respondedAtMs = -Infinity;
   private timer: Timer | undefined;
@@ -59,23 +62,27 @@ export class Member {
     private readonly hasOthers: boolean,
     private readonly termTracker: RaftTermTracker,
     private readonly onInterruption: () => void,
-  ) {}
+  ) {
+    this.timeouts = new TimeoutQueue(clock, CALL_TIMEOUT_MS);
+  }
 
   /** Rejects with an EtcdFailure. */
   send<M extends Method>(method: M, request: Methods[M][0], metadata: Metadata): Promise<Methods[M][1]> {
     return new Promise((resolve, reject) => {
       const { path, requestSerialize, responseDeserialize, requestStream } = this.driver.methodOf(method);
+      const sentAtMs = this.clock.now();
       const pending: Pending = {
-        sentAtMs: this.clock.now(),
+        sentAtMs,
         metadata,
+        timeout: this.timeouts.add(() => this.timeOut(pending), sentAtMs),
         fail: (failure) => {
-          if (!this.pending.delete(pending)) return;
+          if (!this.end(pending)) return;
           reject(failure);
           call.cancel();
         },
       };
       const settle = (error: unknown, response?: AnyResponse): void => {
-        if (!this.pending.delete(pending)) return;
+        if (!this.end(pending)) return;
         const failure = response ? undefined : EtcdFailure.of(error);
         if (!failure?.shouldFailOver) this.respondedAtMs = this.clock.now();
         this.hasResponded = !failure?.shouldFailOver;
@@ -124,8 +131,20 @@ export class Member {
     this.timer?.clear();
     this.timer = undefined;
     for (const call of this.pending) call.fail(new EtcdFailure(why, false, true));
+    this.timeouts.close();
     for (const stream of this.streams) stream.cancel();
     client?.close();
+  }
+
+  /** Returns false if the request has already settled. */
+  private end(pending: Pending): boolean {
+    this.timeouts.delete(pending.timeout);
+    return this.pending.delete(pending);
+  }
+
+  private timeOut(pending: Pending): void {
+    this.onInterruption();
+    pending.fail(new EtcdFailure(`no response within ${CALL_TIMEOUT_MS} ms`, false, true));
   }
 
   private open(): Client {
@@ -166,10 +185,7 @@ export class Member {
     if (nowMs - dueAtMs > LATE_MS) this.respondedAtMs = nowMs - Math.max(0, silentMs);
     else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)
-      if (nowMs - call.sentAtMs > CALL_TIMEOUT_MS) {
-        this.onInterruption();
-        call.fail(new EtcdFailure(`no response within ${CALL_TIMEOUT_MS} ms`, false, true));
-      } else if (this.termTracker.predatesLeader(call.sentAtMs, dueAtMs))
+      if (this.termTracker.predatesLeader(call.sentAtMs, dueAtMs))
         call.fail(new EtcdFailure('the leader changed during the request', false, false));
     if (silentMs < limitMs / 3) this.isProbed = false;
     else if (!this.isProbed) this.probe(oldest.metadata.clone());

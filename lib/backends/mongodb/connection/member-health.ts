@@ -1,6 +1,6 @@
 /** Reports the health of each member, without the privileges of `clusterMonitor`. */
 import type { Clock } from '../../../common/clock.js';
-import { responseWithin } from '../../../common/timeouts.js';
+import { within } from '../../../common/timeouts.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { CommandRunner } from './command-runner.js';
 import { serversOf } from './driver-internals.js';
@@ -26,12 +26,10 @@ export async function membersOf(
   clock: Clock,
   limitMs: number,
 ): Promise<NodeHealth[]> {
-  const probe = await responseWithin(clock, limitMs, probePrimary(runner, clock)).catch(
-    (error: Error): Probe => ({
-      state: 'down',
-      error: `it cannot commit writes (${textOf(error.cause ?? error)})`,
-    }),
-  );
+  const probe = await within(clock, limitMs, probePrimary(runner, clock)).catch((error: Error): Probe => ({
+    state: 'down',
+    error: `it cannot commit writes (${textOf(error.cause ?? error)})`,
+  }));
   const servers = serversOf(runner.client());
   if (servers.length === 0) return [{ node, role: 'unknown', ...probe }];
   const hasPrimary = servers.some(({ isWritable }) => isWritable);

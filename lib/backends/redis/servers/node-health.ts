@@ -3,7 +3,7 @@ import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import { NotSent, reasonOf } from '../redis-error.js';
 import { evictionWarning, parseInfo } from './redis-server-info.js';
-import { responseWithin, within } from '../../../common/timeouts.js';
+import { within } from '../../../common/timeouts.js';
 
 export const HEALTH_TIMEOUT_MS = 1000;
 
@@ -17,7 +17,7 @@ export async function healthOf(
   const startedAtMs = clock.now();
   try {
     if (client.status !== 'ready') throw new NotSent(client.status);
-    const info = parseInfo(await responseWithin(clock, limitMs, client.info()));
+    const info = parseInfo(await within(clock, limitMs, client.info()));
     const { role, version, loading } = info;
     if (loading) return { ...downStatus(node, new Error('it is still loading its data'), role), version };
     const warning = evictionWarning(info, node);

@@ -1,13 +1,20 @@
 import type { Clock } from '../../../common/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
 import { SUSPECT_AFTER_MS } from '../connection/stall-limit.js';
+
+interface Request {
+  readonly sentAtMs: number;
+  readonly timeout: QueuedTimeout;
+}
 
 /**
  * Finds the pooled connections that a firewall or a failover has dropped silently. They usually die together, and each
- * would cost a caller one timeout. It needs no timer, because it matters only when the next request is made.
+ * would cost a caller one timeout.
  */
 export class DeadConnections<Connection extends object> {
-  /** When each request in flight was sent, oldest first. */
-  private readonly busy = new Map<Connection, number>();
+  /** The requests in flight, oldest first. */
+  private readonly busy = new Map<Connection, Request>();
+  private readonly timeouts: TimeoutQueue;
   private readonly answeredAtMs = new WeakMap<Connection, number>();
   private lastAnswerMs = -Infinity;
   /** The send time of the latest request that stalled. */
@@ -21,43 +28,53 @@ export class DeadConnections<Connection extends object> {
     private readonly clock: Clock,
     private readonly capacity: number,
     private readonly limitMs: number,
-  ) {}
+  ) {
+    this.timeouts = new TimeoutQueue(clock, SUSPECT_AFTER_MS);
+  }
 
   onSent(connection: Connection): void {
-    this.busy.set(connection, this.clock.now());
+    const sentAtMs = this.clock.now();
+    const timeout = this.timeouts.add(() => (this.stalledAtMs = sentAtMs), sentAtMs);
+    this.busy.set(connection, { sentAtMs, timeout });
   }
 
   onAnswered(connection: Connection): void {
     // a connection that is returned unused has proven nothing
-    if (!this.busy.delete(connection)) return;
+    if (!this.forget(connection)) return;
     this.lastAnswerMs = this.clock.now();
     this.answeredAtMs.set(connection, this.lastAnswerMs);
   }
 
   /** Call when a request ends with its connection closed. */
   onClosed(connection: Connection): void {
-    this.noteStall(this.busy.get(connection));
-    this.busy.delete(connection);
+    this.forget(connection);
   }
 
   /** Whether an idle connection has not been used since a request on another one stalled. */
   isSuspect(connection: Connection): boolean {
-    for (const sentAtMs of this.busy.values()) if (!this.noteStall(sentAtMs)) break;
     return (this.answeredAtMs.get(connection) ?? Infinity) <= this.stalledAtMs;
   }
 
   /** Returns a connection to close, if stalled requests occupy the whole pool. */
   takeBlocking(): Connection | undefined {
-    if (this.busy.size < this.capacity) return undefined;
-    const [oldest] = this.busy;
-    if (!oldest || this.clock.now() - Math.max(oldest[1], this.lastAnswerMs) < this.limitMs) return undefined;
-    this.onClosed(oldest[0]);
-    return oldest[0];
+    const [oldest] = this.busy.size < this.capacity ? [] : this.busy;
+    if (!oldest) return undefined;
+    const [connection, { sentAtMs }] = oldest;
+    const silentMs = this.clock.now() - Math.max(sentAtMs, this.lastAnswerMs);
+    if (sentAtMs > this.stalledAtMs || silentMs < this.limitMs) return undefined;
+    this.forget(connection);
+    return connection;
   }
 
-  private noteStall(sentAtMs = Infinity): boolean {
-    const isStalled = this.clock.now() - sentAtMs >= SUSPECT_AFTER_MS;
-    if (isStalled) this.stalledAtMs = Math.max(this.stalledAtMs, sentAtMs);
-    return isStalled;
+  /** Clears the timer. */
+  close(): void {
+    for (const connection of this.busy.keys()) this.forget(connection);
+    this.timeouts.close();
+  }
+
+  private forget(connection: Connection): boolean {
+    const request = this.busy.get(connection);
+    if (request) this.timeouts.delete(request.timeout);
+    return this.busy.delete(connection);
   }
 }

@@ -52,13 +52,19 @@ export async function closePool(
   for (const stream of open) stream.destroy();
 }
 
-/** Limits the wait for a connection, and returns one that arrives too late to its pool. */
+/**
+ * Limits the wait for a connection, and returns one that arrives too late to its pool.
+ *
+ * @param withdraw cancels the request, where the pool allows that
+ */
 export function checkOutWithin<T extends { release(): void }>(
   clock: Clock,
   limitMs: number,
   connecting: Promise<T>,
+  withdraw?: () => void,
 ): Promise<T> {
   return within(clock, limitMs, connecting).catch((error: unknown) => {
+    withdraw?.();
     connecting.then((late) => late.release()).catch(() => undefined);
     throw error;
   });

@@ -2,6 +2,7 @@
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
 import type { Clock, Timer } from '../../../common/clock.js';
+import { setResponseTimer } from '../../../common/timeouts.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
 import { needsMajority, type Request } from './requests.js';
@@ -293,7 +294,8 @@ function handshake(
         ? new Error('it closes TLS connections: connect to its secureClientPort')
         : new ConnectionRejected();
     const onClose = (): void => fail(hungUp());
-    const timer = clock.setTimer(
+    const timer = setResponseTimer(
+      clock,
       () => fail(new Error(isConnected ? 'it is unresponsive' : 'it cannot be reached')),
       limitMs,
     );

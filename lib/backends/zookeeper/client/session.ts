@@ -2,7 +2,7 @@
 import { backoffMs } from '../../../common/backoff.js';
 import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
-import { within } from '../../../common/timeouts.js';
+import { setResponseTimer, within } from '../../../common/timeouts.js';
 import { committedZxid } from './committed-zxid.js';
 import {
   Connection,
@@ -175,7 +175,7 @@ export class Session {
       const pending: PendingCall = {
         resolve,
         reject,
-        timer: this.options.clock.setTimer(giveUp, RECONNECT_WAIT_MS),
+        timer: setResponseTimer(this.options.clock, giveUp, RECONNECT_WAIT_MS),
       };
       this.waiting.add(pending);
     });

@@ -1,21 +1,17 @@
 import { expect, it } from '@jest/globals';
-import { ManualClock } from '../../testing/manual-clock.js';
+import { ManualClock } from '../testing/manual-clock.js';
 import { TimeoutQueue } from './timeout-queue.js';
 
 function setUp() {
   const clock = new ManualClock();
   const timeouts = new TimeoutQueue(clock, 100);
   const expired: string[] = [];
-  const send = (name: string) => {
-    const request = { sentAtMs: clock.now(), expire: () => void expired.push(name) };
-    timeouts.add(request);
-    return request;
-  };
-  return { clock, limits: timeouts, expired, ask: send };
+  const send = (name: string) => timeouts.add(() => expired.push(name), clock.now());
+  return { clock, timeouts, expired, send };
 }
 
 it('gives each request its full timeout, regardless of earlier requests', async () => {
-  const { clock, limits: timeouts, expired, ask: send } = setUp();
+  const { clock, timeouts, expired, send } = setUp();
   timeouts.delete(send('answered'));
   await clock.advance(60);
   send('second');
@@ -28,8 +24,20 @@ it('gives each request its full timeout, regardless of earlier requests', async 
   expect(expired).toEqual(['second', 'after a rest']);
 });
 
+it('leaves half of the timeout after a stall, also to a request that joined a running timer', async () => {
+  const { clock, timeouts, expired, send } = setUp();
+  timeouts.delete(send('answered'));
+  await clock.advance(40);
+  send('before the stall');
+  clock.skip(10_000);
+  await clock.advance(49);
+  expect(expired).toEqual([]);
+  await clock.advance(1);
+  expect(expired).toEqual(['before the stall']);
+});
+
 it('expires pending requests once on close', async () => {
-  const { clock, limits: timeouts, expired, ask: send } = setUp();
+  const { clock, timeouts, expired, send } = setUp();
   send('open');
   timeouts.close();
   expect(expired).toEqual(['open']);

@@ -1,0 +1,37 @@
+/** Tracking and connect timeouts for the pools that this library creates. pg's own timers would also count a stall. */
+import type { Clock } from '../../common/clock.js';
+import { noResponse, setResponseTimer } from '../../common/timeouts.js';
+import { checkOutWithin } from '../shared/sql/pool.js';
+import { abortConnect, requestConnection } from './driver-internals.js';
+import type { PostgresClient, PostgresModule, PostgresPool, PostgresPoolClient } from './postgres-client.js';
+
+/** The pool option that leaves connect timeouts to this file. */
+export const NO_DRIVER_TIMEOUT = { connectionTimeoutMillis: 0 } as const;
+
+/** Returns a subclass whose instances are in `clients` from creation to close, and must connect within `limitMs`. */
+export function trackedClientClass(
+  Client: PostgresModule['Client'],
+  clients: Set<PostgresClient>,
+  clock: Clock,
+  limitMs: number,
+): PostgresModule['Client'] {
+  return class TrackedClient extends Client {
+    /** A pool connects each client as soon as it has created it. */
+    constructor(options: object) {
+      super(options);
+      clients.add(this);
+      const timer = setResponseTimer(clock, () => abortConnect(this, noResponse(limitMs)), limitMs, true);
+      this.on('connect', () => timer.clear());
+      this.on('end', () => {
+        timer.clear();
+        clients.delete(this);
+      });
+    }
+  };
+}
+
+/** Limits the wait for a free or new connection. */
+export function checkOut(pool: PostgresPool, clock: Clock, limitMs: number): Promise<PostgresPoolClient> {
+  const { connecting, withdraw } = requestConnection(pool);
+  return checkOutWithin(clock, limitMs, connecting, withdraw);
+}
