@@ -101,13 +101,21 @@ test('restarts the count for a new socket', async () => {
   expect([old.errors.length, stream.errors.length]).toEqual([0, 1]);
 });
 
-test('keeps monitoring after a disconnect, until stopped', async () => {
-  const { clock, client, watch } = watched();
+test('keeps monitoring after a disconnect', async () => {
+  const { clock, client } = watched();
   client.stream = undefined;
   await clock.advance(3000);
   const stream = new FakeStream();
   client.stream = stream;
-  await simulateTraffic(clock, stream, '01000', '00000');
+  await simulateTraffic(clock, stream, '01000000', '00000000');
+
+  expect(stream.errors).toEqual(['the server has not responded for 2000 ms']);
+});
+
+test('closes nothing once it is stopped', async () => {
+  const { clock, client, watch } = watched();
+  const stream = client.stream as FakeStream;
+  await simulateTraffic(clock, stream, '0100', '0000');
   watch.stop();
   await simulateTraffic(clock, stream, '0000', '0000');
 
