@@ -1,6 +1,13 @@
-import { readdirSync } from 'node:fs';
-import { expect, it } from '@jest/globals';
-import { prerequisitesOf, tierOf } from '../scripts/test/plan.mjs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { describe, expect, it } from '@jest/globals';
+import { root } from '../scripts/run.mjs';
+import { TABLE } from '../scripts/test/change-table.mjs';
+import { changedPaths, choicesFor, rowsOf } from '../scripts/test/changes.mjs';
+import { longestFirst } from '../scripts/test/durations.mjs';
+import { matcher, prerequisitesOf, tierOf } from '../scripts/test/plan.mjs';
 
 it('finds the servers that a test starts through its support modules', () => {
   expect(prerequisitesOf('test/conformance/redlock.spec.ts')).toEqual(['redis']);
@@ -11,9 +18,17 @@ it('runs a new test file in CI', () => {
   expect(tierOf('nest-12', 'test/new-feature/new.spec.ts')).toBe('ci');
 });
 
-const quick = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' })
-  .map((name) => `test/${name}`)
-  .filter((file) => tierOf('nest-12', file) === 'quick');
+const filesIn = (folder: string): string[] =>
+  readdirSync(join(root, folder), { withFileTypes: true })
+    .filter(({ name }) => name !== 'node_modules')
+    .flatMap((entry) =>
+      entry.isDirectory() ? filesIn(`${folder}/${entry.name}`) : `${folder}/${entry.name}`,
+    );
+
+const specs = ['lib', 'test']
+  .flatMap(filesIn)
+  .filter((file) => /^(?!test\/compat\/).*\.spec\.ts$/.test(file));
+const quick = specs.filter((file) => tierOf('nest-12', file) === 'quick');
 
 it('needs only one server per backend for npm test', () => {
   expect(new Set(quick.flatMap((file) => prerequisitesOf(file)))).toEqual(
@@ -24,4 +39,74 @@ it('needs only one server per backend for npm test', () => {
 it('omits only MongoDB tests from npm test when mongod is missing', () => {
   const omitted = quick.filter((file) => prerequisitesOf(file).includes('mongodb'));
   expect(omitted.filter((file) => !file.includes('mongodb'))).toEqual([]);
+});
+
+it('starts files without a recorded duration first, and then the longest', () => {
+  const tests = ['short', 'new', 'long'].map((file) => ({ file }));
+  expect(longestFirst(tests, { short: 1, long: 60 }).map(({ file }) => file)).toEqual([
+    'new',
+    'long',
+    'short',
+  ]);
+});
+
+describe('test:changed', () => {
+  const inCi = specs.filter((file) => tierOf('nest-12', file) !== 'exhaustive');
+  const selectedBy = (path: string) => choicesFor(path, inCi).flatMap(({ files }) => files);
+
+  it('has a row for every source folder', () => {
+    const sources = ['lib', 'docs', 'monitoring', 'sample', 'bench', 'site'].flatMap(filesIn);
+    expect([...new Set(sources.filter((path) => rowsOf(path).length === 0).map(dirname))]).toEqual([]);
+  });
+
+  it('names only tests that exist', () => {
+    const globs = new Set(TABLE.flatMap(({ tests }) => tests));
+    expect([...globs].filter((glob) => !inCi.some((file) => matcher(glob)(file)))).toEqual([]);
+  });
+
+  it.each([
+    ['lib/backends/redis/scripts/claim.lua', 'test/conformance/redis.spec.ts'],
+    ['lib/backends/postgres/routines/renew.sql', 'test/conformance/postgres.spec.ts'],
+    ['lib/jobs/rules/crash-rule.ts', 'test/jobs/model/model.spec.ts'],
+    ['monitoring/alerts.yml', 'test/monitoring/prometheus.spec.ts'],
+    ['README.md', 'test/docs/links.spec.ts'],
+    ['test/core/soak.spec.ts', 'test/core/soak.spec.ts'],
+    ['test/support/servers/pgbouncer.ts', 'test/backends/postgres/pooler.spec.ts'],
+  ])('selects for %s its tests, and not those of etcd', (path, test) => {
+    expect(selectedBy(path)).toContain(test);
+    expect(selectedBy(path)).not.toContain('test/conformance/etcd.spec.ts');
+  });
+
+  it.each(['package.json', 'lib/new-feature/index.ts', 'lib/backends/new/index.ts', 'test/new/helper.ts'])(
+    'selects everything for %s, which has no row',
+    (path) => {
+      expect(choicesFor(path, inCi)).toMatchObject([
+        { files: inCi, scripts: expect.arrayContaining(['compat']) },
+      ]);
+    },
+  );
+
+  it('finds committed, renamed, edited and untracked files', async () => {
+    const cwd = mkdtempSync(join(tmpdir(), 'interlock-changes-'));
+    const git = (...args: string[]) =>
+      execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', ...args], {
+        cwd,
+        stdio: 'pipe',
+      });
+    try {
+      git('init');
+      for (const name of ['kept', 'moved', 'edited']) writeFileSync(join(cwd, name), name);
+      git('add', '.');
+      git('commit', '-m', 'first');
+      git('mv', 'moved', 'new name');
+      git('commit', '-m', 'second');
+      for (const name of ['edited', 'untracked é']) writeFileSync(join(cwd, name), 'changed');
+
+      expect(await changedPaths('HEAD', cwd)).toEqual(['edited', 'untracked é']);
+      expect(await changedPaths('HEAD~', cwd)).toEqual(['edited', 'moved', 'new name', 'untracked é']);
+      await expect(changedPaths('no-such-branch', cwd)).rejects.toThrow('no-such-branch');
+    } finally {
+      rmSync(cwd, { recursive: true, force: true });
+    }
+  });
 });

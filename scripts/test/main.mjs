@@ -1,16 +1,19 @@
 /**
  * Runs Jest, after obtaining what the selected tests need. Without arguments it runs the quick tier; `--tier ci` runs the
  * rest of CI's selection, and `--tier all` every test in every variant. `--tier coverage` reports which lines of
- * `lib/` a part of the quick tier reaches. Other arguments are passed to Jest.
+ * `lib/` the tests reach. `--changed [REV]` runs the static checks and the tests of a change. Other arguments are passed to Jest.
  *
  * Tests whose prerequisites cannot be obtained are listed at the end. With INTERLOCK_REQUIRE_ALL set, that is a failure.
  */
+import { spawnSync } from 'node:child_process';
 import { relative } from 'node:path';
 import { jest, runTests } from './jest/run-jest.mjs';
 import { ensure, obtain } from '../servers/prerequisites.mjs';
 import { root, script } from '../run.mjs';
 import { printSummary } from './jest/run-summary.mjs';
-import { countsForCoverage, needsBothCores, prerequisitesOf, rankOf, tierOf } from './plan.mjs';
+import { changedPaths, selectTests } from './changes.mjs';
+import { longestFirst, readDurations, recordDurations } from './durations.mjs';
+import { countsForCoverage, needsBothCores, prerequisitesOf, tierOf } from './plan.mjs';
 
 const PROJECTS = ['nest-12', 'nest-11', 'nest-10'];
 const TIERS = ['quick', 'ci', 'all'];
@@ -36,7 +39,7 @@ function listFiles(args) {
  * @param {number} workers
  */
 function runFiles(tests, workers) {
-  const sorted = tests.toSorted((one, other) => rankOf(one.file) - rankOf(other.file));
+  const sorted = longestFirst(tests, readDurations());
   const runs = [
     { maxWorkers: workers, files: sorted.filter(({ file }) => !needsBothCores(file)) },
     { maxWorkers: 1, files: sorted.filter(({ file }) => needsBothCores(file)) },
@@ -47,6 +50,7 @@ function runFiles(tests, workers) {
     // the memory limit gives even a single worker its own process, which Jest ends if a test leaks a handle
     return runTests([`--maxWorkers=${maxWorkers}`, '--workerIdleMemoryLimit=2GB'], { INTERLOCK_FILES });
   });
+  recordDurations(results.flatMap(({ files }) => files));
   printSummary(results);
 }
 
@@ -66,18 +70,26 @@ function reportMissing(tests, missing) {
   console.log(rule);
 }
 
-/** @param {string} tier */
-async function runTier(tier) {
-  if (!TIERS.includes(tier)) throw new Error(`Unknown tier "${tier}". Choose from: ${TIERS.join(', ')}.`);
-  if (tier !== 'all') process.env['INTERLOCK_SAMPLE'] = 'true';
-  const tests = PROJECTS.flatMap((project) =>
-    listFiles(['--selectProjects', project])
-      .filter((file) => tier === 'all' || tierOf(project, file) === tier)
-      .map((file) => ({ project, file, needs: prerequisitesOf(file, project) })),
+function listTests() {
+  return PROJECTS.flatMap((project) =>
+    listFiles(['--selectProjects', project]).map((file) => ({ project, file, tier: tierOf(project, file) })),
   );
-  if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
+}
+
+/**
+ * @param {readonly { project: string, file: string }[]} selection
+ * @param {string} tier decides on sampling, downloads and the number of workers
+ */
+async function runSelection(selection, tier) {
+  if (tier !== 'all') process.env['INTERLOCK_SAMPLE'] = 'true';
+  const tests = selection.map(({ project, file }) => ({
+    project,
+    file,
+    needs: prerequisitesOf(file, project),
+  }));
   const needs = tests.flatMap((test) => test.needs);
-  if (tier !== 'quick') needs.push('mysql');
+  // The SQL suites also run on MySQL if it is there.
+  if (tier !== 'quick' && needs.includes('mariadb')) needs.push('mysql');
   if (process.env['INTERLOCK_REQUIRE_ALL']) await ensure(needs);
   // MongoDB takes 600 MB, too much to download for a first `npm test`
   const missing = await obtain(needs, tier === 'quick' ? ['mongodb'] : []);
@@ -86,11 +98,47 @@ async function runTier(tier) {
   if (missing.size > 0) reportMissing(tests, missing);
 }
 
+/** @param {string} tier */
+async function runTier(tier) {
+  if (!TIERS.includes(tier)) throw new Error(`Unknown tier "${tier}". Choose from: ${TIERS.join(', ')}.`);
+  const tests = listTests().filter((test) => tier === 'all' || test.tier === tier);
+  if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
+  await runSelection(tests, tier);
+}
+
+/** @param {string} name */
+function passesScript(name) {
+  const env = { ...process.env, INTERLOCK_SAMPLE: 'true' };
+  return spawnSync(`npm run ${name}`, { cwd: root, env, stdio: 'inherit', shell: true }).status === 0;
+}
+
+/**
+ * Runs every part even if an earlier one fails, so that one run shows all that a change broke.
+ * @param {string} revision
+ */
+async function runChanged(revision) {
+  const paths = await changedPaths(revision);
+  console.log(`Paths changed since ${revision}: ${paths.length}. The static checks always run.`);
+  const tests = listTests();
+  const inCi = tests.filter(({ tier }) => tier !== 'exhaustive');
+  const { files, scripts } = selectTests(paths, [...new Set(inCi.map(({ file }) => file))]);
+  // A changed file of the exhaustive run is tested too, on one version of Nest.
+  const selection = tests.filter(
+    (test) => files.has(test.file) && (inCi.includes(test) || test.project === 'nest-12'),
+  );
+
+  const failed = passesScript('check') ? [] : ['npm run check'];
+  if (selection.length > 0) await runSelection(selection, 'ci');
+  if (process.exitCode) failed.push('tests');
+  for (const name of scripts) if (!passesScript(name)) failed.push(`npm run ${name}`);
+  if (failed.length > 0) throw new Error(`failed: ${failed.join(', ')}`);
+}
+
 /** Uses a single Jest run, because each run writes its own report. */
 async function runCoverage() {
   process.env['INTERLOCK_SAMPLE'] = 'true';
   const project = ['--selectProjects', 'nest-12'];
-  const files = listFiles(project).filter(countsForCoverage);
+  const files = listFiles(project).filter((file) => countsForCoverage(file));
   await ensure(files.flatMap((file) => prerequisitesOf(file)));
   printSummary([runTests([...project, '--coverage', '--runTestsByPath', ...files])]);
 }
@@ -104,6 +152,7 @@ function runsOnNest10(args) {
 
 await script(async () => {
   const args = process.argv.slice(2);
+  if (args[0] === '--changed') return runChanged(args[1] ?? 'HEAD');
   if (args[0] === '--tier' && args[1] === 'coverage') return runCoverage();
   if (args.length === 0 || args[0] === '--tier') return runTier(args[1] ?? 'quick');
   const project = runsOnNest10(args) ? 'nest-10' : undefined;

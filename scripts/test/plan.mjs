@@ -8,20 +8,23 @@ import { root } from '../run.mjs';
 /** @typedef {import('../servers/prerequisites.mjs').Name} Prerequisite */
 
 /** @param {string[]} globs paths without `.spec.ts` */
-const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}.spec.ts`));
+export const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}.spec.ts`));
 
-/** Units, application behaviour, and the contract of each backend. */
 const isQuick = matcher(
+  // units
   'lib/**/*',
   'test/*',
-  'test/{backends/memory,common,jobs,testing}/!(stores|schedule-stores*|outbox|on-servers-dropped-retries)',
-  'test/jobs/model/model',
-  'test/conformance/{matrix,memory,memory-lock-delay,memory-locks,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
+  'test/{backends/memory,testing}/!(mutants)',
   'test/core/!(nth-call|soak)',
-  'test/docs/!(microservices|snippets|guides|feature-table)',
-  'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
   'test/leadership/!(processes|rolling-deployments)',
-  'test/locks/*/!(backends|killed-processes|scale)',
+  // the contract of each backend
+  'test/conformance/{matrix,memory,memory-lock-delay,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
+  // a Nest application for each decorator
+  'test/e2e/{module,mutual-exclusion,keys,results,interceptor-http,exception-filter,health,shutdown}',
+  'test/e2e/{leader-only,once-per-tick,scheduled,signals}',
+  'test/jobs/{after,failures,records,registered,retries,shards,stored,tick}',
+  'test/locks/{once/decorator,once/interceptor,once/once,single-flight/single-flight}',
+  'test/queues/consumes',
 );
 
 const isExhaustive = matcher(
@@ -63,21 +66,16 @@ const dependsOnNestLifecycle = matcher(
   'test/e2e/{module,duplicate-modules,shutdown,shutdown-handlers,global-filter}',
 );
 
-const isAboutTheLibrary = matcher(
+/** The selection of `npm run coverage`: the tests of the library, without those of backends, documents and tools. */
+export const countsForCoverage = matcher(
   'lib/**/*',
-  'test/{core,e2e,leadership,locks/*}/!(rolling-deployments)',
-  'test/jobs/!(on-*)',
+  'test/core/!(nth-call|soak)',
+  'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
+  'test/leadership/!(processes|rolling-deployments)',
+  'test/locks/*/!(backends|killed-processes|scale)',
+  'test/jobs/!(on-*|stores|schedule-stores*|outbox)',
   'test/jobs/model/model',
   'test/testing/!(mutants)',
-);
-
-/** Most of the files that take over 20 s, because they wait for servers or leases. */
-const isSlow = matcher(
-  'test/{conformance,companions,bench,sample,monitoring}/*',
-  'test/faults/**/*',
-  'test/jobs/{model/*,on-*,record-faults}',
-  'test/e2e/*-matrix',
-  'test/{queues,backends/redis}/{faults,sentinel,model}',
 );
 
 /** These measure recovery times or have short timeouts, and run alone after the others. */
@@ -100,22 +98,6 @@ export function tierOf(project, file) {
   if (project !== 'nest-12') return dependsOnNestVersion(file) ? 'ci' : 'exhaustive';
   if (isQuick(file)) return 'quick';
   return isExhaustive(file) ? 'exhaustive' : 'ci';
-}
-
-/**
- * The selection of `npm run coverage`: the quick tier without the tests of backends, documents and tools.
- * @param {string} file
- */
-export function countsForCoverage(file) {
-  return isQuick(file) && isAboutTheLibrary(file);
-}
-
-/**
- * Files start in the order of this number. The slow ones go first, so that no worker idles at the end.
- * @param {string} file
- */
-export function rankOf(file) {
-  return isSlow(file) ? 0 : 1;
 }
 
 /** @type {readonly [RegExp, ...Prerequisite[]][]} */
@@ -151,12 +133,10 @@ const PREREQUISITES = [
 ];
 
 /**
- * Derived from the support modules that a test file imports, directly or not.
+ * A test file and the support modules that it imports, directly or not.
  * @param {string} file relative to the repository root
- * @param {string} [project]
- * @returns {Prerequisite[]}
  */
-export function prerequisitesOf(file, project) {
+export function modulesOf(file) {
   const modules = new Set([file]);
   for (const module of modules) {
     const source = readFileSync(join(root, module), 'utf8');
@@ -165,6 +145,16 @@ export function prerequisitesOf(file, project) {
       if (!imported.startsWith('lib/') && existsSync(join(root, imported))) modules.add(imported);
     }
   }
+  return modules;
+}
+
+/**
+ * @param {string} file relative to the repository root
+ * @param {string} [project]
+ * @returns {Prerequisite[]}
+ */
+export function prerequisitesOf(file, project) {
+  const modules = modulesOf(file);
   const needs = PREREQUISITES.flatMap(([pattern, ...names]) =>
     [...modules].some((module) => pattern.test(module)) ? names : [],
   );

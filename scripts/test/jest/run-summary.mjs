@@ -8,6 +8,7 @@ const MAX_LINES = 36;
 const MAX_LINES_PER_FAILURE = 12;
 const MAX_FAILURES_PER_FILE = 3;
 const MAX_LINE_LENGTH = 400;
+const SLOWEST_FILES = 10;
 /** Blank lines, stack frames and the header of a diff. */
 const NOISE = /^$|^at .*(:\d+\)?|\))$|^[-+] (Expected|Received) +[-+] \d+$/;
 
@@ -44,12 +45,21 @@ export function describeFirstFailure({ path, failures: [first] }) {
   return `${relative(root, path)}: ${first?.title}: ${linesOf(first?.message ?? '').join(' ')}`;
 }
 
+/** @param {readonly FileTally[]} files */
+function printSlowest(files) {
+  print('slowest files:');
+  const slowest = files.toSorted((one, other) => other.seconds - one.seconds).slice(0, SLOWEST_FILES);
+  for (const { project, path, seconds } of slowest)
+    print(`${seconds.toFixed(0).padStart(5)} s  ${relative(root, path)} (${project})`);
+}
+
 /**
- * Names the retried and the failed tests, and ends with the line that `.ci/run` adds up.
+ * Names the slowest files, the retried and the failed tests, and ends with the line that `.ci/run` adds up.
  * @param {readonly RunResult[]} results
  */
 export function printSummary(results) {
   const files = results.flatMap((result) => result.files);
+  if (files.length > 1) printSlowest(files);
   for (const text of results.flatMap(({ retried }) => retried)) print(`passed only on retry: ${text}`);
   const failed = files
     .filter((file) => file.failed > 0)

@@ -8,12 +8,13 @@ import { writeFileSync } from 'node:fs';
  * @property {number} passed
  * @property {number} failed
  * @property {number} skipped
+ * @property {number} seconds
  * @property {Failure[]} failures
  */
 
 /**
- * Writes the counts and failures of each file to INTERLOCK_TALLY, for `scripts/test/main.mjs`, and fails the run when a test
- * was skipped or left as a todo. A suite that could not be loaded counts as one failure.
+ * Writes the counts, duration and failures of each file to INTERLOCK_TALLY, for `run-jest.mjs`, and fails the run when a
+ * test was skipped or left as a todo. A suite that could not be loaded counts as one failure.
  */
 export default class TallyReporter {
   /** @type {FileTally[]} */
@@ -41,6 +42,7 @@ export default class TallyReporter {
       passed: result.numPassingTests,
       failed: result.numFailingTests + (result.testExecError ? 1 : 0),
       skipped: result.numPendingTests + result.numTodoTests,
+      seconds: Math.round(result.perfStats.runtime / 100) / 10,
       failures,
     });
   }
