@@ -54,7 +54,9 @@ describe.each(releasesFrom('2652ebb2'))('beside %s', (release) => {
     await using old = await start(release);
     const id = await old.do('trigger', 'job');
     const second = await retryAfter(old, 1);
-    expect(second.delayMs).toBe(HOUR_MS);
+    // 0.3 waits for the whole backoff, and later releases for at least half of it
+    expect(second.delayMs).toBeGreaterThanOrEqual(release === '2652ebb2' ? HOUR_MS : HOUR_MS / 2);
+    expect(second.delayMs).toBeLessThanOrEqual(HOUR_MS);
     await using admin = await startAdmin(`r${release}`);
     await admin.jobs.cancel(second.id);
     expect(await old.do('runs', 'job')).toMatchObject([{ outcome: 'skipped' }, { outcome: 'failed' }]);

@@ -11,6 +11,8 @@ import { AppProcess, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
+/** The lock routines have not changed since 0.4. */
+const WITH_CURRENT_ROUTINES = releasesFrom('462b48ed');
 
 /**
  * Checks current guards against the statements of each release, and the current backend on a release's routines.
@@ -65,7 +67,10 @@ export function describeSqlRoutines(
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        expect(reports.map(({ message }) => message)).toEqual([expect.stringContaining('Run the migration')]);
+        const warnings = WITH_CURRENT_ROUTINES.includes(release)
+          ? []
+          : [expect.stringContaining('Run the migration')];
+        expect(reports.map(({ message }) => message)).toEqual(warnings);
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
         // That release had no batch procedure on MySQL.

@@ -10,19 +10,8 @@ const ADDED = [
   'testing/triggered-jobs',
 ];
 
-/** The main tests of each earlier feature. */
-const SAMPLE = [
-  'cli/dead-letters',
-  'core/{deprecated-names,strict}',
-  'e2e/{entry-points,error-codes,exception-filter,interceptor-http,keys,leader-only,module,once-per-tick,results,scheduled,shutdown,signals,telemetry,testing-module}',
-  'jobs/{admin-actions,retries,stored}',
-  'leadership/election',
-  'queues/consumes',
-  'testing/features',
-];
-
 /** Without the tests of internals, and those that repeat a behaviour on each server or transport. */
-const ALL = fourth.specs.map((glob) =>
+const EARLIER = fourth.specs.map((glob) =>
   glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|'),
 );
 
@@ -32,7 +21,7 @@ export default {
   project: 'tsconfig.build.json',
   generator: 'scripts/build/embed-scripts.mjs',
   entries: fourth.entries,
-  specs: [...(process.env['INTERLOCK_SAMPLE'] ? SAMPLE : ALL), ...ADDED],
+  specs: [...EARLIER, ...ADDED],
   excluded: [
     ...fourth.excluded.filter(({ title }) => !title.includes('doctor')),
     ...[

@@ -3,6 +3,7 @@ import second from './ae6d43f.mjs';
 import third from './46d6ce0.mjs';
 import fourth from './e4ddc57.mjs';
 import fifth from './2652ebb2.mjs';
+import sixth from './462b48ed.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -17,15 +18,15 @@ import fifth from './2652ebb2.mjs';
  */
 
 /** Oldest first. */
-const ALL = [first, second, third, fourth, fifth];
+const ALL = [first, second, third, fourth, fifth, sixth];
 
-export const NEWEST = fifth.commit;
+export const NEWEST = sixth.commit;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
  * @type {readonly Release[]}
  */
-export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [first, fifth] : ALL;
+export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [first, sixth] : ALL;
 
 /**
  * The commits of the checked releases from `oldest` to `newest`.

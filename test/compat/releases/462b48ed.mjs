@@ -1,0 +1,60 @@
+import fifth from './2652ebb2.mjs';
+
+/** The main tests of each feature. */
+const SAMPLE = [
+  'cli/{dead-letters,once}',
+  'core/{deprecated-names,strict}',
+  'e2e/{entry-points,error-codes,exception-filter,interceptor-http,keys,leader-only,module,once-per-tick,results,scheduled,shutdown,signals,telemetry,testing-module}',
+  'jobs/{admin-actions,listener-names,one-off,retries,retry-delays,stored}',
+  'leadership/election',
+  'locks/once/{decorator,interceptor,once}',
+  'locks/single-flight/single-flight',
+  'queues/consumes',
+  'testing/{features,triggered-jobs}',
+];
+
+/** The selection of the previous release, two of whose folders have moved, without the new tests of internals. */
+const ALL = [
+  ...fifth.specs.map((glob) =>
+    glob
+      .replace(/^(once|single-flight)\//, 'locks/$&')
+      .replace('e2e/!(', 'e2e/!(environment-values|stuck-locks|'),
+  ),
+  'jobs/{delegation,retry-delays,run-now}',
+];
+
+/** @type {import('./index.mjs').Release} */
+export default {
+  commit: '462b48ed',
+  project: 'tsconfig.build.json',
+  generator: 'scripts/build/embed-scripts.mjs',
+  entries: {
+    ...fifth.entries,
+    terminus: 'integrations/terminus/index',
+    opentelemetry: 'integrations/opentelemetry/index',
+  },
+  specs: process.env['INTERLOCK_SAMPLE'] ? SAMPLE : ALL,
+  excluded: [
+    ...fifth.excluded.filter(({ file }) => file !== 'once/once.spec.ts'),
+    ...[
+      "a helper's transaction outside a request is awaited only if the work uses it",
+      "a helper's transaction that the work has used frees the key if it rolls back during the work",
+      'a transaction that has left its callback is awaited if the work uses it',
+    ].map((title) => ({
+      file: 'locks/once/once.spec.ts',
+      title,
+      why: 'it begins a transaction through an internal function',
+    })),
+  ],
+  replacements: [
+    // its own declarations refuse these too
+    { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
+    {
+      file: 'e2e/mistyped-input.spec.ts',
+      before: '{ reserve: undefined })',
+      now: '{ reserve: undefined } as object)',
+    },
+    // the metrics carry the current version
+    { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
+  ],
+};
