@@ -1,7 +1,7 @@
 /** Finds the changed paths, and selects their tests. */
 import { dirname } from 'node:path';
 import picomatch from 'picomatch';
-import { run } from '../run.mjs';
+import { root, run } from '../run.mjs';
 import { TABLE } from './change-table.mjs';
 import { matcher, modulesOf } from './plan.mjs';
 
@@ -17,7 +17,7 @@ import { matcher, modulesOf } from './plan.mjs';
  * @param {string} revision
  * @param {string} [cwd]
  */
-export async function changedPaths(revision, cwd) {
+export async function changedPaths(revision, cwd = root) {
   const lists = await Promise.all([
     run('git', ['diff', '--name-only', '--no-renames', '-z', '--merge-base', revision, '--'], { cwd }),
     run('git', ['ls-files', '--others', '--exclude-standard', '-z'], { cwd }),
