@@ -5,7 +5,7 @@ import { assertKnownKeys } from '../core/input/options.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { transactionClientOf } from '../runtime/transaction-option.js';
-import { checkPush } from './input-checks.js';
+import { checkExpiry, checkPush } from './input-checks.js';
 import {
   createMessage,
   checkMessages,
@@ -52,7 +52,9 @@ export class MessageProducer {
 
   private prepare(rules: ResolvedQueue, data: unknown, options: PushOptions | undefined): NewMessage {
     const message = createMessage(this.nextId(), data, options, rules);
-    checkPush(inputWarningsOf(this.lockContext), rules.name, options);
+    const warnings = inputWarningsOf(this.lockContext);
+    checkPush(warnings, rules.name, options);
+    checkExpiry(warnings, rules.name, message);
     this.payloads.check(`a message for the queue ${rules.name}`, data, message.data, rules.strictPayloads);
     return message;
   }

@@ -6,12 +6,12 @@ import { describe, expect, test } from '@jest/globals';
 import { Controller, Get, Inject, Injectable, Module, Sse, type ModuleMetadata } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { EventPattern, MessagePattern } from '@nestjs/microservices';
-import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage } from '@nestjs/websockets';
 import { LockModule } from 'nestjs-interlock';
 import { findRequestScope } from '../../lib/core/boundaries/request-scope.js';
-import { cronTimeClassOf } from '../../lib/nest/internals/cron-time-class.js';
+import { cronTimeClassOf, isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { NestProviders } from '../../lib/nest/discovery/nest-providers.js';
 import { isHandlerMethod, isSseHandler } from '../../lib/nest/internals/handler-metadata.js';
 import { modulesStartedBefore, setModuleDistance } from '../../lib/nest/internals/module-order.js';
@@ -143,6 +143,25 @@ describe('@nestjs/schedule', () => {
     expect(time).toMatchObject({ source: '0 3 * * *', timeZone: 'UTC', hour: { 3: true } });
     const { zone } = new CronTime!('* * * * * *', 'Europe/Berlin').sendAt();
     expect([zone.offset(Date.parse('2026-01-01')), zone.offset(Date.parse('2026-07-01'))]).toEqual([60, 120]);
+  });
+
+  test('keeps the metadata of each @Cron in cronJobs of its orchestrator', async () => {
+    class Reports {
+      @Cron('0 3 * * *')
+      nightly(): void {}
+    }
+    const module = Test.createTestingModule({ imports: [ScheduleModule.forRoot()], providers: [Reports] });
+    const app = await (await module.compile()).init();
+    try {
+      const { cronJobs = {} } = [...new NestProviders(app.get(ModulesContainer)).instances()].find(
+        isOrchestrator,
+      )!;
+      const [name = ''] = app.get(SchedulerRegistry).getCronJobs().keys();
+      const schedule = scheduleOf(Reflect.get(Reports.prototype, 'nightly'));
+      expect(cronJobs[name]?.options).toBe(schedule?.kind === 'cron' && schedule.options);
+    } finally {
+      await app.close();
+    }
   });
 });
 

@@ -102,6 +102,29 @@ describe('a duration that was meant in months', () => {
   });
 });
 
+describe('a ttl that ends before the delay of its message', () => {
+  it('is named once per queue, and the message is still accepted', async () => {
+    await start({ imports: features() });
+    const queues = app.get(QueueService);
+    for (const ttl of ['1m', '30s']) await queues.push('mail', 1, { delay: '1m', ttl });
+    await queues.pushAll('reminders', [{ data: 1, delay: '1h', ttl: '5m' }]);
+
+    expect(lines.warn).toEqual([
+      expect.stringMatching(/^A message for the queue mail expires before .*\(60000 ms\).*\(60000 ms\)/),
+      expect.stringMatching(/^A message for the queue reminders expires .* Add the delay to the ttl/),
+    ]);
+    expect(await queues.inspect('mail')).toMatchObject({ delayed: 2 });
+  });
+
+  it('is not suspected if the ttl is longer, or either is absent', async () => {
+    await start({ imports: features() });
+    for (const options of [{ delay: '1m', ttl: '61s' }, { delay: '1m' }, { ttl: '1ms' }, undefined])
+      await app.get(QueueService).push('mail', 1, options);
+
+    expect(lines.warn).toEqual([]);
+  });
+});
+
 describe('a duration that was meant in seconds', () => {
   it('is named at startup on every decorator and interceptor', async () => {
     class Orders {

@@ -94,7 +94,8 @@ export class InputWarnings {
     if (pattern !== undefined) this.logged.add(idOf(pattern, { kind: 'placeholder', text: '' }));
   }
 
-  private once(id: string, message: () => string): void {
+  /** @param id names the mistake; not derived from a call's values */
+  once(id: string, message: () => string): void {
     if (this.logged.has(id) || this.logged.size >= MAX_WARNINGS) return;
     this.logged.add(id);
     this.log.warn?.(message());
@@ -105,7 +106,7 @@ function describe(key: string, flaw: KeyFlaw): string {
   return `${quote(redact(key))} ${describeFlaw(flaw)}`;
 }
 
-function familyOf(key: string): string {
+export function familyOf(key: string): string {
   return FAMILY.exec(key)?.[0] ?? '';
 }
 

@@ -3,6 +3,7 @@
  * a new kind of job needs no changes there. The price is a few members that only some kinds use.
  */
 import type { JobPlan, JobRules, RetryPolicy } from './job-plan.js';
+import type { TimerStop } from './timer-stop.js';
 
 export const JOB_PLACES = ['any', 'in-turn', 'least-busy'] as const;
 /** The placement strategy that selects the instance for a tick. */
@@ -67,6 +68,8 @@ export interface JobDefinition {
   readonly shards?: JobShards;
   /** The lock that the leader, or the members of the shard group, hold. */
   readonly groupKey?: string;
+  /** The election group of a leader-only job. */
+  readonly election?: string | undefined;
   /** Whether its timer skips ticks during a run. */
   readonly skipsWhileBusy: boolean;
   /** Calls the method through its decorators. */
@@ -77,6 +80,8 @@ export interface JobDefinition {
   isStopped(): boolean | undefined;
   /** Whether its timer is certainly running here. */
   isStarted(): boolean;
+  /** The recent times in which its local timer was stopped, oldest first. */
+  stops(): readonly TimerStop[];
   /** Whether a tick fell into a time in which its local timer was stopped, or into its `initialDelay`. */
   wasStopped(tickMs: number): boolean;
 }

@@ -53,6 +53,7 @@ export function registeredJob(
     isMine: () => true,
     isStopped: () => false,
     isStarted: () => true,
+    stops: () => [],
     wasStopped: () => false,
   };
 }

@@ -10,6 +10,8 @@ export const HEARTBEAT_MS = REPLICA_TTL_MS / 3;
 /** One heartbeat of a healthy instance may be late. */
 const MAX_SILENCE_MS = HEARTBEAT_MS * 1.5;
 
+type LabelKind = 'handlers' | 'stops';
+
 /** Listed among the jobs of an instance that writes the change log, because older releases preserve that list. */
 export const CURRENT_RELEASE = CHANGE_LOG;
 /** Listed there too, followed by the name of a handler or by the instance's address for notifications. */
@@ -21,13 +23,18 @@ export function timerLabel(timerName: string): string {
   return `~~timer:${JSON.stringify(timerName)}`;
 }
 
+/** Listed there too, followed by the times in which the instance had stopped the job's timer, as JSON. */
+export function stopsLabel(job: string): string {
+  return `~~stops:${JSON.stringify(job)}`;
+}
+
 /** Sends this instance's heartbeats and decides which others are live. Times are the server's. */
 export class Membership implements InstanceView {
   /** The time of the first heartbeat. */
   joinedMs: number | undefined;
   /** The time of the latest one. */
   beatMs = -Infinity;
-  private labels: readonly string[] = [];
+  private labels: Readonly<Record<LabelKind, readonly string[]>> = { handlers: [], stops: [] };
   private connectedSinceMs = Infinity;
   private announced: readonly JobDefinition[] | undefined;
 
@@ -58,8 +65,9 @@ export class Membership implements InstanceView {
   }
 
   /** Sets the names that the next heartbeat lists with its jobs, such as those of its handlers. */
-  setLabels(labels: readonly string[]): void {
-    this.labels = labels;
+  setLabels(labels: readonly string[], kind: LabelKind = 'handlers'): void {
+    if (labels.join() === this.labels[kind].join()) return;
+    this.labels = { ...this.labels, [kind]: labels };
     this.announced = undefined;
   }
 
@@ -68,7 +76,7 @@ export class Membership implements InstanceView {
     const { logs, replica, version, joinedMs, labels } = this;
     const isKnown = jobs === this.announced && logs.replicas.knows(replica, version);
     const details = !isKnown && {
-      jobs: [CURRENT_RELEASE, ...labels, ...jobs.flatMap(listedNamesOf)].sort(),
+      jobs: [CURRENT_RELEASE, ...Object.values(labels).flat(), ...jobs.flatMap(listedNamesOf)].sort(),
       ...(version !== undefined && { version }),
       ...(joinedMs !== undefined && { sinceMs: joinedMs }),
     };

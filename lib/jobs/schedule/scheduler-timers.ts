@@ -3,13 +3,16 @@ import { LockConfigurationError } from '../../common/errors.js';
 import {
   cronTimeClassOf,
   hasMethods,
+  isOrchestrator,
   type CronTime,
   type CronTimeClass,
   type CronTimer,
+  type Orchestrator,
 } from '../../nest/internals/cron-time-class.js';
 import type { CronOptions, Schedule } from '../../nest/internals/schedule.js';
 import type { MethodTimer } from '../../runtime/group-work.js';
 import { systemZone } from '../definitions/job-plan.js';
+import { isWithinStops, type TimerStop } from '../definitions/timer-stop.js';
 import { outsideOfRuns } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';
 import { TimerStops } from './timer-stops.js';
@@ -28,8 +31,6 @@ type CronSchedule = Extract<Schedule, { kind: 'cron' }>;
 
 /** When a timer was first seen, and first started. */
 interface TimerHistory {
-  /** Its name in the registry. */
-  readonly name: string;
   readonly addedMs: number;
   startedMs: number | undefined;
 }
@@ -41,6 +42,9 @@ export class SchedulerTimers {
   private found: readonly Registry[] = [];
   private cachedTimeClass: CronTimeClass | undefined;
   private readonly histories = new WeakMap<CronTimer, TimerHistory>();
+  /** The names under which the schedulers have registered the timers of each `@Cron`, by its options. */
+  private readonly names = new WeakMap<object, readonly string[]>();
+  private orchestrators: readonly Orchestrator[] = [];
   private readonly cronStops = new TimerStops();
   private readonly intervalStops = new TimerStops();
   private isObserving = false;
@@ -71,11 +75,10 @@ export class SchedulerTimers {
     );
   }
 
-  /** The current options of a timer. Those of a named one may have been changed with `setTime`. */
+  /** The current options of a timer. They may have been changed with `setTime`. */
   optionsOf(schedule: CronSchedule): CronOptions {
-    const { name, options } = schedule;
-    const times = name === undefined ? [] : this.timersOf(schedule).map(({ cronTime }) => cronTime);
-    const time = times.find((one) => !isTimeOf(one, options));
+    const { options } = schedule;
+    const time = this.timersOf(schedule).find(({ cronTime }) => !isTimeOf(cronTime, options))?.cronTime;
     if (!time) return options;
     const isDefaultZone = options.timeZone === undefined && time.timeZone === systemZone();
     return {
@@ -114,28 +117,31 @@ export class SchedulerTimers {
     const { name } = schedule;
     if (schedule.kind === 'interval')
       return name === undefined || this.registries.some((registry) => registry.getIntervals().includes(name));
-    const own = this.timersOf(schedule);
-    return name === undefined ? own.length > 0 && own.every(isActive) : own.some(isActive);
+    return this.timersOf(schedule).some(isActive);
+  }
+
+  /** The times in which its timer was stopped, oldest first. */
+  stopsOf(schedule: Schedule): readonly TimerStop[] {
+    if (schedule.kind === 'timeout') return [];
+    if (schedule.kind === 'interval') return this.intervalStops.of(schedule.name);
+    const all = this.namesOf(schedule).map((name) => this.cronStops.of(name));
+    // a job that has several timers counts as stopped only if each of them was
+    return all.some((stops) => stops.length === 0) ? [] : (all[0] ?? []);
   }
 
   /** Whether a tick fell into a time in which its timer was stopped, or into its `initialDelay`. */
   wasStopped(schedule: Schedule, tickMs: number): boolean {
-    if (schedule.kind === 'timeout') return false;
-    if (schedule.kind === 'interval')
-      return schedule.name !== undefined && this.intervalStops.wasStopped(schedule.name, tickMs);
-    const histories = this.timersOf(schedule).flatMap((timer) => this.histories.get(timer) ?? []);
-    const wasDelayed = ({ addedMs, startedMs = Infinity }: TimerHistory): boolean =>
-      Boolean(schedule.options.initialDelay) && addedMs <= tickMs && tickMs <= startedMs;
-    // unnamed timers with the same time cannot be told apart, so one that was running keeps the tick due
-    const wasStopped =
-      histories.length > 0 && histories.every(({ name }) => this.cronStops.wasStopped(name, tickMs));
-    return wasStopped || histories.some(wasDelayed);
+    if (isWithinStops(this.stopsOf(schedule), tickMs)) return true;
+    if (schedule.kind !== 'cron' || !schedule.options.initialDelay) return false;
+    return this.timersOf(schedule)
+      .flatMap((timer) => this.histories.get(timer) ?? [])
+      .some(({ addedMs, startedMs = Infinity }) => addedMs <= tickMs && tickMs <= startedMs);
   }
 
-  /** Whether a timer may be that of a schedule. Unnamed timers with the same time cannot be told apart. */
+  /** Whether a timer may be that of a schedule. An overriding method may repeat the `@Cron` of the one that it calls. */
   belongsTo(timer: CronTimer, schedule: Schedule): boolean {
     if (schedule.kind !== 'cron') return false;
-    if (schedule.name === undefined) return isTimeOf(timer.cronTime, schedule.options);
+    if (schedule.name === undefined && isTimeOf(timer.cronTime, schedule.options)) return true;
     return this.timersOf(schedule).includes(timer);
   }
 
@@ -143,6 +149,7 @@ export class SchedulerTimers {
   observe(): void {
     if (this.isObserving) return;
     this.isObserving = true;
+    this.orchestrators = [...new Set(this.instances())].filter(isOrchestrator);
     for (const registry of this.registries) {
       for (const [name, timer] of registry.getCronJobs()) this.observeTimer(name, timer);
       const add = registry.addCronJob.bind(registry);
@@ -159,8 +166,6 @@ export class SchedulerTimers {
 
   private isCronStopped(schedule: CronSchedule): boolean {
     if (this.isEmpty) return this.hasSeenCronTimer;
-    // an unnamed timer that was given another time can no longer be found
-    if (schedule.name === undefined && this.timersOf(schedule).length === 0) return !this.all.some(isActive);
     return this.hasSeenCronTimer && this.isStopped(schedule) === true;
   }
 
@@ -192,10 +197,14 @@ export class SchedulerTimers {
   private observeTimer(name: string, timer: CronTimer): void {
     const { start, stop, fireOnTick } = timer;
     this.hasSeenCronTimer = true;
+    for (const { cronJobs } of this.orchestrators) {
+      const options = cronJobs?.[name]?.options;
+      if (options) this.names.set(options, [...new Set([...(this.names.get(options) ?? []), name])]);
+    }
     if (isActive(timer)) this.cronStops.onStarted(name);
     if (!start || !stop || !fireOnTick || this.histories.has(timer)) return;
     const addedMs = wallNowMs();
-    const history: TimerHistory = { name, addedMs, startedMs: isActive(timer) ? addedMs : undefined };
+    const history: TimerHistory = { addedMs, startedMs: isActive(timer) ? addedMs : undefined };
     this.histories.set(timer, history);
     let { cronTime, lastExecution } = timer;
     timer.start = () =>
@@ -222,9 +231,14 @@ export class SchedulerTimers {
     return this.registries.flatMap((registry) => [...registry.getCronJobs().values()]);
   }
 
-  private timersOf({ name, options }: CronSchedule): CronTimer[] {
-    if (name === undefined) return this.all.filter(({ cronTime }) => isTimeOf(cronTime, options));
-    return this.registries.flatMap((registry) => registry.getCronJobs().get(name) ?? []);
+  private namesOf({ name, options }: CronSchedule): readonly string[] {
+    return name === undefined ? (this.names.get(options) ?? []) : [name];
+  }
+
+  private timersOf(schedule: CronSchedule): CronTimer[] {
+    return this.namesOf(schedule).flatMap((name) =>
+      this.registries.flatMap((registry) => registry.getCronJobs().get(name) ?? []),
+    );
   }
 
   private get registries(): readonly Registry[] {

@@ -89,7 +89,7 @@ function jobOf(
     declared,
     timerName: schedule.name,
     get plan() {
-      if (schedule.kind !== 'cron' || schedule.name === undefined || !timers.isStarted(schedule)) return plan;
+      if (schedule.kind !== 'cron' || !timers.isStarted(schedule)) return plan;
       const current = planOf(
         name,
         { ...schedule, options: timers.optionsOf(schedule) },
@@ -104,6 +104,7 @@ function jobOf(
     isOncePerTick: perTick !== undefined,
     isRecorded,
     ...(groupKey !== undefined && { groupKey }),
+    election: groups[0],
     ...(shards && {
       shards: {
         of: shards.shards,
@@ -116,6 +117,7 @@ function jobOf(
     isStopped: () => timers.isStopped(schedule),
     skipsWhileBusy: schedule.kind === 'cron' && schedule.options.waitForCompletion === true,
     isStarted: () => timers.isStarted(schedule),
+    stops: () => timers.stopsOf(schedule),
     wasStopped: (tickMs) => timers.wasStopped(schedule, tickMs),
   };
 }

@@ -31,7 +31,9 @@ export interface CronTimer {
 }
 
 /** `SchedulerOrchestrator` of `@nestjs/schedule`. */
-interface Orchestrator {
+export interface Orchestrator {
+  /** By the name of the timer, which is generated if the `@Cron` has none. `options` is the method's metadata. */
+  readonly cronJobs?: Readonly<Record<string, { readonly options: object } | undefined>>;
   addCron(onTick: () => void, options: object): void;
   mountCron(): void;
 }
@@ -42,7 +44,7 @@ interface Orchestrator {
  */
 export function cronTimeClassOf(instances: Iterable<unknown>): CronTimeClass | undefined {
   for (const instance of instances) {
-    if (!hasMethods(instance, 'addCron', 'mountCron')) continue;
+    if (!isOrchestrator(instance)) continue;
     const timers: CronTimer[] = [];
     const type = instance.constructor as new (registry: object) => Orchestrator;
     const orchestrator = new type({ addCronJob: (_name: string, timer: CronTimer) => timers.push(timer) });
@@ -51,6 +53,10 @@ export function cronTimeClassOf(instances: Iterable<unknown>): CronTimeClass | u
     return timers[0]?.cronTime.constructor as CronTimeClass | undefined;
   }
   return undefined;
+}
+
+export function isOrchestrator(instance: unknown): instance is Orchestrator {
+  return hasMethods(instance, 'addCron', 'mountCron');
 }
 
 export function hasMethods(value: unknown, ...names: readonly string[]): value is object {

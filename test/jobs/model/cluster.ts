@@ -90,6 +90,7 @@ export class Instance implements Clock {
 /** Module settings of every instance. */
 export interface ClusterSettings {
   readonly shutdownTimeout?: string;
+  readonly leadership?: { readonly address: string };
 }
 
 export class Cluster implements AsyncDisposable {

@@ -16,7 +16,7 @@ const RECOVERY_MS = 45_000;
 const BLOCKED_DELAY_MS = 8_500;
 /** The time in which the shards of a tick run or are reported. */
 const SETTLED_MS = 60_000;
-const MISSED_TICKS = / before it, starting at (\S+)\.$/;
+const MISSED_TICKS = /, starting at (\S+Z)\./;
 
 type InstanceSpan = Span & Pick<Execution, 'instance'>;
 

@@ -78,6 +78,8 @@ export type JobEntry =
       readonly latestMs: number;
       /** Whether `lost` is a lower bound. */
       readonly isPartial?: true;
+      /** Whether other ticks lie between the lost ones. Releases up to 0.4 ignore this. */
+      readonly hasGaps?: true;
       /** The latest of the ticks that an instance without records has run. */
       readonly unrecordedMs?: number;
       readonly by: string;

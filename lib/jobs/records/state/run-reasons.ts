@@ -74,6 +74,8 @@ export interface MissedTicks {
   readonly latestMs: number;
   /** Whether `lost` is a lower bound. */
   readonly isPartial?: true;
+  /** Whether other ticks lie between them. */
+  readonly hasGaps?: true;
 }
 
 /** The ticks that a `missed` record stands for, up to its own. */
@@ -112,7 +114,7 @@ const LEGACY_SENTENCES: Readonly<Record<string, readonly (readonly [RegExp | str
     [/^(A sharded tick cannot be rerun|The instance that requested it)/, 'not-served'],
   ],
 };
-const LEGACY_TICK_COUNT = /^No instance ran it or (?:the|at least) (one|\d+) /;
+const LEGACY_TICK_COUNT = /^No instance ran it or (?:the |at least )?(one|\d+) /;
 
 const DEFAULT_REASONS: Readonly<Record<string, JobReason>> = {
   failed: 'error',
@@ -158,10 +160,12 @@ export function missedTickCount({ error = '', missedTicks }: ExplainedRun): numb
   return others === 'one' ? 2 : Number(others) + 1;
 }
 
-export function missedText({ lost, firstMs, isPartial }: MissedTicks): string {
+export function missedText({ lost, firstMs, isPartial, hasGaps }: MissedTicks): string {
   if (lost === 1) return 'No instance ran it.';
-  const others = lost === 2 ? 'the one' : `${isPartial ? 'at least' : 'the'} ${lost - 1} ticks`;
   const since = firstMs === undefined ? '' : `, starting at ${dateOf(firstMs)}`;
+  if (hasGaps)
+    return `No instance ran it or ${isPartial ? 'at least ' : ''}${lost - 1} of the earlier ticks${since}. They are not consecutive.`;
+  const others = lost === 2 ? 'the one' : `${isPartial ? 'at least' : 'the'} ${lost - 1} ticks`;
   return `No instance ran it or ${others} before it${since}.`;
 }
 

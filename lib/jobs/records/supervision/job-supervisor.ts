@@ -13,6 +13,7 @@ import type { RunRecorder } from '../run-recorder.js';
 import { CrashDetector } from './crash-detector.js';
 import { DetectedFailures } from './detected-failures.js';
 import { DroppedRetryReporter } from './dropped-retry-reporter.js';
+import { ForeignLeaderDetector } from './foreign-leader-detector.js';
 import { JobSelector } from './job-selector.js';
 import { GRACE_MS } from './missed-ticks.js';
 import { OrphanDetector } from './orphan-detector.js';
@@ -21,6 +22,7 @@ import { RecordSweeper } from './record-sweeper.js';
 import { reregisteredWarning, warningOf } from './schedule-warnings.js';
 import { ShardCompleter } from './shard-completer.js';
 import { recordSkippedTicks } from './skip-recorder.js';
+import { StoppedTimers } from './stopped-timers.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { TickAuditor } from './tick-auditor.js';
 import { UnrecordedRuns } from './unrecorded-runs.js';
@@ -49,6 +51,8 @@ export class JobSupervisor {
   private readonly selector: JobSelector;
   private readonly failures: DetectedFailures;
   private readonly unrecorded: UnrecordedRuns;
+  private readonly stops: StoppedTimers;
+  private readonly leaders: ForeignLeaderDetector;
   private readonly auditor: TickAuditor;
   private readonly crashes: CrashDetector;
   private readonly shards: ShardCompleter;
@@ -74,7 +78,9 @@ export class JobSupervisor {
     this.unrecorded = unrecorded;
     this.failures = failures;
     this.selector = new JobSelector(host, recorder);
-    this.auditor = new TickAuditor(host, recorder, unrecorded, failures);
+    this.stops = new StoppedTimers(recorder);
+    this.leaders = new ForeignLeaderDetector(host, recorder, unrecorded);
+    this.auditor = new TickAuditor(host, recorder, unrecorded, failures, this.stops);
     this.crashes = new CrashDetector(host, recorder, unrecorded, failures);
     this.shards = new ShardCompleter(host, recorder, unrecorded, failures);
     this.pending = new PendingRuns(host, recorder, unrecorded, failures, this.shards);
@@ -158,7 +164,9 @@ export class JobSupervisor {
     const { logs, membership } = this.recorder;
     const { registry, context } = this.host;
     const active = this.selector.active();
+    if (!context.shutdown.closing.aborted) this.stops.announce(registry.all);
     await membership.beat(registry.all, namesOf([...active]));
+    this.stops.observe(registry.all);
     const { jobs: changed, hasNewMembers } = this.selector.changed();
     await logs.readJobs(namesOf(changed.filter((job) => !active.has(job))));
     this.backoff.reset();
@@ -181,6 +189,7 @@ export class JobSupervisor {
         if (dueMs > logs.nowMs) nextMs = Math.min(nextMs, dueMs);
     }
     await this.droppedRetries.report().catch((error: unknown) => this.warn('dropped retries', error));
+    await this.leaders.check().catch((error: unknown) => this.warn('the leaders', error));
     if ((hasNewMembers || this.sweeper.isScanDue) && (await this.orphans.scan())) this.sweeper.scan();
     await this.orphans.reportDue();
     await this.sweeper.sweep().catch((error: unknown) => this.warn('unused jobs', error));

@@ -16,6 +16,8 @@ const LATEST_TICKS = MAX_CATCH_UP + GRACE_MS / 1_000 + 1;
 export interface TickAccount {
   /** The end of the part that is decided. */
   readonly toMs: number;
+  /** The ticks that were enumerated, oldest first. */
+  readonly ticks: readonly number[];
   /** Ticks without a run, oldest first. */
   readonly missed: readonly number[];
   /** Whether the middle of a long range was left out of `missed`. */
@@ -43,12 +45,12 @@ export function accountOf(
   const missed: number[] = [];
   for (const tickMs of ticks) {
     if (!known.has(tickMs) && !isExcused(tickMs)) {
-      if (tickMs > nowMs - GRACE_MS) return { toMs, missed, isPartial, isOpen: true };
+      if (tickMs > nowMs - GRACE_MS) return { toMs, ticks, missed, isPartial, isOpen: true };
       missed.push(tickMs);
     }
     toMs = tickMs;
   }
-  return { toMs, missed, isPartial, isOpen: false };
+  return { toMs, ticks, missed, isPartial, isOpen: false };
 }
 
 /** Returns the ticks of a range, oldest first. `isPartial` tells whether the middle of a long one was left out. */

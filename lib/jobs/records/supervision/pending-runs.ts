@@ -37,6 +37,7 @@ export class PendingRuns {
   private async start(job: JobDefinition, order: PendingRun): Promise<void> {
     const { recorder } = this;
     if (!job.isMine() || (recorder.logs.job(job.name).data.paused && order.cause !== 'manual')) return;
+    if (order.cause === 'misfire' && job.isStopped()) return;
     if (job.shards) {
       if (isTriggered(order)) return this.shards.startTriggered(job, job.shards, order);
       return recorder.drop(

@@ -9,6 +9,7 @@ import type { DetectedFailures } from './detected-failures.js';
 import { accountOf, GRACE_MS, type TickAccount } from './missed-ticks.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
+import type { StoppedTimers } from './stopped-timers.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { isAudited } from '../../definitions/job-plan.js';
 
@@ -31,6 +32,7 @@ export class TickAuditor {
     private readonly recorder: RunRecorder,
     private readonly unrecorded: UnrecordedRuns,
     private readonly failures: DetectedFailures,
+    private readonly stops: StoppedTimers,
   ) {}
 
   async audit(job: JobDefinition): Promise<void> {
@@ -74,6 +76,8 @@ export class TickAuditor {
     const state = logs.job(job.name);
     const { accountedMs } = state.data;
     const account = this.accountOf(job, { afterMs: state.cursorMs, untilMs: this.nowMs });
+    // missed ticks are left to an instance whose timer runs, which can catch them up
+    if (account.missed.length > 0 && job.isStopped()) return;
     const nextMs = schedules.timeline(job)(account.toMs);
     const isGrowing = this.isGrowing(job, account);
     if (isGrowing && !this.unrecorded.mayHaveLegacy) return;
@@ -154,7 +158,7 @@ export class TickAuditor {
     const skipsSilently = job.skipsWhileBusy || (!job.isOncePerTick && membership.hasOlderRelease);
     const blocking = skipsSilently ? runs.filter((run) => this.isReal(run)) : [];
     const isExcused = (tickMs: number): boolean =>
-      job.wasStopped(tickMs) ||
+      this.stops.isExcused(job, tickMs) ||
       blocking.some(({ beganMs, endedMs = Infinity }) => beganMs <= tickMs && tickMs <= endedMs);
     return accountOf(state, schedules.timeline(job), { ...range, afterMs }, this.auditTimeMs(job), isExcused);
   }
@@ -189,22 +193,21 @@ export class TickAuditor {
     return isGrowing;
   }
 
-  /**
-   * Removes ticks whose lock shows that they ran unrecorded, and all ticks of a timer that the user has stopped.
-   * Undefined until the timer is set.
-   */
+  /** Removes ticks whose lock shows that they ran unrecorded. Undefined until the timer is set. */
   private async withoutRun(job: JobDefinition, ticks: readonly number[]): Promise<CheckedTicks | undefined> {
-    const isStopped = job.isStopped();
-    if (isStopped !== false) return isStopped && NO_TICKS;
-    return this.unrecorded.check(job, ticks);
+    return job.isStopped() === undefined ? undefined : this.unrecorded.check(job, ticks);
   }
 }
 
-function summaryOf(lost: readonly number[], { isPartial }: TickAccount): MissedTicks {
+function summaryOf(lost: readonly number[], { ticks, isPartial }: TickAccount): MissedTicks {
+  const firstMs = lost[0] ?? 0;
+  const latestMs = lost.at(-1) ?? 0;
+  const hasGaps = ticks.filter((tickMs) => firstMs <= tickMs && tickMs <= latestMs).length > lost.length;
   return {
     lost: lost.length,
-    firstMs: lost[0] ?? 0,
-    latestMs: lost.at(-1) ?? 0,
+    firstMs,
+    latestMs,
     ...(isPartial && { isPartial }),
+    ...(hasGaps && { hasGaps }),
   };
 }

@@ -21,6 +21,11 @@ export interface CheckedTicks {
   readonly unrecordedMs?: number;
 }
 
+/** The identity of the instance that holds a group's lock. The owner ID of a leader may also have its address. */
+export function groupMemberOf(owner: string): string {
+  return identityOf(owner).replace(/\/.*/s, '');
+}
+
 /** `open`: a run in progress or crashed, or a claim whose response was lost. */
 type ClaimStatus = 'none' | 'open' | 'finished' | 'legacy';
 
@@ -76,7 +81,7 @@ export class UnrecordedRuns {
     const { logs } = this.recorder;
     const holders = (await this.host.inspect(groupKey))?.holders ?? [];
     const recorded = new Set(logs.replicas.all.map(({ replica }) => replicaName(replica)));
-    if (holders.some(({ owner }) => !recorded.has(identityOf(owner)))) this.legacy.add(logs.nowMs);
+    if (holders.some(({ owner }) => !recorded.has(groupMemberOf(owner)))) this.legacy.add(logs.nowMs);
   }
 
   /** Whether a legacy instance was active at or after a tick. */
