@@ -21,8 +21,20 @@ export function claimOf(entry: ContendedEntry): Claim {
  */
 export type ContendedResult = Grant | PendingClaim | 'released' | 'skipped' | 'postponed';
 
-/** In entry order. A result that follows later, such as a release after its notifications, does not delay the others. */
+/**
+ * In entry order. A result that follows later, such as a release after its notifications, does not delay the others,
+ * and one that rejects does not fail them.
+ */
 export type ContendedResults = readonly (ContendedResult | Promise<ContendedResult>)[];
+
+/** The result of an entry whose outcome is unknown. */
+export function failedResult(reason: unknown): Promise<never> {
+  const error = reason as Error;
+  const result = Promise.reject(error);
+  // Nothing awaits the results of a batch that has timed out.
+  result.catch(() => undefined);
+  return result;
+}
 
 /** A backend whose batches of exclusive locks can also join wait queues and hand locks off. */
 export interface ContendedBatching {

@@ -2,6 +2,7 @@
 import type { Clock } from '../../common/clock.js';
 import { afterPartialWrite } from '../../storage/documents/partial-write.js';
 import { BackendError } from '../../spi/backend-error.js';
+import { failedResult } from '../../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, Claim } from '../../spi/lock-backend.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { DUPLICATE_KEY, type WriteReply } from './connection/mongodb-error.js';
@@ -25,8 +26,11 @@ interface StoredLock {
   readonly released?: readonly string[];
 }
 
-/** The results of the claims that were applied. */
-type Applied = (readonly [Claim, BatchResult])[];
+/** Rejects if the outcome of the entry is unknown. */
+export type EntryResult = BatchResult | Promise<never>;
+
+/** The results of the claims that were applied, or may have been. */
+type Applied = (readonly [Claim, EntryResult])[];
 
 /**
  * Sends one insert for new keys, one multi-document update for the other claims and one for the releases. Such an update
@@ -39,8 +43,8 @@ export class LockBatches {
     private readonly lockDelayMs: number,
   ) {}
 
-  /** Tries the first entry of each eligible key. */
-  async apply(entries: readonly BatchEntry[], isEligible: (key: string) => boolean): Promise<BatchResult[]> {
+  /** Tries the first entry of each eligible key. Rejects only if the outcome of every entry is unknown. */
+  async apply(entries: readonly BatchEntry[], isEligible: (key: string) => boolean): Promise<EntryResult[]> {
     const firsts = new Map<string, BatchEntry>();
     for (const entry of entries) {
       const { key } = claimOf(entry);
@@ -48,13 +52,17 @@ export class LockBatches {
     }
     const claimsOf = (type: BatchEntry['type']): Claim[] =>
       [...firsts.values()].filter((entry) => entry.type === type).map(claimOf);
+    const [claims, releases] = [claimsOf('claim'), claimsOf('release')];
     const applied = new Map(
-      await appliedOf(this.acquire(claimsOf('claim')), this.release(claimsOf('release'))),
+      await appliedOf([claims, this.acquire(claims)], [releases, this.release(releases)]),
     );
-    return entries.map((entry) => {
+    const results = entries.map((entry): EntryResult => {
       const claim = claimOf(entry);
       return (firsts.get(claim.key) === entry && applied.get(claim)) || 'skipped';
     });
+    // The request limiter has to learn that the server does not respond.
+    if (results.every((result) => result instanceof Promise)) await Promise.all(results);
+    return results;
   }
 
   /** A multi-document update cannot insert, so a read first finds the new keys, and the server's time for them. */
@@ -71,7 +79,10 @@ export class LockBatches {
     const isHeld = new Map(survey.locks.map((lock) => [lock._id, lock.isHeld]));
     const missing = claims.filter(({ key }) => !isHeld.has(key));
     const free = claims.filter(({ key }) => isHeld.get(key) === false);
-    return appliedOf(this.insert(missing, sentAtMs, survey.now), this.update(free, sentAtMs));
+    return appliedOf(
+      [missing, this.insert(missing, sentAtMs, survey.now)],
+      [free, this.update(free, sentAtMs)],
+    );
   }
 
   /** Any use of a key since the read has created its document, so that the insert fails. */
@@ -139,12 +150,14 @@ function holderOf(locks: Map<string, StoredLock>, { key, owner }: Claim): Stored
   return locks.get(key)?.holders.find((holder) => holder.owner === owner);
 }
 
-async function appliedOf(...parts: Promise<Applied>[]): Promise<Applied> {
-  return (await Promise.all(parts.map((part) => part.catch(skipIfDenied)))).flat();
-}
-
-/** Another part of the batch may have been applied. Single requests then report the error. */
-function skipIfDenied(error: unknown): Applied {
-  if (error instanceof BackendError && error.certainty === 'denied') return [];
-  throw error;
+/** Awaits the commands of a batch, each with its claims. A failed command affects only those. */
+async function appliedOf(...parts: (readonly [readonly Claim[], Promise<Applied>])[]): Promise<Applied> {
+  const settled = parts.map(([claims, part]) =>
+    part.catch((error: unknown): Applied => {
+      // Single requests then report the error.
+      if (error instanceof BackendError && error.certainty === 'denied') return [];
+      return claims.map((claim) => [claim, failedResult(error)]);
+    }),
+  );
+  return (await Promise.all(settled)).flat();
 }

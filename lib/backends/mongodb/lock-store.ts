@@ -9,7 +9,6 @@ import { settledWithin } from '../../common/timeouts.js';
 import type { BackendError } from '../../spi/backend-error.js';
 import type {
   BatchEntry,
-  BatchResult,
   Claim,
   Grant,
   LockSnapshot,
@@ -21,7 +20,7 @@ import { abandoned } from '../shared/denied-claim.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { DUPLICATE_KEY, failureOf } from './connection/mongodb-error.js';
 import * as fastUpdates from './fast-updates.js';
-import { claimOf, LockBatches } from './lock-batches.js';
+import { claimOf, LockBatches, type EntryResult } from './lock-batches.js';
 import { blockedPosition, leaseOf, snapshotOf, type LockDocument } from './lock-document.js';
 import * as updates from './lock-updates.js';
 
@@ -102,7 +101,7 @@ export class LockStore implements AdminOperations {
     await this.apply(claim.key, { verb: 'abandon', step: () => updates.abandon(claim) });
   }
 
-  async tryBatch(entries: readonly BatchEntry[]): Promise<BatchResult[]> {
+  async tryBatch(entries: readonly BatchEntry[]): Promise<EntryResult[]> {
     const { clock, contended } = this;
     // Batches rely on the counts of their updates.
     if (this.connection.isSharded) return entries.map(() => 'skipped');

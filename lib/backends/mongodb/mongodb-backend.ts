@@ -2,6 +2,7 @@
 import { BackendError } from '../../spi/backend-error.js';
 import { withLegacyTraits } from '../../spi/renamed-members.js';
 import type { DocumentLink } from '../../spi/document-link.js';
+import type { ContendedBatching } from '../../spi/contended-batch.js';
 import {
   MAX_LINGER_MS,
   type BackendContext,
@@ -21,6 +22,7 @@ import {
 import { ConnectedBackend, type AdminOperations } from '../shared/connected-backend.js';
 import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
 import { MongodbConnection } from './connection/mongodb-connection.js';
+import type { EntryResult } from './lock-batches.js';
 import { MongodbCounters } from './mongodb-counters.js';
 import { MongodbDocuments } from './mongodb-documents.js';
 import { MongodbIndexedCollection } from './mongodb-indexed-collection.js';
@@ -33,8 +35,12 @@ const POLL_MS = 300;
 const MAX_POLL_MS = 1_200;
 const HEALTH_LIMIT_MS = 1_000;
 
-export class MongodbBackend extends ConnectedBackend<MongodbRuntime> implements LockBackend {
+export class MongodbBackend
+  extends ConnectedBackend<MongodbRuntime>
+  implements LockBackend, ContendedBatching
+{
   readonly traits: BackendTraits;
+  readonly batchesContendedKeys = false;
   private address: string | undefined;
 
   constructor(private readonly settings: MongodbSettings) {
@@ -85,7 +91,16 @@ export class MongodbBackend extends ConnectedBackend<MongodbRuntime> implements 
     return this.execute('release a lock', (runtime) => runtime.release(grant, lingerMs));
   }
 
-  tryBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+  async tryBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    return Promise.all((await this.applyBatch(entries)).map(async (result) => result));
+  }
+
+  /** Unlike `tryBatch`, it can fail some entries and not others. */
+  tryContendedBatch(entries: readonly BatchEntry[]): Promise<readonly EntryResult[]> {
+    return this.applyBatch(entries);
+  }
+
+  private applyBatch(entries: readonly BatchEntry[]): Promise<readonly EntryResult[]> {
     return this.execute('acquire or release locks', ({ store }) => store.tryBatch(entries));
   }
 

@@ -6,6 +6,7 @@ import { LockService } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { LockStore } from '../../../lib/backends/mongodb/lock-store.js';
+import type { ContendedBatching } from '../../../lib/spi/contended-batch.js';
 import { isGrant, type Claim, type Grant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { batch, countBatches, grantedInBatch, outcomes, times } from '../../support/backends/batches.js';
 import { MongodbFixture } from '../../support/backends/mongodb-fixture.js';
@@ -202,6 +203,23 @@ describe('a MongoDB batch', () => {
     await expect(batch(backend, [claimOf('c')]).finally(restore)).rejects.toMatchObject({
       certainty: 'unknown',
     });
+  });
+
+  it.each([
+    ['release', isRelease, ['rejected', 'fulfilled']],
+    ['claim', isClaim, ['fulfilled', 'rejected']],
+  ])('keeps its other results if the response to a %s is lost', async (_, filter, statuses) => {
+    const grant = await hold('held');
+    proxy.loseReply(inBatch(filter));
+
+    const results = await (backend as LockBackend & ContendedBatching).tryContendedBatch([
+      { type: 'release', grant },
+      { type: 'claim', claim: claimOf('new') },
+    ]);
+
+    const settled = await Promise.allSettled(results.map(async (result) => result));
+    expect(settled.map(({ status }) => status)).toEqual(statuses);
+    expect(settled).not.toContainEqual({ status: 'fulfilled', value: 'skipped' });
   });
 
   it('tells a release from a lost lease', async () => {

@@ -2,6 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Cluster, Redis } from 'ioredis';
 import { redis } from '../../../lib/backends/redis/index.js';
 import {
+  batchKeyScript,
   claimScript,
   evictScript,
   releaseAndClaimScript,
@@ -10,6 +11,7 @@ import {
 import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
+import type { KeyBatching } from '../../../lib/spi/contended-batch.js';
 import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 import { FaultProxy, type CommandFilter } from '../../support/network/fault-proxy.js';
 
@@ -89,6 +91,31 @@ describe('a user-supplied client that resends in-flight commands', () => {
     const second = await next;
     expect(second.fence).toBeGreaterThan(lease.fence);
     expect(await second.release()).toBe(true);
+  });
+
+  it('[30] grants the claims of a duplicated batch, whose release is ambiguous', async () => {
+    const self = await service();
+    const read = () => self.tryAcquire('key', { mode: 'shared' });
+    const readers = (length: number) => Promise.all(Array.from({ length }, read));
+    const [leaving] = await readers(4);
+    const lost = wire.loseReply((words) => runs(batchKeyScript)(words) && words[5] !== '');
+    const [released, leases] = await Promise.all([leaving!.release(), readers(20), lost.arrived]);
+    expect([released, leases.filter((lease) => lease?.held).length]).toEqual([true, 20]);
+    expect((await self.inspect('key'))?.holders).toHaveLength(23);
+  });
+
+  it('does not skip a granted claim of a batch if its resend is refused', async () => {
+    const { backend } = await fixture.connect(redis(client));
+    const claim = fixture.claim({ mode: 'shared' });
+    const lost = wire.loseReply(runs(batchKeyScript));
+    const results = (backend as typeof backend & KeyBatching).tryKeyBatch([{ type: 'claim', claim }]);
+    await lost.arrived;
+    await fixture.admin.config('SET', 'min-replicas-to-write', '3');
+    try {
+      await expect(results.then(([result]) => result)).rejects.toMatchObject({ certainty: 'unknown' });
+    } finally {
+      await fixture.admin.config('SET', 'min-replicas-to-write', '0');
+    }
   });
 
   it('does not report a granted claim as denied if its resend is refused', async () => {

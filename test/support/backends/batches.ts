@@ -84,6 +84,8 @@ export function countBatches(backend: LockBackend & Partial<ContendedBatching>):
     try {
       const results = await response;
       counts.applied += results.filter((result) => result !== 'skipped' && result !== 'postponed').length;
+      // A batch also counts as failed if only some of its entries are.
+      Promise.all(results).catch(() => counts.failed++);
       return results;
     } catch (error) {
       counts.failed++;

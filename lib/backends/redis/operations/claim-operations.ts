@@ -1,6 +1,11 @@
 /** Acquires and releases locks, merging a release with the claim that directly follows it. */
 import { BackendError } from '../../../spi/backend-error.js';
-import { claimOf, type ContendedEntry, type ContendedResults } from '../../../spi/contended-batch.js';
+import {
+  claimOf,
+  failedResult,
+  type ContendedEntry,
+  type ContendedResults,
+} from '../../../spi/contended-batch.js';
 import { isGrant, type Claim, type Grant, type PendingClaim } from '../../../spi/lock-backend.js';
 import { abandoned, assertPossible } from '../../shared/denied-claim.js';
 import type { PendingRelease, PendingReleases } from '../../shared/pending-releases.js';
@@ -23,6 +28,7 @@ import { Memo } from '../../../common/memo.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
 const RESOLVED = Promise.resolve();
+const SENT_TWICE = 'the client sent it twice, and the first response was lost';
 
 export class ClaimOperations {
   private readonly lockAndFence = new Memo((key) => {
@@ -90,7 +96,11 @@ export class ClaimOperations {
     ): ContendedResults[number] => {
       if (entry.type === 'release')
         return releaseOutcome(reply, key, wasResent) === 'released' ? 'released' : 'skipped';
-      if (reply === 0 || reply === '0') return 'skipped';
+      if (reply === 0 || reply === '0') {
+        // The first execution may have granted the claim.
+        if (wasResent) throw unconfirmed(`acquire ${key}`, SENT_TWICE);
+        return 'skipped';
+      }
       const answer = this.answer(entry.claim, reply, sentAtMs, queueEntryOf(entry.place));
       if (!write || !isGrant(answer)) return answer;
       const confirmed = write.confirmGrant(answer).then(() => answer);
@@ -105,7 +115,13 @@ export class ClaimOperations {
       keys: this.lockAndFence.of(key),
       args: keyBatchArguments(entries, this.format),
       parse: (replies, wasResent) =>
-        entries.map((entry, nth) => resultOf(entry, (replies as unknown[])[nth], wasResent())),
+        entries.map((entry, nth) => {
+          try {
+            return resultOf(entry, (replies as unknown[])[nth], wasResent());
+          } catch (error) {
+            return failedResult(error);
+          }
+        }),
     });
   }
 
@@ -244,11 +260,12 @@ function releaseOutcome(reply: unknown, key: string, wasResent: boolean): 'relea
   const code = Number(reply);
   if (code >= 1) return 'released';
   if (code === 0 && !wasResent) return 'gone';
-  const why = wasResent
-    ? 'the client sent it twice, and the first response was lost'
-    : `the server returned ${String(reply)}`;
-  throw new BackendError(
-    `Redis did not confirm the request (release ${key}), so its outcome is unknown: ${why}`,
+  throw unconfirmed(`release ${key}`, wasResent ? SENT_TWICE : `the server returned ${String(reply)}`);
+}
+
+function unconfirmed(what: string, why: string): BackendError {
+  return new BackendError(
+    `Redis did not confirm the request (${what}), so its outcome is unknown: ${why}`,
     'unknown',
   );
 }
