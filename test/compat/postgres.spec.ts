@@ -1,5 +1,6 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { postgres } from '../../lib/backends/postgres/index.js';
+import { LockService } from '../../lib/locks/lock.service.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { contendedOutcomes } from '../support/backends/batches.js';
 import { granted, waitFor } from '../support/backends/redis-fixture.js';
@@ -49,6 +50,53 @@ it.each(releasesFrom('6381548'))(
       expect([fence > first.fence, (await waitFor(backend, next)).fence > fence]).toEqual([true, true]);
     } finally {
       await fixture.stopAll();
+    }
+  },
+);
+
+it.each(['462b48ed', 'the current version'])(
+  'shares handoffs and a marker of 90 days with 0.4, on a database that %s has migrated',
+  async (first) => {
+    const isOldFirst = first === '462b48ed';
+    const name = `migrated_${isOldFirst}`;
+    const locks = new LockService(postgres(server.url, { name }), {
+      prefix: name,
+      wait: '1m',
+      callTimeout: '20s',
+    });
+    try {
+      if (!isOldFirst) await locks.start();
+      await using old = await AppProcess.start('locks', '462b48ed', shared, name);
+      await locks.start();
+      const hasWaiter = async () => (await locks.inspect('room'))?.waiting === 1;
+
+      const handOffBothWays = async (): Promise<void> => {
+        const own = await locks.acquire('room');
+        const holding = old.do('hold', 'room', { wait: '1m' });
+        await until(hasWaiter, 'the older waiter');
+        await own.release();
+        const { id, fence } = await holding;
+        const waiting = locks.acquire('room');
+        await until(hasWaiter, 'the current waiter');
+        await old.do('release', id);
+        expect([fence > own.fence, (await waiting).fence > fence]).toEqual([true, true]);
+        await (await waiting).release();
+      };
+
+      await handOffBothWays();
+      await locks.once('receipt', { within: '90d' }, () => undefined);
+      expect(await old.do('once', 'receipt')).toBe(false);
+      expect((await old.do('inspectOnce', 'receipt'))?.expiresInMs).toBeGreaterThan(89 * 86_400_000);
+      // The procedure of 0.4 is neither created nor dropped.
+      const procedures = await server.query(
+        `SELECT FROM pg_proc WHERE proname = '${name}_commit_and_notify_v8'`,
+      );
+      expect(procedures).toHaveLength(Number(isOldFirst));
+      // The upgrade notes advise this.
+      await server.query(`DROP PROCEDURE IF EXISTS ${name}_commit_and_notify_v8`);
+      await handOffBothWays();
+    } finally {
+      await locks.stop();
     }
   },
 );

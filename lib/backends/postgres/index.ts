@@ -7,7 +7,7 @@
 import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
+import { MAX_LINGER_MS, type LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { differenceOf } from './migration.js';
 import { isPool, type KnownPoolOptions, type PostgresOptions, type PostgresPool } from './postgres-client.js';
@@ -31,9 +31,6 @@ import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
-
-/** The release function takes the time as a 32-bit number of milliseconds. */
-const MAX_LINGER_MS = 24 * 86_400_000;
 
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
@@ -92,8 +89,8 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
 }
 
 /**
- * Returns idempotent SQL that creates the tables and functions of all features. Processes may run it concurrently, each
- * in one transaction or as one query.
+ * Returns idempotent SQL that creates the schema, tables and functions of all features. Processes may run it
+ * concurrently, each in one transaction or as one query.
  *
  * @param settings `schema` (default 'public') and `name` (default 'interlock')
  * @throws LockConfigurationError if a name is invalid

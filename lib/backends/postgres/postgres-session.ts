@@ -18,6 +18,7 @@ import { createPrivately, exposureWarning } from './api-roles.js';
 import { type PostgresConfig } from './connection-config.js';
 import { evict } from './eviction.js';
 import { directTarget, pollingError, poolTarget, type ListenTarget } from './listen-connection.js';
+import { extendLinger, MAX_FUNCTION_LINGER_MS } from './long-linger.js';
 import { locateLocks, pinLocation, type LockLocation } from './lock-location.js';
 import { RESPONSE_TIMEOUT_MS, PostgresConnections, type PoolSource } from './connections.js';
 import { PostgresNotifier } from '../../storage/sql/postgres/notifier.js';
@@ -156,6 +157,7 @@ export class PostgresSession implements SqlSession {
         unreadableUrl('postgres', 'postgres://user:password@host:5432/database', cause) ??
         cannotStart(session.server, error, refusalOf(error), 'postgres', {
           permission: `It needs CONNECT on the database and ${settings.create ? 'USAGE, CREATE' : 'USAGE'} on the schema "${settings.names.schema}"; the schema option selects another one.`,
+          schema: 'Startup creates a missing schema only if the user has CREATE on the database.',
         })
       );
     }
@@ -193,6 +195,8 @@ export class PostgresSession implements SqlSession {
   execute(request: SqlRequest): Promise<readonly string[]> {
     if (request.verb === 'batch') return this.batch(request);
     if (request.verb === 'evict') return this.evict(request);
+    if (request.verb === 'release' && request.lingerMs > MAX_FUNCTION_LINGER_MS)
+      return this.releaseForLong(request);
     const call = (): Promise<readonly string[]> =>
       this.runner.send(this.statements[request.verb], parametersOf(request)).then(this.dispatchNotifications);
     if (!isLockRequest(request)) return this.runner.withRetries(describeRequest(request), call);
@@ -224,6 +228,16 @@ export class PostgresSession implements SqlSession {
     const send = (text: string, values: readonly string[]): Promise<readonly string[]> =>
       this.ask({ what: describeRequest(request), text, values }).then(this.dispatchNotifications);
     return [(await evict(send, this.names, request.key, request.only)) ? '1' : '0'];
+  }
+
+  private async releaseForLong(
+    request: Extract<SqlRequest, { verb: 'release' }>,
+  ): Promise<readonly string[]> {
+    const rows = await this.execute({ ...request, lingerMs: MAX_FUNCTION_LINGER_MS });
+    const send = (text: string, values: readonly string[]): Promise<unknown> =>
+      this.ask({ what: describeRequest(request), text, values });
+    if (rows[0] === '1') await extendLinger(send, this.names, request.claim, request.lingerMs);
+    return rows;
   }
 
   private async batch(request: Extract<SqlRequest, { verb: 'batch' }>): Promise<readonly string[]> {

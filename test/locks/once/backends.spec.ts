@@ -49,7 +49,7 @@ describe.each(NAMES)('on %s', (name) => {
   });
 
   test('the longest marker outlives its instance, is no lock, and can be cleared', async () => {
-    const longestMs = (name === 'postgres' ? 24 : 365) * DAY_MS;
+    const longestMs = 365 * DAY_MS;
     const first = await start();
     await expect(first.once('long', { within: longestMs + 1 }, ran)).rejects.toThrow(LockConfigurationError);
     await first.once('long', { within: longestMs }, ran);
