@@ -45,6 +45,12 @@ await locks.acquire('kept', { wait: Infinity, ttl: process.env.TTL });
 console.log('holding');
 setInterval(() => undefined, 1000);`;
 
+/** Fails if it runs twice, and is slow enough for instances to overlap. */
+const MIGRATION = `
+export class Counter1767225600000 {
+  up = (runner) => runner.query('CREATE TABLE counter AS SELECT 0 AS n FROM pg_sleep(2)');
+}`;
+
 const project = new GuideProject(['docs/guides/bullmq.md', 'docs/backends/postgres.md']);
 const running: Program[] = [];
 let library: CompiledLibrary;
@@ -100,6 +106,7 @@ beforeAll(async () => {
       COUNT,
     ),
   );
+  project.write('src/migrations/counter.ts', MIGRATION);
   project.install(library);
   await project.build();
 }, 180_000);
@@ -169,8 +176,15 @@ describe('one BullMQ job per user', () => {
   });
 });
 
+test("instances that start together on an empty database run TypeORM's migrations once", async () => {
+  await postgres.query('CREATE DATABASE empty');
+  const env = { TTL: '5s', DATABASE_URL: postgres.urlOf('postgres', 'empty') };
+  const programs = await Promise.all([1, 2, 3].map(() => start('counter', env)));
+  await Promise.all(programs.map((program) => printed(program, 'counted')));
+  expect(programs.map((program) => program.output()).join()).not.toMatch(/WARN|ERROR/);
+});
+
 test("locks on TypeORM's pool exclude instances, outlast a crash and are released at shutdown", async () => {
-  await postgres.query('CREATE TABLE counter AS SELECT 0 AS n');
   const first = await start('counter', { TTL: '5s' });
   await printed(first, 'holding');
   const others = await Promise.all([1, 2].map(() => start('counter', { TTL: '1h' })));

@@ -48,6 +48,7 @@ export class GuideProject {
   write(path: string, text: string): void {
     if (this.files.has(path)) throw new Error(`Two guides name the file ${path}.`);
     this.files.set(path, text);
+    mkdirSync(dirname(join(this.folder, path)), { recursive: true });
     writeFileSync(join(this.folder, path), text);
   }
 

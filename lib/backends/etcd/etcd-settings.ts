@@ -1,4 +1,5 @@
 /** Parses and validates the address and options of `etcd()`. */
+import { assertUsableCredentials } from '../shared/connection/credential-options.js';
 import { credentialsOf } from '../shared/lock-settings.js';
 import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
@@ -101,6 +102,7 @@ function tlsOf(tls: boolean | EtcdCertificates): EtcdCertificates | undefined {
 }
 
 function loginOf(credentials: string | undefined, options: EtcdOptions): Login | undefined {
+  assertUsableCredentials('etcd', options);
   const { username, password } = credentialsOf('etcd', credentials, options);
   if (username === '' && password === '') return undefined;
   if (username === '' || password === '')

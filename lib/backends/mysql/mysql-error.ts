@@ -23,11 +23,15 @@ const REASONS = new Map<number, Refusal>([
   [1226, 'connections'],
   [1227, 'permission'],
   [1290, 'readOnly'],
-  [1305, 'tables'],
+  [1305, 'routines'],
   [1370, 'permission'],
   [1698, 'password'],
   [1792, 'readOnly'],
   [1836, 'readOnly'],
+  [3032, 'offline'],
+  // MySQL 9: the same, with a reason or with the user who has set the mode.
+  [6400, 'offline'],
+  [6401, 'offline'],
 ]);
 
 /** Killed statements, closed connections and failed commits, after which the outcome is unknown. */

@@ -50,12 +50,12 @@ export async function checkDatabase(
       'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
     );
   const usable = await usableNames(connection, namesIn(names.schema, names.name), where, create);
-  if (!usable)
-    return refuse(
-      `the lock tables are missing in the database "${where}": ${REMEDIES.SQL_TABLES_MISSING}`,
-      'denied',
-      'SQL_TABLES_MISSING',
-    );
+  if (!usable) {
+    const problem = (await hasTables(connection, names, where))
+      ? `the lock routines are missing in the database "${where}", as after a mysqldump without --routines, or the user lacks EXECUTE on them`
+      : `the lock tables are missing in the database "${where}"`;
+    return refuse(`${problem}: ${REMEDIES.SQL_TABLES_MISSING}`, 'denied', 'SQL_TABLES_MISSING');
+  }
   const due = await pendingChanges(connection, names, where);
   const problem = `its tables are from an older release and lack a column: ${due.join('; ')}`;
   if (due.length > 0 && !create) refuse(problem);
@@ -111,15 +111,16 @@ async function isStatementLogged(connection: Queryable): Promise<boolean> {
 
 /** Checks both tables and procedures, since either can be dropped without the other. */
 async function isComplete(connection: Queryable, names: MysqlNames, schema: string): Promise<boolean> {
-  const tables = TABLES.map((table) => unqualified(names[table]));
   const procedures = proceduresOf(names).map(unqualified);
-  const [[count] = []] = await rowsOf(
-    connection,
-    `SELECT (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = ? AND table_name IN (?))
-      + (SELECT COUNT(*) FROM information_schema.routines WHERE routine_schema = ? AND routine_name IN (?))`,
-    [schema, tables, schema, procedures],
-  );
-  return Number(count) === tables.length + procedures.length;
+  const sql = 'SELECT 1 FROM information_schema.routines WHERE routine_schema = ? AND routine_name IN (?)';
+  const found = await rowsOf(connection, sql, [schema, procedures]);
+  return found.length === procedures.length && hasTables(connection, names, schema);
+}
+
+async function hasTables(connection: Queryable, names: MysqlNames, schema: string): Promise<boolean> {
+  const tables = TABLES.map((table) => unqualified(names[table]));
+  const sql = 'SELECT 1 FROM information_schema.tables WHERE table_schema = ? AND table_name IN (?)';
+  return (await rowsOf(connection, sql, [schema, tables])).length === tables.length;
 }
 
 /** Safe to run concurrently: a named lock serializes the processes. */

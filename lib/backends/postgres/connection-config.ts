@@ -8,7 +8,9 @@ import {
   type DriverOptions,
 } from '../shared/connection/connection-options.js';
 import { isUrlObject, parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import { PASSWORD_FUNCTION_FAILED } from '../shared/sql/login-error.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
+import { messageOf } from '../shared/sql/sql-error.js';
 import { resolveParameters } from './driver-internals.js';
 
 const SYNTAX: AddressSyntax<'postgres'> = {
@@ -38,6 +40,8 @@ export function postgresConfig(target: unknown, more?: object): PostgresConfig {
   if (hosts.includes(',')) diagnostics.reject('it lists several hosts, but pg connects to only one');
   if (options['ssl'] === false && /[?&](?:sslmode=(?!disable)|ssl=(?:true|1))/.test(url ?? ''))
     diagnostics.warn('`ssl: false` overrides the TLS setting in the PostgreSQL URL. Remove one of the two.');
+  if (typeof options['password'] === 'function')
+    options['password'] = namingFailures(options['password'] as PasswordFunction);
   const wasUrlIgnored =
     isUrlObject(target) || (typeof target === 'object' && !(target as DriverOptions)['connectionString']);
   // pg takes JDBC's ssl=false for a request to use TLS.
@@ -46,6 +50,19 @@ export function postgresConfig(target: unknown, more?: object): PostgresConfig {
     options,
     diagnostics,
     wasUrlIgnored,
+  };
+}
+
+type PasswordFunction = (...args: unknown[]) => unknown;
+
+/** pg passes the function's error on as if the connection had failed. */
+function namingFailures(password: PasswordFunction): PasswordFunction {
+  return async function (this: unknown, ...args) {
+    try {
+      return await password.apply(this, args);
+    } catch (cause) {
+      throw new Error(`${PASSWORD_FUNCTION_FAILED} (${messageOf(cause)})`, { cause });
+    }
   };
 }
 

@@ -14,7 +14,7 @@ const REASONS = new Map<string, Refusal>([
   ['40001', 'conflict'],
   ['40P01', 'conflict'],
   ['42501', 'permission'],
-  ['42883', 'tables'],
+  ['42883', 'routines'],
   ['42P01', 'tables'],
   ['42P05', 'pooler'],
   ['53300', 'connections'],

@@ -7,7 +7,7 @@ import { postgresNames, type PostgresNames } from './postgres-names.js';
 
 /** Lock settings for PostgreSQL. */
 export interface PostgresLockSettings extends SqlLockSettings {
-  /** Schema of the lock tables; must exist. Default 'public'. */
+  /** Schema of the lock tables, which `create` also creates. Default 'public'. */
   readonly schema?: string;
   /**
    * Direct URL for the LISTEN connection, bypassing a pooler. Default: the same as other connections. LISTEN

@@ -21,6 +21,8 @@ interface DatabaseState {
   readonly isolation: string;
   readonly recovering: boolean;
   readonly readOnly: boolean;
+  readonly hasTables: boolean;
+  /** Whether the functions exist too. */
   readonly complete: boolean;
   readonly due: readonly TableChange[];
 }
@@ -35,8 +37,8 @@ export interface ConnectionTraits {
 }
 
 /**
- * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to the newest
- * previous functions if the current ones can be neither used nor installed.
+ * Throws a descriptive error if the database cannot store locks, and creates a missing schema or tables. Falls back
+ * to the newest previous functions if the current ones can be neither used nor installed.
  */
 export async function checkDatabase(
   connection: PostgresConnection,
@@ -82,7 +84,7 @@ async function checkVersion(
     );
   if (!state.complete && !create)
     refuse(
-      `the lock tables are missing in the schema "${names.schema}": ${REMEDIES.SQL_TABLES_MISSING}`,
+      `the lock ${state.hasTables ? 'routines' : 'tables'} are missing in the schema "${names.schema}": ${REMEDIES.SQL_TABLES_MISSING}`,
       'denied',
       'SQL_TABLES_MISSING',
     );
@@ -138,16 +140,19 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
        'version', current_setting('server_version_num')::integer, 'process', pg_backend_pid(),
        'isolation', current_setting('transaction_isolation'), 'recovering', pg_is_in_recovery(),
        'readOnly', current_setting('transaction_read_only')::boolean,
-       'complete', ${isComplete(names)}, 'due', ${pendingChanges(names)})::text`,
+       'hasTables', ${hasTables(names)}, 'complete', ${isComplete(names)}, 'due', ${pendingChanges(names)})::text`,
   )) as DatabaseState;
 }
 
 /** An SQL condition on both tables and functions, since either can be dropped without the other. */
 function isComplete(names: PostgresNames): string {
-  const tables = tablesOf(names).map(({ name }) => `to_regclass('${name}')`);
   // Reading a catalog table refreshes the cache with other sessions' DDL.
-  return `num_nulls(${tables.join(', ')}) = 0
-    AND EXISTS (SELECT FROM pg_proc WHERE oid = ${lastOf(names)})`;
+  return `${hasTables(names)} AND EXISTS (SELECT FROM pg_proc WHERE oid = ${lastOf(names)})`;
+}
+
+function hasTables(names: PostgresNames): string {
+  const tables = tablesOf(names).map(({ name }) => `to_regclass('${name}')`);
+  return `num_nulls(${tables.join(', ')}) = 0`;
 }
 
 /** The function that is created last. */

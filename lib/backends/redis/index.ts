@@ -5,6 +5,7 @@
  */
 
 import { checkTarget } from '../shared/connection/check-target.js';
+import { credentialProblemsOf } from '../shared/connection/credential-options.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { RedisBackend } from './redis-backend.js';
@@ -60,7 +61,12 @@ export function redis(
   const [target, more] = given;
   if (isSuppliedClient(target)) {
     assertSupportedVersion(target);
-    const warnings = ignoredBesideClient('redis', more, withoutLockSettings(more));
+    const warnings = [
+      ...ignoredBesideClient('redis', more, withoutLockSettings(more)),
+      ...credentialProblemsOf('redis', (target as { options?: object }).options ?? {}).map(
+        (problem) => `The supplied client's ${problem}.`,
+      ),
+    ];
     const backend = new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
     return withWrittenOptions(backend, { lockDelay: more?.lockDelay, replicaTimeout: more?.replicaTimeout });
   }

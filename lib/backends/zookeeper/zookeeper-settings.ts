@@ -1,5 +1,6 @@
 /** Parses and validates the address and options of `zookeeper()`. */
 import type { ConnectionOptions } from 'node:tls';
+import { credentialProblemsOf } from '../shared/connection/credential-options.js';
 import { credentialsOf } from '../shared/lock-settings.js';
 import { coerceOptions } from '../../common/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
@@ -68,6 +69,9 @@ export function settingsOf(
     throw new LockConfigurationError(
       `create is ${show(create)}; use true to create a missing node, or false.`,
     );
+  // Not omitted: the text of such a value is the login that existing nodes admit.
+  for (const problem of credentialProblemsOf('zookeeper', options))
+    diagnostics.noteUnusableCredential(problem);
   return {
     hosts: hostsOf(hosts, address),
     folder: folderOf(chroot, address) + FOLDER,

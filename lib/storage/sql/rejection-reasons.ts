@@ -1,5 +1,6 @@
 /** The reasons for which a database rejects statements only temporarily, as they appear in error messages. */
 export const TRANSIENT_REFUSALS = {
   connections: 'it has reached its connection limit: raise the limit, or reduce the pool sizes',
+  offline: 'it is in offline mode: wait for the maintenance to end, or turn offline_mode off',
   starting: 'it is starting up or shutting down',
 } as const;

@@ -57,6 +57,32 @@ async function locate(url: string, options: Record<string, unknown>): Promise<[s
   return [location, warnings];
 }
 
+describe('a PostgreSQL password', () => {
+  it('is asked of a function for each new connection, also after it has changed', async () => {
+    let password = 'right';
+    const backend = postgres(server.urlOf('ann'), { password: () => password, idleTimeoutMillis: 1 });
+    const change = async (next: string): Promise<void> => {
+      await server.query(`ALTER ROLE ann PASSWORD '${next}'`);
+      password = next;
+    };
+    await useLock(backend, async () => {
+      await change('next');
+      expect(await backend.inspect('other')).toBeNull();
+    }).finally(() => change('right'));
+  });
+
+  it.each([
+    [
+      () => Promise.reject(new Error('sealed')),
+      /^unknown: .* cannot be used: the `password` function failed \(sealed\)\.$/,
+    ],
+    [() => ({ token: 'right' }), /^denied: .* the `password` function returned no string/],
+    [Promise.resolve('right'), /^denied: Cannot log in .* `password` is a promise/],
+  ])('is named as the cause if it yields no string (%#)', async (password, message) => {
+    expect(await startError(postgres(server.urlOf('ann'), { password: password as never }))).toMatch(message);
+  });
+});
+
 describe('options beside a PostgreSQL URL', () => {
   it('supply the password, also to the LISTEN connection', async () => {
     const url = server.urlOf('ann');

@@ -1,8 +1,9 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { redis } from '../../../lib/backends/redis/index.js';
+import { redis, redlock } from '../../../lib/backends/redis/index.js';
+import { systemClock } from '../../../lib/common/clock.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { useLock } from './start-backend.js';
+import { startError, useLock } from './start-backend.js';
 
 let server: RedisServer;
 beforeAll(async () => {
@@ -21,6 +22,41 @@ it.each(['ann', 'ann:stale'])(
 it("falls back to the URL's password, with a warning, if only that works", async () => {
   const backend = redis(`redis://ann:right@${server.address}`, { password: 'stale' });
   expect(await useLock(backend)).toContain('the credentials in the URL are used');
+});
+
+it.each([
+  ['a function', () => 'right'],
+  ['a promise', Promise.resolve('right')],
+])('names a password that is %s as the cause of a failed login', async (kind, value) => {
+  const password = value as never;
+  const cause = `denied: Cannot log in at the address given to redis(): \`password\` is ${kind}`;
+  expect(await startError(redis(`redis://ann@${server.address}`, { password }))).toContain(cause);
+  expect(await startError(redis(server.url, { username: 'ann', password }))).toContain(cause);
+  const redisOptions = { username: 'ann', password };
+  expect(await startError(redis({ cluster: [server.url], redisOptions }))).toContain(cause);
+});
+
+it('starts with a warning if it can log in without a password function', async () => {
+  const backend = redis(`redis://ann:right@${server.address}`, { password: (() => 'unused') as never });
+  expect(await useLock(backend)).toBe(
+    'redis() cannot use a credential: `password` is a function, which redis() does not call: pass a string.',
+  );
+});
+
+it('names the password function of a Redlock node or a supplied client', async () => {
+  const login = { host: '127.0.0.1', port: server.port, username: 'ann', password: (() => 'right') as never };
+  const nodes = [1, 2, 3].map((db) => ({ ...login, db }));
+  expect(await startError(redlock({ nodes }))).toMatch(/^denied: .*`password` is a function/s);
+
+  const client = new Redis({ ...login, lazyConnect: true, disconnectTimeout: 0 }).on(
+    'error',
+    () => undefined,
+  );
+  const warnings: string[] = [];
+  const context = { clock: systemClock, identity: 'test', doubt: () => undefined };
+  const start = redis(client).start({ ...context, report: ({ message }) => warnings.push(message) });
+  await expect(start.finally(() => client.disconnect())).rejects.toThrow('cannot be used');
+  expect(warnings[0]).toContain("The supplied client's `password` is a function");
 });
 
 it("keeps the locks in the URL's database, and warns of a conflicting option", async () => {

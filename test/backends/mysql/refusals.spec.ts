@@ -33,6 +33,10 @@ describe('an error of a MySQL server', () => {
     expect(refusalOf(serverError(errno))).toBeUndefined();
   });
 
+  it.each([3032, 6400, 6401])('is a refusal in offline mode: %i', (errno) => {
+    expect(refusalOf(serverError(errno))).toBe('offline');
+  });
+
   it('is distinguished from a socket error', () => {
     expect(refusalOf(Object.assign(new Error('…'), { errno: -104, code: 'ECONNRESET' }))).toBeUndefined();
   });

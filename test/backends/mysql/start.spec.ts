@@ -6,19 +6,22 @@ import { createPool, type PoolConnection } from 'mysql2/promise';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { migration, migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
 import { LockConfigurationError } from '../../../lib/common/errors.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { blocksOf, textOf } from '../../docs/pages.js';
 import { freePort } from '../../support/network/ports.js';
 import { findProgram } from '../../../scripts/servers/programs.mjs';
 import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
-import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
+import { busy, failureOf, granted, until } from '../../support/backends/redis-fixture.js';
 
 /** Names that are unlikely to exist on an external server. */
 const ANN = 'interlock_ann';
 const BOB = 'interlock_bob';
+const APP = 'interlock_app';
 
-describe.each(MYSQL_FLAVORS)('startup on $name', ({ start }) => {
+describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
   let trial: MysqlFixture;
-  const dropUsers = (): Promise<unknown> => trial.server.query(`DROP USER IF EXISTS ${ANN}, ${BOB}`);
+  const dropUsers = (): Promise<unknown> => trial.server.query(`DROP USER IF EXISTS ${ANN}, ${BOB}, ${APP}`);
   beforeAll(async () => {
     trial = new MysqlFixture(await start());
     await dropUsers();
@@ -154,6 +157,66 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ start }) => {
     expect(await refusal(backend(false))).toContain('run the migration');
     await granted((await trial.connect(backend())).backend, trial.claim());
   });
+
+  it('tells missing procedures from missing tables, as after a plain mysqldump', async () => {
+    const backend = (create: boolean): LockBackend => mysql(trial.server.url, { name: 'dumped', create });
+    expect(await refusal(backend(false))).toContain('the lock tables are missing');
+    const { backend: running } = await trial.connect(backend(true));
+    const grant = await granted(running, trial.claim());
+    await trial.server.query('DROP PROCEDURE dumped_renew_v10');
+    await expect(running.renew([grant])).rejects.toThrow('the lock routines are missing');
+    expect(await refusal(backend(false))).toMatch(
+      /the lock routines are missing .* mysqldump without --routines/,
+    );
+  });
+
+  /** Creates a user without administrative privileges, and returns its URL for a password. */
+  async function createApp(): Promise<(password: string) => string> {
+    await trial.server.query(`DROP USER IF EXISTS ${APP}`);
+    await trial.server.query(`CREATE USER ${APP} IDENTIFIED BY 'old'`);
+    await trial.server.query(`GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *.* TO ${APP}`);
+    await trial.connect();
+    return (password) => trial.server.urlOf(`${APP}:${password}`);
+  }
+
+  it('names a password function as the cause of a failed login', async () => {
+    const urlWith = await createApp();
+    expect(await refusal(mysql(urlWith(''), { password: (() => 'old') as never }))).toBe(
+      'Cannot log in at the address given to mysql(): `password` is a function, which mysql() does not call: pass a string.',
+    );
+    const pool = createPool({ uri: urlWith(''), password: (() => 'old') as never });
+    expect(await refusal(mysql(pool)).finally(() => pool.end())).toContain('`password` is a function');
+  });
+
+  it('admits old and new instances during the password rotation of the manual', async () => {
+    const urlWith = await createApp();
+    const recipe = blocksOf(textOf('docs/backends/mysql.md'), 'sql').find((sql) =>
+      sql.startsWith(`-- ${flavor}`),
+    );
+    const [before = '', after = ''] = recipe!.replaceAll('USER app', `USER ${APP}`).split(';');
+    await trial.server.query(before);
+    for (const password of ['old', 'new']) await trial.connect(mysql(urlWith(password)));
+    await trial.server.query(after);
+    await trial.connect(mysql(urlWith('new')));
+    expect(await refusal(mysql(urlWith('old')))).toContain('the password is wrong');
+  });
+
+  // MariaDB has no such mode.
+  if (flavor === 'MySQL')
+    it('is retried until the offline mode ends', async () => {
+      const locks = new Locks(mysql((await createApp())('old')), { startTimeout: '2m' });
+      const errors: string[] = [];
+      locks.events$.subscribe((event) => event.type === 'backend-error' && errors.push(event.error.message));
+      await trial.server.query('SET GLOBAL offline_mode = ON');
+      const starting = locks.start();
+      try {
+        await Promise.race([starting, until(() => errors.length > 0, 'the first attempt')]);
+      } finally {
+        await trial.server.query('SET GLOBAL offline_mode = OFF');
+      }
+      await starting.finally(() => locks.stop());
+      expect(errors[0]).toContain('it is in offline mode');
+    });
 
   it('[3] rejects invalid settings before connecting', () => {
     expect(() => mysql({ schema: 'a`; DROP' })).toThrow(LockConfigurationError);

@@ -56,9 +56,47 @@ describe('startup on PostgreSQL', () => {
     expect(await refusal(backend)).toContain('cannot be used: there is no such database (');
   });
 
-  it('reports a missing schema', async () => {
-    expect(await refusal(postgres(trial.server.url, { schema: 'none' }))).toContain(
-      'cannot be used: there is no such schema: create it, or select another with `schema` (',
+  it('reports a missing schema that it may not create', async () => {
+    expect(await refusal(postgres(trial.server.urlOf('ann'), { schema: 'none' }))).toMatch(
+      /there is no such schema: create it, or select another with `schema` \(.*has CREATE on the database/,
+    );
+    expect(await refusal(postgres(trial.server.url, { schema: 'none', create: false }))).toContain(
+      'run the migration',
+    );
+    expect(await trial.server.query(`SELECT FROM pg_namespace WHERE nspname = 'none'`)).toEqual([]);
+  });
+
+  it('creates a missing schema for concurrent processes, also with different table prefixes', async () => {
+    const backends = ['a', 'a', 'b', 'b'].map((name) =>
+      postgres(trial.server.url, { schema: 'New-1', name, max: 1 }),
+    );
+    const [first, second] = await Promise.all(backends.map((backend) => trial.connect(backend)));
+    await granted(first!.backend, trial.claim());
+    await busy(second!.backend, trial.claim());
+  });
+
+  it('uses the schema that another session is just creating', async () => {
+    const other = pool({ max: 1 });
+    await other.query('BEGIN; CREATE SCHEMA raced');
+    const starting = trial.connect(postgres(trial.server.url, { schema: 'raced' }));
+    const blocked = `SELECT FROM pg_stat_activity WHERE wait_event = 'transactionid'`;
+    await until(async () => (await trial.server.query(blocked)).length > 0, 'the conflict');
+    await other.query('COMMIT');
+    await granted((await starting).backend, trial.claim());
+  });
+
+  it('has a migration that creates its schema', async () => {
+    await trial.server.query(migration({ schema: 'by_hand' }));
+    await trial.connect(postgres(trial.server.url, { schema: 'by_hand', create: false }));
+  });
+
+  it('tells missing functions from missing tables', async () => {
+    const { backend } = await trial.connect(postgres(trial.server.url, { name: 'dumped' }));
+    await trial.server.query('DROP FUNCTION dumped_sweep_v8, dumped_renew_v8');
+    const grant = await granted(backend, trial.claim());
+    await expect(backend.renew([grant])).rejects.toThrow('the lock routines are missing');
+    expect(await refusal(postgres(trial.server.url, { name: 'dumped', create: false }))).toContain(
+      'the lock routines are missing in the schema "public": run the migration',
     );
   });
 
@@ -185,7 +223,7 @@ describe('startup on PostgreSQL', () => {
 
   it('leaves no connection open when it fails', async () => {
     await Promise.all(pools.splice(0).map((one) => one.end()));
-    await refusal(postgres(trial.server.url, { schema: 'none' }));
+    await refusal(postgres(trial.server.urlOf('ann'), { schema: 'none' }));
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
   });
 

@@ -35,6 +35,8 @@ const DATABASES: readonly Database[] = [
   },
 ];
 
+const MISSING = /the lock (tables|routines) are missing/;
+
 const eventually = (what: string, check: () => Promise<boolean>): Promise<void> =>
   until(() => check().catch(() => false), what, 30_000, 100);
 
@@ -77,7 +79,7 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
     const lease = await locks.acquire('held', { ttl: '1h' });
 
     await server.query(dropAll);
-    await expect(work(locks)).rejects.toThrow('the lock tables are missing');
+    await expect(work(locks)).rejects.toThrow(MISSING);
     await eventually('the repair is logged', async () => logged.some((text) => text.includes('recreated')));
     await eventually('the holder is notified', async () => lease.signal.aborted);
     expect(await locks.using('held', { ttl: '30s' }, ({ fence }) => fence > lease.fence)).toBe(true);
@@ -99,10 +101,25 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
     await server.query(dropAll);
     for (let round = 0; round < 4; round++) {
       if (round > 0) await sleep(500);
-      for (const locks of services) await expect(work(locks)).rejects.toThrow('the lock tables are missing');
+      for (const locks of services) await expect(work(locks)).rejects.toThrow(MISSING);
     }
     expect(await allAre('down')).toBe(true);
     await service(30_000);
     await eventually('health recovers without traffic', () => allAre('up'));
   });
+});
+
+it('recreates a dropped PostgreSQL schema', async () => {
+  await using server = await PostgresServer.start();
+  const locks = new LockService(postgres(server.url, { schema: 'locks' }), { ttl: 300, callTimeout: '5s' });
+  try {
+    await locks.start();
+    await server.query('DROP SCHEMA locks CASCADE');
+    // A read lock calls a function, and so finds the schema missing instead of a table.
+    await eventually('a lock is granted', () =>
+      locks.using('a', { mode: 'shared', ttl: '30s', wait: 0 }, () => true),
+    );
+  } finally {
+    await locks.stop();
+  }
 });

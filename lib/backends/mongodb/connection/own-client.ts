@@ -10,6 +10,7 @@ import {
   type DriverOptions,
 } from '../../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, withoutParameters } from '../../shared/connection/connection-string.js';
+import { assertUsableCredentials } from '../../shared/connection/credential-options.js';
 import { lazyDriver } from '../../shared/connection/lazy-driver.js';
 import { addressOption } from '../../shared/connection/remedies.js';
 import { invalidUrl } from '../../shared/connection/unreadable-url.js';
@@ -42,6 +43,7 @@ export function urlSource(
   if (`${userInfo}${path}`.includes('@') || mayContainSecret(hosts)) diagnostics.reject();
   if (hosts === '') diagnostics.reject('it has no host');
   if (/:<\w*password>$/.test(userInfo)) diagnostics.reject('its password is still a <placeholder>');
+  assertUsableCredentials('mongodb', given['auth'] ?? {});
   const isPrintable = diagnostics.withheldReason === undefined && !mayContainSecret(hosts);
 
   // Option names are case-insensitive.

@@ -17,6 +17,7 @@ import {
   splitUrl,
   withoutParameters,
 } from '../../shared/connection/connection-string.js';
+import { withoutUnusableCredentials } from '../../shared/connection/credential-options.js';
 import { normalizeOptions, normalizeUrl } from './normalize-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 
@@ -103,7 +104,8 @@ function checkNodes(given: DriverOptions, diagnostics: ConnectionDiagnostics): D
     if (options[name]) options[name] = [options[name]].flat().map(check);
   if ([options['sentinels']].flat().some((node) => typeof node === 'string'))
     diagnostics.suspect('`sentinels` takes { host, port } objects, not strings');
-  const nodeOptions = (options['redisOptions'] ?? {}) as DriverOptions;
+  const nodeOptions = withoutUnusableCredentials(options['redisOptions'] ?? {}, diagnostics);
+  if (options['redisOptions']) options['redisOptions'] = nodeOptions;
   for (const name of options['cluster'] ? [...NODE_OPTIONS, ...NODE_TUNING] : [])
     if (options[name] && !nodeOptions[name])
       diagnostics.warn(`redis() ignores \`${name}\` beside \`cluster\`. Move it into \`redisOptions\`.`);

@@ -25,6 +25,7 @@ export class ConnectionDiagnostics {
   private rejection: BackendError | undefined;
   private suspicion: { readonly reason: string; readonly mayRetry: boolean } | undefined;
   private isHostMissing = false;
+  private credentialProblem: string | undefined;
 
   /**
    * @param factory the function that received the address, such as `redis`
@@ -59,6 +60,12 @@ export class ConnectionDiagnostics {
     this.warn(
       `There is no host in ${addressOption(this.factory)}, so localhost is used, and instances on other machines do not share these locks. Set the host explicitly.`,
     );
+  }
+
+  /** Warns, and replaces the error of a rejected login, which would blame the password's value. */
+  noteUnusableCredential(problem: string): void {
+    this.credentialProblem ??= problem;
+    this.warn(`${this.factory}() cannot use a credential: ${problem}.`);
   }
 
   /** Looks for signs that a delimiter has moved part of the password out of the credentials. */
@@ -100,6 +107,11 @@ export class ConnectionDiagnostics {
       const certainty = suspicion.mayRetry && known ? known.certainty : 'denied';
       return new BackendError(`${failed}: ${suspicion.reason}.`, certainty, { code: 'BACKEND_URL_INVALID' });
     }
+    if (this.credentialProblem && known?.certainty === 'denied' && /password/.test(known.message))
+      return new BackendError(
+        `Cannot log in at ${addressOption(factory)}: ${this.credentialProblem}.`,
+        'denied',
+      );
     if (!this.isHostMissing || known?.code !== 'BACKEND_UNREACHABLE') return error;
     return new BackendError(
       `${failed}: it has no host, and localhost cannot be reached. Check that the setting is defined.`,

@@ -5,6 +5,7 @@ import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
 import { cleanUrl, isUrlObject, splitUrl, type UrlParts } from './connection-string.js';
 import { checkTarget } from './check-target.js';
+import { withoutUnusableCredentials } from './credential-options.js';
 import type { DriverFactory } from './option-spellings.js';
 
 export type DriverOptions = Record<string, unknown>;
@@ -63,7 +64,7 @@ export function resolveConnection(
 ): ConnectionConfig {
   const diagnostics = new ConnectionDiagnostics(syntax.factory, syntax.example);
   const isUrl = typeof target === 'string' || isUrlObject(target);
-  const options = coerceDriverOptions((isUrl ? more : target) ?? {});
+  const options = coerceDriverOptions(withoutUnusableCredentials((isUrl ? more : target) ?? {}, diagnostics));
   // The driver's own option, such as `connectionString`, overrides the argument; `url` does not.
   if (isUrl) options['url'] = target;
   else dropOverriddenUrls(syntax, options, diagnostics);

@@ -2,6 +2,9 @@ import type { SqlKind } from '../../../storage/sql/dialect.js';
 
 import { certificateProblemOf, UNTRUSTED_CERTIFICATE, orWithoutCa } from '../connection/tls-error.js';
 
+/** Starts the message of an error that the application's `password` function has thrown. */
+export const PASSWORD_FUNCTION_FAILED = 'the `password` function failed';
+
 export const PUBLIC_KEY_REMEDY =
   'add ssl-mode=VERIFY_IDENTITY to the URL, or allowPublicKeyRetrieval=true on a trusted network';
 
@@ -40,6 +43,11 @@ export function loginProblemOf(message: string, factory: SqlKind): string | unde
       "the driver lacks the account's authentication plugin: use an account with password authentication",
     ],
     [/client password must be a|empty password returned/, 'it requires a password, but none is set: add one'],
+    [/^Password must be a string/, 'the `password` function returned no string: return the password itself'],
+    [
+      /Received (function|an instance of Promise)/,
+      "the supplied pool's `password` is a function or a promise, but its driver needs a string",
+    ],
     [/no PostgreSQL user name/, 'it requires a user name, but none is set: add one'],
     [/account is locked|not permitted to log in/i, 'the account may not log in: unlock it, or use another'],
     [/password has expired|must (reset your|SET) password/i, 'the password has expired: set a new one'],

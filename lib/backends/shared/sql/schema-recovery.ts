@@ -112,5 +112,5 @@ export class SchemaRecovery {
 }
 
 function isMissing(error: unknown): boolean {
-  return error instanceof BackendError && error.code === 'SQL_TABLES_MISSING';
+  return error instanceof BackendError && ['SQL_TABLES_MISSING', 'SQL_SCHEMA_MISSING'].includes(error.code);
 }

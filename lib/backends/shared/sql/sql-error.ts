@@ -4,7 +4,7 @@ import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies
 import { closedClient } from '../connection/closed-client.js';
 import type { SqlKind } from '../../../storage/sql/dialect.js';
 import { TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
-import { loginProblemOf } from './login-error.js';
+import { loginProblemOf, PASSWORD_FUNCTION_FAILED } from './login-error.js';
 
 /** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
@@ -21,6 +21,7 @@ export const REFUSALS = {
   permission: 'the user lacks a required privilege',
   pooler: 'a connection pooler lost the prepared statement',
   readOnly: 'it is read-only, possibly a replica: connect to the primary',
+  routines: `the lock routines are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   schema: `there is no such schema: create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`,
   tables: `the lock tables are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   transaction:
@@ -34,6 +35,7 @@ const MAX_ATTEMPTS = 4;
 /** The refusals that may pass during startup, as in a failover or while old instances still hold their connections. */
 const PASSING: ReadonlySet<string> = new Set([
   'starting',
+  'offline',
   'connections',
   'readOnly',
   'conflict',
@@ -42,6 +44,7 @@ const PASSING: ReadonlySet<string> = new Set([
 ]);
 
 const ERROR_CODES: Partial<Record<Refusal | 'other', RemedyCode>> = {
+  routines: 'SQL_TABLES_MISSING',
   schema: 'SQL_SCHEMA_MISSING',
   tables: 'SQL_TABLES_MISSING',
 };
@@ -119,6 +122,9 @@ export function cannotStart(
   remedies: Partial<Record<Refusal | 'other', string>> = {},
 ): BackendError {
   const detail = messageOf(cause);
+  // Retryable: the service that issues the password may be unreachable.
+  if (detail.startsWith(PASSWORD_FUNCTION_FAILED))
+    return new BackendError(`${server} cannot be used: ${detail}.`, 'unknown');
   const problem = POOL_CLOSED.test(detail)
     ? 'the supplied pool is closed: pass an open one'
     : loginProblemOf(detail, call);

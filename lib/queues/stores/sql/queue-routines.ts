@@ -90,8 +90,9 @@ export class QueueRoutines {
       if (!(error instanceof BackendError) || error.isFinal) throw error;
       const cause = error.cause instanceof BackendError ? error.cause : error;
       const { message } = cause;
-      // The server is unreachable or still starting.
-      if (serverMessageIn(cause) === undefined || message.includes(TRANSIENT_REFUSALS.starting))
+      // The server is unreachable, still starting or offline.
+      const { starting, offline } = TRANSIENT_REFUSALS;
+      if (serverMessageIn(cause) === undefined || [starting, offline].some((text) => message.includes(text)))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
       const advice = `If a table or routine is missing, run the output of ${migrationCommand(link)}.`;

@@ -1,0 +1,47 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, expect, jest, test } from '@jest/globals';
+import { Locks } from '../../lib/core/locks.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { until } from '../support/until.js';
+import { blocksOf, root, textOf } from './pages.js';
+
+mkdirSync(join(root, '.tmp'), { recursive: true });
+const folder = mkdtempSync(join(root, '.tmp', 'credentials-'));
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+test('the Redis recipe keeps its lock, and restores all connections, after the password has changed', async () => {
+  await using server = await RedisServer.start();
+  const [file, secret] = [join(folder, 'recipe.ts'), join(folder, 'secret')];
+  const rotate = async (password: string): Promise<void> => {
+    await server.call('ACL', 'SETUSER', 'locks', 'on', 'resetpass', `>${password}`, '~*', '&*', '+@all');
+    writeFileSync(secret, `${password}\n`);
+  };
+  const connections = async (): Promise<number> =>
+    String(await server.call('CLIENT', 'LIST')).split('user=locks').length - 1;
+  const recipe = blocksOf(textOf('docs/backends/redis.md'), 'ts').find((code) =>
+    code.includes('credentialsProvider'),
+  );
+  writeFileSync(file, `${recipe}export { client };`);
+  Object.assign(process.env, { REDIS_URL: server.url, REDIS_PASSWORD_FILE: secret });
+  jest.spyOn(console, 'error').mockImplementation(() => undefined);
+  await rotate('old');
+  const { backend, client } = (await import(file)) as { backend: LockBackend; client: { destroy(): void } };
+  const locks = new Locks(backend, { ttl: '2m', wait: '1m' });
+  try {
+    await locks.start();
+    const lease = await locks.acquire('key');
+    await until(async () => (await connections()) === 2, 'the client and the subscription');
+
+    await rotate('new');
+    await server.call('CLIENT', 'KILL', 'USER', 'locks');
+
+    await until(async () => (await connections()) === 2, 'both reconnect');
+    await locks.using('other', () => undefined);
+    expect(await lease.release()).toBe(true);
+  } finally {
+    await locks.stop();
+    client.destroy();
+  }
+});
