@@ -20,7 +20,7 @@ describe('a PostgreSQL linger period of more than 24 days', () => {
     const { backend } = await fixture.connect(postgres(pool));
     const claim = () => fixture.claim({ key: `trial:${mode}`, mode, ttlMs: 60_000 });
     const days = async () =>
-      (await backend.inspect(`trial:${mode}`))?.holders.map(({ expiresInMs = 0 }) =>
+      (await backend.inspect(`trial:${mode}`))?.holders.map(({ expiresInMs }) =>
         Math.round(expiresInMs / DAY_MS),
       );
     try {
