@@ -39,7 +39,7 @@ groups:
           summary: 'A holder lost {{ $labels.interlock_pattern }}, so two may have overlapped. Its log names the key.'
           runbook_url: 'docs/operations/troubleshooting.md#locklost'
 
-      # A hold within its atMost does not count. To exempt another, add a matcher such as interlock_pattern!="export:<id>".
+      # The gauge is 0 unless a lock is stuck. To exempt a pattern, add a matcher such as interlock_pattern!="export:<id>".
       - alert: LockStuck
         expr: >-
           max by (job, interlock_name, interlock_pattern)
@@ -48,7 +48,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Callers of {{ $labels.interlock_pattern }} wait or time out behind a lock that has had one holder for over a minute. The console and the log name it.'
+          summary: 'Callers of {{ $labels.interlock_pattern }} are blocked by a holder that has exceeded its atMost, or two minutes without one. The console and the log name it.'
           runbook_url: 'docs/operations/troubleshooting.md#lockstuck'
 
       - alert: LockContention

@@ -147,8 +147,8 @@ export class Locks {
   }
 
   /**
-   * The age of the oldest hold, in any process, that callers in this one wait for or have timed out on within the last
-   * minute; 0 if there is none. A hold within its `atMost` does not count. Sends no request.
+   * The age of the oldest stuck lock, held in any process, that blocks callers in this one; 0 if there is none. Sends
+   * no request.
    */
   get oldestContendedHoldMs(): number {
     return Math.max(0, ...this.monitor.oldestContendedHoldsMs.values());
@@ -472,7 +472,10 @@ export class Locks {
     this.noteOverlap(keys);
     const { site } = terms;
     const needsCall = site !== undefined && !terms.call && !terms.lasting;
-    return this.pipeline.obtain(keys, needsCall ? { ...terms, call: new LockCall(site) } : terms);
+    return this.pipeline.obtain(
+      keys,
+      needsCall ? { ...terms, call: new LockCall(site, terms.atMostMs) } : terms,
+    );
   }
 
   /** @internal Records the caller of a running entry point whose acquisition starts later. */

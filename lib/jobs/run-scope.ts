@@ -43,6 +43,7 @@ export class RunScope {
   readonly onGuardedCall: Required<CallListener>['onGuardedCall'];
   readonly onTimeLimit: Required<CallListener>['onTimeLimit'];
   readonly hasTimeLimit: boolean;
+  readonly atMostMsOf: Required<CallListener>['atMostMsOf'];
   private lineCount = 0;
 
   constructor(
@@ -56,6 +57,7 @@ export class RunScope {
     this.onGuardedCall = listener.onGuardedCall;
     this.onTimeLimit = listener.onTimeLimit;
     this.hasTimeLimit = listener.hasTimeLimit;
+    this.atMostMsOf = listener.atMostMsOf;
   }
 
   /** Cancels the run for a user, which also prevents its retry. */

@@ -34,7 +34,7 @@ export abstract class LockInterceptor implements NestInterceptor {
   static on(key: RequestKey, options: LockedOptions = {}): Type<LockInterceptor> {
     const {
       options: lock,
-      onBusy = 'throw',
+      onBusy,
       onUnavailable,
       atMostMs,
     } = splitOptions(interceptorLabel(key), options, key);
@@ -46,7 +46,8 @@ export abstract class LockInterceptor implements NestInterceptor {
         options: lock,
         atMostMs,
         skips: onBusy === 'skip',
-        whenBusy: (error) => applyOnBusy(onBusy, error, context.getArgs()),
+        hasOnBusy: onBusy !== undefined,
+        whenBusy: (error) => applyOnBusy(onBusy ?? 'throw', error, context.getArgs()),
         outage: onUnavailable && outageHandlerOf(onUnavailable, context.getArgs()),
       }),
     });

@@ -114,6 +114,7 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       const call: GuardedCall = {
         site,
         skips: busy === 'skip',
+        hasOnBusy: onBusy !== undefined,
         keys: () => keysOf(keyFactory, args, self, site),
         options: schedule && lock.wait === undefined ? withJobWait(lock, isClaimed) : lock,
         atMostMs,

@@ -56,7 +56,7 @@ export async function withTimeLimit<T>(
   }
 }
 
-/** Exempts the lease's locks, and those acquired under it, from alarms until the returned function is called. */
+/** Exempts the lease's locks, and those acquired under it, from `held-long` until the returned function is called. */
 function declareLimit(lease: HeldLease, limit: TimeLimit): () => void {
   timeLimits.set(lease, limit);
   const sources = lease.sources.map((source) => ({ source, outer: source.timeLimit }));

@@ -385,16 +385,16 @@ describe('a stuck lock', () => {
     checkout(web, 'stock:7');
     await clock.settle();
     keepCalling(other, 'stock:7', wait);
-    await clock.advance(9_000);
+    await clock.advance(119_000);
     expect(warnings).toEqual([]);
     await clock.advance(4_000);
     expect(warnings).toEqual([
       expect.stringMatching(/^The lock "stock:7" is stuck: it stays with .*checkout .* on web/),
     ]);
     const [stuck, ...more] = (await operator.contention()).stuck;
-    expect([stuck?.lock.key, stuck?.heldMs, more]).toEqual(['stock:7', 13_000, []]);
+    expect([stuck?.lock.key, stuck?.heldMs, more]).toEqual(['stock:7', 123_000, []]);
     expect(stuck?.timeouts).toBeGreaterThan(3);
-    expect(other.oldestContendedHoldMs).toBe(13_000);
+    expect(other.oldestContendedHoldMs).toBe(123_000);
     await clock.advance(480_000);
     expect(lines('is stuck')).toHaveLength(4);
 
@@ -407,9 +407,9 @@ describe('a stuck lock', () => {
   it('is found behind a holder that publishes nothing', async () => {
     const [old, other] = [await instance('old', WITHOUT_REPORTS), await instance('other')];
     const lease = await old.acquire('k');
-    void failureOf(other.acquire('k'));
-    await clock.advance(15_000);
-    expect(warnings).toEqual([expect.stringMatching(/"k" is stuck: it stays with old for at least 1\d s/)]);
+    void failureOf(other.acquire('k', { wait: '130s' }));
+    await clock.advance(140_000);
+    expect(warnings).toEqual([expect.stringMatching(/"k" is stuck: it stays with old for at least 2 min/)]);
     expect((await other.contention()).stuck).toMatchObject([{ holder: { fence: lease.fence }, timeouts: 1 }]);
     await lease.release();
     await clock.advance(6_000);
@@ -421,7 +421,7 @@ describe('a stuck lock', () => {
     checkout(web, 'k');
     await clock.settle();
     void failureOf(web.acquire('k', { wait: Infinity }));
-    await clock.advance(25_000);
+    await clock.advance(115_000);
     expect(warnings).toEqual([]);
     await clock.advance(15_000);
     expect(warnings).toEqual([expect.stringMatching(/"k" is stuck: .*checkout.*1 still waits/)]);
@@ -429,9 +429,9 @@ describe('a stuck lock', () => {
 
   it('is not a busy key whose holders change', async () => {
     const [a, b] = [await instance('a'), await instance('b')];
-    for (let n = 0; n < 20; n++) void failureOf(a.using('k', { wait: Infinity }, () => sleep(4_000)));
+    for (let n = 0; n < 40; n++) void failureOf(a.using('k', { wait: Infinity }, () => sleep(4_000)));
     await clock.settle();
-    for (let n = 0; n < 35; n++) {
+    for (let n = 0; n < 75; n++) {
       void failureOf(b.using('k', { wait: '1s' }, () => undefined));
       await clock.advance(2_000);
     }
@@ -445,7 +445,7 @@ describe('a stuck lock', () => {
     await a.using('cooldown', { ttl: '5m', minHold: '5m' }, () => undefined);
     keepCalling(b, 'cooldown', 2_000);
     checkout(a, 'report');
-    for (let n = 0; n < 9; n++) {
+    for (let n = 0; n < 15; n++) {
       await clock.advance(10_000);
       expect(await b.tryAcquire('report')).toBeNull();
     }
@@ -455,7 +455,7 @@ describe('a stuck lock', () => {
   it('among hundreds causes ten lines a minute', async () => {
     const [a, b] = [await instance('a'), await instance('b')];
     for (let n = 0; n < 150; n++) checkout(a, `k:${n}`);
-    await clock.settle();
+    await clock.advance(120_000);
     for (let n = 0; n < 150; n++) void failureOf(b.acquire(`k:${n}`, { wait: '1s' }));
     await clock.advance(50_000);
     expect(lines('is stuck')).toHaveLength(10);

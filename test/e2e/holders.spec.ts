@@ -35,6 +35,7 @@ describe('a decorated method that hangs', () => {
       const paying = checkout.pay('7');
       await clock.advance(3_000);
       expect((await other.inspect('stock:7'))?.holders[0]?.details?.site).toBe('Checkout.pay');
+      await clock.advance(120_000);
       await checkout[method]('7').catch(() => undefined);
       await clock.advance(10_000);
       expect(warn.mock.calls.map(([line]): unknown => line)).toEqual(lines);

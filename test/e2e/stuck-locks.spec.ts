@@ -1,28 +1,40 @@
 /** Each alarm about a holder, both ways: it is raised for the fault, and never for healthy work. */
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import type { ModuleMetadata } from '@nestjs/common';
+import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
+  JobHandler,
+  JobService,
   Locked,
   LockModule,
   LockService,
   memory,
   MemoryServer,
   OncePerKey,
+  OncePerTick,
   trackTransaction,
+  type LockedOptions,
   type LockInfo,
   type LockOptions,
 } from 'nestjs-interlock';
-import { ManualClock } from 'nestjs-interlock/testing';
+import { ManualClock, provideLocks } from 'nestjs-interlock/testing';
 import { printedKey } from '../../lib/core/holders/holder-text.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { MemoryReportStore } from '../../lib/storage/reports/memory-report-store.js';
 import { recordLog } from '../support/apps/log-recorder.js';
+import { changed } from '../support/apps/rig.js';
 
 type Work = () => Promise<unknown>;
 
 class Shop {
   @Locked('export:<0>', { wait: 0, atMost: '15m' })
   async export(_id: number, work: Work): Promise<void> {
+    await work();
+  }
+
+  @Locked('quote:<0>', { wait: '1s', atMost: '5s' })
+  async quote(_id: number, work: Work): Promise<void> {
     await work();
   }
 
@@ -46,12 +58,14 @@ let other: Instance;
 
 type Instance = Awaited<ReturnType<typeof start>>;
 
-async function start(identity: string) {
+async function start(identity: string, { imports = [], providers = [] }: ModuleMetadata = {}) {
   const backend = memory({ server });
-  const imports = [LockModule.forRoot({ strict: true, identity, clock, backend })];
-  const app = await Test.createTestingModule({ imports, providers: [Shop] }).compile();
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ strict: true, identity, clock, backend }), ...imports],
+    providers: [Shop, ...providers],
+  }).compile();
   apps.push(await app.init());
-  return { backend, locks: app.get(LockService), shop: app.get(Shop) };
+  return { app, backend, locks: app.get(LockService), shop: app.get(Shop) };
 }
 
 beforeEach(async () => {
@@ -97,7 +111,103 @@ async function expectNoAlarm(): Promise<void> {
   expect([log.warn, await stuckKeys(), ages]).toEqual([[], [], [0, 0]]);
 }
 
-describe('a holder within its atMost', () => {
+/** The log, `contention()` and the gauge agree. */
+async function expectStuck(key: string, line: RegExp): Promise<void> {
+  expect([stuckLines(), await stuckKeys()]).toEqual([[expect.stringMatching(line)], [key]]);
+  expect(other.locks.oldestContendedHoldMs).toBe((await other.locks.contention()).stuck[0]?.heldMs);
+}
+
+describe.each<[string, string, (instance: Instance, work: Work) => Promise<unknown>]>([
+  ['@Locked', 'stock:1', ({ shop }, work) => shop.reserve(1, work)],
+  ['@OncePerKey', '~once:webhook:1', ({ shop }, work) => shop.webhook(1, work)],
+  ['using', 'k', ({ locks }, work) => locks.using('k', work)],
+  ['using without a wait', 'k', ({ locks }, work) => locks.using('k', { wait: 0 }, work)],
+  [
+    'singleFlight',
+    '~flight:k',
+    ({ locks }, work) => locks.singleFlight('k', { cached: () => null, ttl: '30s', wait: '5s' }, work),
+  ],
+])('a holder without an atMost, through %s,', (_, key, call) => {
+  it('is stuck after two minutes while calls time out, and no longer once they stop', async () => {
+    inBackground(call(web, hang));
+    await keepCalling(119, () => call(other, finish));
+    await expectNoAlarm();
+    await keepCalling(4, () => call(other, finish));
+    await expectStuck(key, /\(held for 2 min\)\. In this process, 1\d\d calls timed out/);
+    await clock.advance(70_000);
+    expect([await stuckKeys(), other.locks.oldestContendedHoldMs]).toEqual([[], 0]);
+  });
+
+  it('is not stuck because of one retry long ago', async () => {
+    inBackground(call(web, () => sleep(200_000)));
+    await clock.advance(10_000);
+    await keepCalling(1, () => call(other, finish));
+    await clock.advance(150_000);
+    await expectNoAlarm();
+  });
+
+  it('is stuck for the first call that times out later', async () => {
+    inBackground(call(web, hang));
+    await clock.advance(300_000);
+    await keepCalling(1, () => call(other, finish));
+    await clock.advance(11_000);
+    await expectStuck(key, /1 call timed out/);
+  });
+});
+
+it('advises finding the holder before a forced release, and says what that causes', async () => {
+  inBackground(web.shop.reserve(1, hang));
+  await keepCalling(1, () => other.locks.acquire('stock:1', { wait: Infinity }));
+  await clock.advance(125_000);
+  expect(log.warn).toEqual([
+    'The lock "stock:1" is stuck: it stays with Shop.reserve on web (held for 2 min). In this process, 0 calls timed out behind that holder, and 1 still waits. First find out whether the holder hangs or is only slow: a forced release does not stop it, and lets the work run again. If its work may take this long, use @Locked with an atMost.',
+  ]);
+});
+
+describe('a hung holder is not stuck for', () => {
+  beforeEach(async () => {
+    inBackground(web.shop.reserve(1, hang));
+    await clock.advance(130_000);
+  });
+
+  it('a waiter within its finite wait', async () => {
+    inBackground(other.locks.acquire('stock:1', { wait: '5m' }));
+    await clock.advance(299_000);
+    await expectNoAlarm();
+    await clock.advance(8_000);
+    await expectStuck('stock:1', /1 call timed out/);
+  });
+
+  it('tryAcquire', async () => {
+    await keepCalling(20, () => other.locks.tryAcquire('stock:1'));
+    await expectNoAlarm();
+  });
+
+  function methodWith(options: LockedOptions): Work {
+    class Caller {
+      @Locked('stock:1', options)
+      async call(): Promise<void> {}
+    }
+    const caller = provideLocks(new Caller(), other.locks);
+    return () => caller.call();
+  }
+
+  it.each(['skip', 'throw', () => 'busy'] as const)('wait: 0 with the onBusy %p', async (onBusy) => {
+    await keepCalling(20, methodWith({ wait: 0, onBusy }));
+    await expectNoAlarm();
+    await keepCalling(8, methodWith({ wait: '1s', onBusy }));
+    await expectStuck('stock:1', /Shop\.reserve/);
+  });
+
+  it('an onBusy function, whose error still names the method', async () => {
+    const call = methodWith({ wait: 0, onBusy: ({ error }) => error.holderDetails?.site });
+    await keepCalling(3, call);
+    expect(await call()).toBe('Shop.reserve');
+    await expectNoAlarm();
+  });
+});
+
+describe('a holder with an atMost', () => {
   it('is not stuck for callers on any instance until the limit has passed', async () => {
     inBackground(web.shop.export(1, hang));
     const click = (): Promise<unknown> => Promise.all([web, other].map(({ shop }) => shop.export(1, finish)));
@@ -106,34 +216,54 @@ describe('a holder within its atMost', () => {
     await keepCalling(30, click);
     await expectNoAlarm();
     await keepCalling(30, click);
-    expect(stuckLines()).toEqual(Array(2).fill(expect.stringMatching(/Shop\.export on web(?!.*atMost)/)));
+    expect(stuckLines()).toEqual(
+      Array(2).fill(expect.stringMatching(/Shop\.export on web.*beyond its atMost of 15 min(?!.*atMost)/)),
+    );
     expect([...other.locks.monitor.oldestContendedHoldsMs]).toEqual([['export:<0>', 921_000]]);
   });
 
-  it('covers the locks that it acquires, until it returns', async () => {
-    inBackground(web.shop.export(1, () => web.locks.acquire('stock:1').then(() => sleep(50_000))));
-    await keepCalling(1, () => other.locks.acquire('stock:1', { wait: Infinity }));
-    await clock.advance(45_000);
+  it('is stuck sooner than two minutes if the limit is shorter', async () => {
+    inBackground(web.shop.quote(1, hang));
+    await keepCalling(4, () => other.shop.quote(1, finish));
     await expectNoAlarm();
-    await clock.advance(25_000);
-    expect(await stuckKeys()).toEqual(['stock:1']);
+    await keepCalling(4, () => other.shop.quote(1, finish));
+    await expectStuck('quote:1', /beyond its atMost of 5 s/);
+  });
+
+  it('does not hide a hung lock that it acquires', async () => {
+    inBackground(web.shop.export(1, () => web.shop.reserve(1, hang)));
+    await keepCalling(125, () => other.shop.reserve(1, finish));
+    await expectStuck('stock:1', /Shop\.reserve/);
+  });
+
+  it('does not impose its limit on a lock that it acquires', async () => {
+    inBackground(web.shop.quote(1, () => web.shop.reserve(1, hang)));
+    await keepCalling(60, () => other.shop.reserve(1, finish));
+    expect([stuckLines(), await stuckKeys()]).toEqual([[], []]);
+  });
+
+  it('keeps a lock that it acquires from being held long', async () => {
+    inBackground(web.shop.export(1, () => web.locks.using('k', () => sleep(800_000))));
+    await clock.advance(810_000);
+    await expectNoAlarm();
   });
 
   it('is not stuck among more holds than fit into a report, where a hung one is still found', async () => {
     for (let id = 0; id < 250; id++) inBackground(web.shop.export(id, hang));
     inBackground(web.shop.reserve(1, hang));
+    await clock.advance(130_000);
     await keepCalling(1, () => Promise.all([other.shop.export(249, finish), other.shop.reserve(1, finish)]));
     await clock.advance(45_000);
     expect(log.warn).toEqual([expect.stringContaining('"stock:1" is stuck: it stays with Shop.reserve')]);
   });
 
-  it('is not stuck because one read of the reports has failed', async () => {
+  it('is not stuck because reads of the reports fail', async () => {
+    inBackground(web.shop.export(1, hang));
+    await keepCalling(10, () => other.shop.export(1, finish));
     jest
       .spyOn(MemoryReportStore.prototype, 'read')
-      .mockRejectedValueOnce(new BackendError('no response', 'unknown'));
-    inBackground(web.shop.export(1, hang));
-    await keepCalling(1, () => other.shop.export(1, finish));
-    await clock.advance(45_000);
+      .mockRejectedValue(new BackendError('no response', 'unknown'));
+    await keepCalling(130, () => other.shop.export(1, finish));
     await expectNoAlarm();
   });
 
@@ -145,10 +275,90 @@ describe('a holder within its atMost', () => {
   });
 });
 
+describe("a job's atMost", () => {
+  class Jobs {
+    @Cron('0 3 * * *')
+    @OncePerTick({ atMost: '1h' })
+    @Locked('catalog')
+    async nightly(): Promise<void> {
+      await this.shop?.reserve(1, hang);
+    }
+
+    @JobHandler('import')
+    @Locked('catalog')
+    async import(): Promise<void> {
+      await this.shop?.reserve(1, hang);
+    }
+
+    shop: Shop | undefined;
+  }
+
+  it.each<[string, (jobs: JobService) => Promise<unknown>]>([
+    ['cron', (jobs) => jobs.trigger('Jobs.nightly')],
+    ['stored', (jobs) => jobs.schedule('import:1', { handler: 'import', at: Date.now(), atMost: '1h' })],
+  ])('applies to the lock on the method of a %s job, and not to one inside it', async (_, run) => {
+    const { app, shop } = await start('worker', { imports: [ScheduleModule.forRoot()], providers: [Jobs] });
+    app.get(Jobs).shop = shop;
+    // Nest's timer is a real one, and a graceful shutdown would wait for the hung run.
+    using _timer = {
+      [Symbol.dispose]: () =>
+        app
+          .get(SchedulerRegistry)
+          .getCronJobs()
+          .forEach((job) => void job.stop()),
+    };
+    await Promise.all([run(app.get(JobService)), clock.advance(5_000)]);
+    await keepCalling(130, () =>
+      Promise.all(['catalog', 'stock:1'].map((key) => other.locks.using(key, finish))),
+    );
+    await expectStuck('stock:1', /Shop\.reserve on worker/);
+    expect((await other.locks.inspect('catalog'))?.holders[0]?.details?.site).toMatch(/^Jobs\./);
+  });
+});
+
+describe('beside an older release', () => {
+  const withoutReports: object = { link: undefined };
+  const write = (body: object): Promise<void> =>
+    new MemoryReportStore(server.link()).write(
+      'interlock~holders',
+      'old',
+      JSON.stringify({ ttlMs: 900_000, body }),
+      900_000,
+    );
+
+  it.each([
+    ['its holder has no atMost', {}, 120],
+    ['its holder has one', { limitInMs: 200_000 }, 200],
+    ['the method of its holder has returned', { limitInMs: -1 }, 120],
+  ])('a lock is stuck by the same rule if %s', async (_, limit, seconds) => {
+    const old = new LockService(changed(memory({ server }), withoutReports), { clock });
+    await old.acquire('k');
+    const { owner } = (await old.inspect('k'))!.holders[0]!;
+    await write({ holds: [{ key: 'k', owner, isPermit: false, heldMs: 0, renews: true, ...limit }] });
+    await keepCalling(seconds - 1, () => other.locks.using('k', finish));
+    await expectNoAlarm();
+    await keepCalling(4, () => other.locks.using('k', finish));
+    await expectStuck('k', /held for/);
+    await old.stop();
+  });
+
+  it('the early verdict of its waiter is not listed', async () => {
+    inBackground(web.shop.reserve(1, hang));
+    const listedAfter = async (ms: number): Promise<string[]> => {
+      await clock.advance(ms);
+      const { owner } = (await listed())[0]!.holders[0]!;
+      await write({ stuck: [{ key: 'stock:1', owner, heldMs: 10_000, timeouts: 1 }] });
+      await clock.advance(1_000);
+      return stuckKeys();
+    };
+    expect([await listedAfter(15_000), await listedAfter(110_000)]).toEqual([[], ['stock:1']]);
+  });
+});
+
 describe('a once-per-key call', () => {
   it('that hangs is stuck and listed with its method, and is released by that name', async () => {
     inBackground(web.shop.webhook(1, hang));
-    await keepCalling(15, () => other.shop.webhook(1, finish));
+    await keepCalling(125, () => other.shop.webhook(1, finish));
     expect(log.warn).toEqual([
       expect.stringContaining('"~once:webhook:1" is stuck: it stays with Shop.webhook'),
     ]);
@@ -162,7 +372,7 @@ describe('a once-per-key call', () => {
     inBackground(web.shop.webhook(1, () => sleep(5_000)));
     await keepCalling(4, () => other.shop.webhook(1, finish));
     const { fence } = (await listed())[0]!.holders[0]!;
-    await keepCalling(20, () => other.shop.webhook(1, finish));
+    await keepCalling(130, () => other.shop.webhook(1, finish));
     await expectNoAlarm();
     expect(await listed()).toEqual([]);
     for (const options of [{}, { fence }])
@@ -173,7 +383,7 @@ describe('a once-per-key call', () => {
 
 describe.each(['the same', 'another'])('a load that hangs, with callers on %s instance,', (where) => {
   function refreshToken({ locks }: Instance, wait: number): Promise<unknown> {
-    return locks.singleFlight('token', { cached: () => undefined, wait }, hang);
+    return locks.singleFlight('token', { cached: () => undefined, ttl: '30s', wait }, hang);
   }
 
   it.each([
@@ -183,11 +393,19 @@ describe.each(['the same', 'another'])('a load that hangs, with callers on %s in
   ])('is stuck with its caller and all that wait for %d ms', async (wait, counts) => {
     const callers = where === 'another' ? other : web;
     inBackground(refreshToken(web, Infinity));
+    await clock.advance(100_000);
     await keepCalling(40, () => refreshToken(callers, wait));
     expect(log.warn).toEqual([expect.stringMatching(/"~flight:token" is stuck: .*refreshToken/)]);
     const { stuck, keys } = await callers.locks.contention();
     expect(stuck).toMatchObject([counts]);
     expect(keys).toMatchObject(wait === Infinity ? [] : [{ waits: 40, timeouts: 40 }]);
+  });
+
+  it('is not stuck for those within their finite wait', async () => {
+    inBackground(refreshToken(web, Infinity));
+    await keepCalling(1, () => refreshToken(where === 'another' ? other : web, 300_000));
+    await clock.advance(290_000);
+    await expectNoAlarm();
   });
 });
 
@@ -220,32 +438,35 @@ describe('a key with several holders', () => {
     for (let nth = 0; nth < 5; nth++) await web.locks.acquire('k', held).then(() => clock.advance(2_000));
     const call = (): Promise<unknown> =>
       Promise.all([held, wanted].map((options) => other.locks.using('k', options, finish)));
-    await keepCalling(20, call);
+    await keepCalling(125, call);
     for (let look = 0; look < 30; look++) expect(await keepCalling(1, call).then(stuckKeys)).toEqual(['k']);
     expect(log.warn).toHaveLength(1);
   });
 
   it('is not stuck while one of its permits changes hands', async () => {
     for (let nth = 0; nth < 4; nth++) await web.locks.acquire('k', permit);
-    for (let nth = 0; nth < 20; nth++)
+    for (let nth = 0; nth < 40; nth++)
       inBackground(web.locks.using('k', { ...permit, wait: '5m' }, () => sleep(4_000)));
-    await keepCalling(60, () => other.locks.using('k', permit, finish));
+    await keepCalling(150, () => other.locks.using('k', permit, finish));
     expect(log.warn).toEqual([]);
   });
 });
 
 describe('a lock that outlives its call', () => {
   it.each([
-    ['the open transaction around Shop.reserve', 'reserve'],
-    ['the open transaction around Shop.export', 'export'],
-    ['the open transaction around Shop.webhook', 'webhook'],
-  ] as const)('stays with %s once that has returned', async (site, method) => {
+    ['the open transaction around Shop.reserve', 'reserve', 120_000],
+    ['the open transaction around Shop.export', 'export', 900_000],
+    ['the open transaction around Shop.webhook', 'webhook', 120_000],
+  ] as const)('stays with %s once that has returned', async (site, method, limitMs) => {
     inBackground(inTransaction(() => web.shop[method](1, () => sleep(4_000)).then(hang)));
     await clock.advance(3_000);
     expect((await listed())[0]?.holders[0]?.details?.site).toBe(`Shop.${method}`);
+    await clock.advance(limitMs);
     await keepCalling(20, () => other.shop[method](1, finish));
     expect(stuckLines()).toEqual([
-      expect.stringMatching(new RegExp(`stays with ${site} on web(?!.*atMost)`)),
+      expect.stringMatching(
+        new RegExp(`stays with ${site} on web.*The call that acquired the lock has returned`),
+      ),
     ]);
   });
 
@@ -258,11 +479,12 @@ describe('a lock that outlives its call', () => {
   });
 });
 
-it('does not let the age of a contended hold grow after its release', async () => {
-  inBackground(web.shop.reserve(1, () => sleep(2_000)));
-  await keepCalling(1, () => other.shop.reserve(1, finish));
+it('is no longer stuck after its release, although calls have timed out', async () => {
+  inBackground(web.shop.reserve(1, () => sleep(126_000)));
+  await keepCalling(124, () => other.shop.reserve(1, finish));
+  await expectStuck('stock:1', /Shop\.reserve/);
   await clock.advance(8_000);
-  expect(other.locks.oldestContendedHoldMs).toBeLessThan(2_000);
+  expect([await stuckKeys(), other.locks.oldestContendedHoldMs]).toEqual([[], 0]);
 });
 
 it('shows a holder as renewing only while it renews', async () => {
@@ -283,8 +505,10 @@ it('downloads no report without contention, however many locks are held', async 
 it('logs the stuck and long-held locks of one method beside a flood from another', async () => {
   const ids = Array.from({ length: 30 }, (_, id) => id);
   for (const id of ids) inBackground(web.shop.reserve(id, hang));
-  await keepCalling(1, () => Promise.all(ids.map((id) => other.shop.reserve(id, finish))));
   inBackground(web.shop.webhook(1, hang));
+  await clock.advance(120_000);
+  await keepCalling(1, () => Promise.all(ids.map((id) => other.shop.reserve(id, finish))));
+  await clock.advance(10_000);
   await keepCalling(20, () => other.shop.webhook(1, finish));
   expect(stuckLines().slice(10)).toEqual([expect.stringContaining('Shop.webhook')]);
   await clock.advance(620_000);

@@ -22,6 +22,7 @@ import {
 import { LockTelemetryModule } from 'nestjs-interlock/opentelemetry';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
+import { Gate } from '../support/gate.js';
 import { PrometheusServer, withShorterMinutes } from '../support/servers/prometheus-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
@@ -51,6 +52,11 @@ class Work {
   @Locked('seat:1', { wait: 0, onBusy: 'skip' })
   async refused(): Promise<void> {}
 
+  @Locked('seat:1', { pattern: 'seat:<id>', atMost: '1s' })
+  async hold(work: () => Promise<void>): Promise<void> {
+    await work();
+  }
+
   @OnElected()
   elected(): void {}
 }
@@ -71,6 +77,7 @@ async function startApplication(backend: LockBackend) {
   const server = createServer((request, response) => exporter.getMetricsRequestHandler(request, response));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return {
+    work: app.get(Work),
     locks: app.get(LockService),
     jobs: app.get(JobService),
     queues: app.get(QueueService),
@@ -85,16 +92,17 @@ async function startApplication(backend: LockBackend) {
 type Application = Awaited<ReturnType<typeof startApplication>>;
 
 /** Starts the troubles that last, and returns the function that ends them. */
-async function stageLastingTroubles({ locks, queues }: Application): Promise<() => Promise<void>> {
+async function stageLastingTroubles({ work, locks, queues }: Application): Promise<() => Promise<void>> {
   const options = { pattern: 'seat:<id>', wait: Infinity };
-  const stuck = await locks.acquire('seat:1', options);
+  const gate = new Gate();
+  const stuck = work.hold(() => gate.opened);
   const waiters = Array.from({ length: 101 }, () => locks.using('seat:1', options, () => undefined));
   const { id } = await queues.push('mail', 'undeliverable');
   await (await queues.take('mail'))?.reject('no such customer');
   await queues.push('mail', 'unread');
   return async () => {
-    await stuck.release();
-    await Promise.all(waiters);
+    gate.open();
+    await Promise.all([stuck, ...waiters]);
     await queues.deleteDead('mail', id);
     await queues.pop('mail');
   };

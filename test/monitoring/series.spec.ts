@@ -110,14 +110,16 @@ describe('the other gauges', () => {
     await leaders.onModuleDestroy();
   });
 
-  it('give the age of the oldest hold that a caller waits for', async () => {
+  it('give the age of the oldest stuck lock', async () => {
     const { locks, clock, other, series } = await start();
     const held = await other.acquire('seat:1');
     await clock.advance(5_000);
     expect(await series('contended.hold.age')).toEqual({ '': 0 });
-    const waiting = locks.using('seat:1', { wait: '5m', pattern: 'seat' }, () => undefined);
+    const waiting = locks.using('seat:1', { wait: Infinity, pattern: 'seat' }, () => undefined);
     await clock.advance(90_000);
-    expect((await series('contended.hold.age', 'pattern'))['seat']).toBeGreaterThan(85);
+    expect(await series('contended.hold.age')).toEqual({ '': 0 });
+    await clock.advance(40_000);
+    expect((await series('contended.hold.age', 'pattern'))['seat']).toBeGreaterThan(125);
     await held.release();
     await waiting;
     await clock.advance(10_000);

@@ -14,6 +14,7 @@ import type {
   LockInfo,
   StuckLock,
 } from '../../core/holders/lock-info.js';
+import { STUCK_ADVICE } from '../../core/holders/stuck-lock-log.js';
 import type { Locks } from '../../core/locks.js';
 import { identityOf } from '../../core/lease/owner.js';
 import { msText, oneLine, table, type CommandIo } from '../command-io.js';
@@ -70,6 +71,7 @@ export async function release(locks: Locks, call: CommandCall, io: CommandIo): P
 export async function contention(locks: Locks, call: CommandCall, io: CommandIo): Promise<number> {
   const found = await locks.contention();
   const problems = [...found.deadlocks.map(describeDeadlock), ...found.stuck.map(stuckText)];
+  if (found.stuck.length > 0) problems.push(STUCK_ADVICE);
   const summary =
     problems.length > 0 ? problems.join('\n') : `No lock is stuck or deadlocked ${underPrefix(call)}.`;
   io.print(found, () => `${summary}\n${contendedText(found)}`);

@@ -18,7 +18,7 @@ export function confirmationOf(action: ConsoleAction): Confirmation {
         title: 'Release this lock?',
         target: action.key,
         description:
-          'Only this holder loses the lock, and the next waiter acquires it. The holder is notified, but its work in progress may continue for a while.',
+          'Only this holder loses the lock, and the next waiter acquires it. The holder is notified but not stopped, so its work may run twice.',
         button: 'Release lock',
       };
     case 'resign-leader':

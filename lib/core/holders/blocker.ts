@@ -1,133 +1,130 @@
-/** The rule for a stuck lock. */
-import type { LockMode, LockSnapshot } from '../../spi/lock-backend.js';
+/**
+ * The rule for a stuck lock: its holder has kept it for longer than its own `atMost`, or for two minutes if it has
+ * none, while other calls time out or wait without a limit.
+ */
+import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { ClusterView } from './cluster-view.js';
-import type { AwaitedKey } from './local-activity.js';
+import type { AwaitedKey, KeyWaiters } from './local-activity.js';
+import { DEFAULT_HOLD_LIMIT_MS, holdLimitMs } from './report-formats.js';
 
-/** A holder is stuck after this long if a caller has timed out behind it. It also gets this long after its `atMost`. */
-const STUCK_MS = 10_000;
-/** Or after this long if callers only keep waiting. */
-const STUCK_WAIT_MS = 30_000;
-/** How long a timeout keeps a holder under observation. */
-const TIMEOUT_MEMORY_MS = 60_000;
-/** How long the verdict waits for a report that may name an `atMost`. */
-const REPORT_WAIT_MS = 30_000;
+/** How long a timeout or another refusal counts. */
+const REFUSAL_MEMORY_MS = 60_000;
+const CHECK_INTERVAL_MS = 5_000;
 
+/** One hold of the key. */
 interface Holder {
   readonly owner: string;
   /** The start of the hold if it is reported, otherwise when it was first met. */
   sinceMs: number;
-  /** The holder is not stuck before this time. */
-  exemptUntilMs: number;
-  isReported: boolean;
+  /** When it reaches its limit. */
+  overdueAtMs: number;
 }
 
-/**
- * The holders of a key while it makes no progress, as its waiters see them. One reader is enough to block a writer,
- * whereas a semaphore is stuck only if all of its holders are.
- */
+/** The holders of a key, as the callers of this process that it blocks see them. */
 export class Blocker {
+  /** Undefined while no call is waiting. */
+  waiters: KeyWaiters | undefined;
+  /** The calls that failed behind this holder, and those among them that did not expect a busy key. */
+  refusals = 0;
   timeouts = 0;
-  timedOutAtMs = -Infinity;
-  callers = 0;
-  checkedAtMs: number;
-  /** When the key began to block callers, under these holders or earlier ones. */
-  readonly blockedSinceMs: number;
-  /** The result of the last check. `released` covers a key that stays busy for `minHold` or `lockDelay`. */
-  state: 'unconfirmed' | 'held' | 'stuck' | 'released' = 'unconfirmed';
-  private mode: LockMode | undefined;
-  /** The one to blame comes first. Empty until a refusal or a check names one. */
-  private holders: Holder[];
+  /** When a refusal first named this holder. */
+  metAtMs: number;
+  checkedAtMs = -Infinity;
+  /** The first to reach its limit comes first. Empty until a refusal or a check names one. */
+  holders: readonly Holder[] = [];
+  private refusedAtMs = -Infinity;
+  private timedOutAtMs = -Infinity;
+  private lastNamed: string | undefined;
+  /** The results of the last check. */
+  private mode: LockSnapshot['mode'] | undefined;
+  private isOverdue = false;
 
-  /** @param refusedBy the owner that the server named when it refused a claim */
   constructor(
     readonly lock: AwaitedKey,
-    private readonly refusedBy: string | undefined,
-    readonly metAtMs: number,
-    predecessor?: Blocker,
+    private readonly blockedSinceMs: number,
   ) {
-    this.holders = refusedBy === undefined ? [] : [newHolder(refusedBy, metAtMs)];
-    this.blockedSinceMs = predecessor?.blockedSinceMs ?? metAtMs;
-    this.checkedAtMs = predecessor?.checkedAtMs ?? -Infinity;
+    this.metAtMs = blockedSinceMs;
   }
 
+  /** The holder to blame. */
   get owner(): string | undefined {
     return this.holders[0]?.owner;
   }
 
-  get owners(): string[] {
-    return this.holders.map(({ owner }) => owner);
-  }
-
-  /** Since when the key has made no progress. */
+  /** The start of the hold of {@link owner}. */
   get sinceMs(): number {
-    if (this.holders.length === 0) return this.metAtMs;
-    return this.decisive.reduce((latest, { sinceMs }) => Math.max(latest, sinceMs), -Infinity);
-  }
-
-  /** Whether a refusal that names this owner is no sign of progress. A server names any one of several holders. */
-  covers(named: string | undefined): boolean {
-    if (named === undefined || named === this.refusedBy || this.mode === 'shared') return true;
-    return this.holders.some(({ owner }) => owner === named);
+    return this.holders[0]?.sinceMs ?? this.metAtMs;
   }
 
   isActive(nowMs: number): boolean {
-    return this.callers > 0 || nowMs - this.timedOutAtMs < TIMEOUT_MEMORY_MS;
+    return this.waiters !== undefined || nowMs - this.refusedAtMs < REFUSAL_MEMORY_MS;
   }
 
-  /** Whether the hold is long enough to be stuck, unless it is exempt. */
-  isOverdue(nowMs: number): boolean {
-    if (this.timeouts > 0) return nowMs - this.sinceMs >= STUCK_MS;
-    return this.callers > 0 && nowMs - Math.max(this.sinceMs, this.metAtMs) >= STUCK_WAIT_MS;
+  isStuck(nowMs: number): boolean {
+    const blocksCalls = this.waiters?.hasUnlimitedWait || nowMs - this.timedOutAtMs < REFUSAL_MEMORY_MS;
+    return this.isOverdue && blocksCalls;
   }
 
-  isExempt(nowMs: number): boolean {
-    return this.decisive.some(({ exemptUntilMs }) => nowMs < exemptUntilMs);
+  /** A holder that reaches its limit is checked without waiting for the interval. */
+  needsCheck(nowMs: number): boolean {
+    const overdueAtMs = this.holders[0]?.overdueAtMs ?? Infinity;
+    if (this.checkedAtMs < overdueAtMs && overdueAtMs <= nowMs) return true;
+    return nowMs - Math.max(this.checkedAtMs, this.blockedSinceMs) >= CHECK_INTERVAL_MS;
   }
 
-  /** Takes the start and the `atMost` of each hold from its holder's own report. */
+  /**
+   * Notes the owner that the server named when it refused a claim. A server names any one of several holders, so a new
+   * name shows progress unless the key has readers.
+   */
+  meet(named: string | undefined, nowMs: number): void {
+    if (named === undefined || named === this.lastNamed) return;
+    this.lastNamed = named;
+    if (this.mode === 'shared' || this.holders.some(({ owner }) => owner === named)) return;
+    this.onProgress();
+    this.holders = [newHolder(named, nowMs)];
+    this.metAtMs = nowMs;
+  }
+
+  onRefusal(isTimeout: boolean, nowMs: number): void {
+    this.refusals++;
+    this.refusedAtMs = nowMs;
+    if (!isTimeout) return;
+    this.timeouts++;
+    this.timedOutAtMs = nowMs;
+  }
+
+  /** Takes the start and the limit of each hold from its holder's own report. */
   learn(view: ClusterView): void {
-    const { atMs } = view;
     for (const holder of this.holders) {
       const hold = view.holdOf(holder.owner);
-      if (hold) {
-        holder.isReported = true;
-        holder.sinceMs = atMs - hold.heldMs;
-        holder.exemptUntilMs = atMs + (hold.limitInMs ?? -Infinity) + STUCK_MS;
-      } else if (!holder.isReported)
-        holder.exemptUntilMs = view.isComplete ? -Infinity : holder.sinceMs + REPORT_WAIT_MS;
+      if (!hold) continue;
+      holder.sinceMs = view.atMs - hold.heldMs;
+      holder.overdueAtMs = holder.sinceMs + holdLimitMs(hold);
     }
   }
 
-  /** Compares the holders with those on the server. Returns false if the key no longer blocks any caller. */
-  confirm(snapshot: LockSnapshot | undefined, view: ClusterView): boolean {
-    if (!snapshot || snapshot.holders.length === 0) return false;
-    const { atMs } = view;
-    const present = new Set(snapshot.holders.map(({ owner }) => owner));
-    if (this.decisive.some(({ owner }) => !present.has(owner))) {
-      // Among readers, another one may have been there all along.
-      if (this.callers === 0 && snapshot.mode !== 'shared') return false;
-      this.timeouts = 0;
-    }
+  /** Takes the holders from the server. One that stays only for `minHold` or `lockDelay` has released the key. */
+  confirm({ mode, holders }: LockSnapshot, view: ClusterView): void {
     const known = new Map(this.holders.map((holder) => [holder.owner, holder]));
-    const working = snapshot.holders.filter(({ state }) => !state);
-    this.mode = working.length > 0 ? snapshot.mode : undefined;
-    this.holders = (working.length > 0 ? working : snapshot.holders).map(
-      ({ owner }) => known.get(owner) ?? newHolder(owner, atMs),
-    );
+    const working = holders.filter(({ state }) => !state);
+    if (this.owner !== undefined && !working.some(({ owner }) => owner === this.owner)) this.onProgress();
+    this.mode = mode;
+    this.holders = working.map(({ owner }) => known.get(owner) ?? newHolder(owner, view.atMs));
     this.learn(view);
-    const exemption = ({ exemptUntilMs }: Holder): number => Number(atMs < exemptUntilMs);
-    this.holders.sort((a, b) => exemption(a) - exemption(b) || a.sinceMs - b.sinceMs);
-    if (working.length === 0) this.state = 'released';
-    else this.state = this.isOverdue(atMs) && !this.isExempt(atMs) ? 'stuck' : 'held';
-    return true;
+    this.holders = this.holders.toSorted((a, b) => a.overdueAtMs - b.overdueAtMs);
+    // One reader is enough to block a writer, whereas a semaphore is stuck only if all of its holders are.
+    const decisive = this.holders.at(mode === 'permits' ? -1 : 0);
+    this.isOverdue = decisive !== undefined && decisive.overdueAtMs <= view.atMs;
   }
 
-  /** The holders that must all be stuck for the key to be. */
-  private get decisive(): readonly Holder[] {
-    return this.mode === 'permits' ? this.holders : this.holders.slice(0, 1);
+  /** The next holder does not inherit the timeouts. */
+  private onProgress(): void {
+    this.refusals = this.timeouts = 0;
+    this.timedOutAtMs = -Infinity;
+    this.isOverdue = false;
   }
 }
 
 function newHolder(owner: string, sinceMs: number): Holder {
-  return { owner, sinceMs, exemptUntilMs: -Infinity, isReported: false };
+  return { owner, sinceMs, overdueAtMs: sinceMs + DEFAULT_HOLD_LIMIT_MS };
 }

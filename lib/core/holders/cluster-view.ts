@@ -36,19 +36,14 @@ export class ClusterView {
   readonly names = new Map<string, string>();
   /** By key and owner, with the timeouts of all instances. */
   readonly stuck = new Map<string, ReportedBlocker>();
-  /** False if a long hold may be missing, although its instance writes reports. */
-  readonly isComplete: boolean;
   private readonly holds = new Map<string, ReportedHold>();
   private readonly callers = new Map<string, number>();
   private reportedGraph: WaitForGraph | undefined;
 
-  /** @param isStale whether the last read of the reports has failed */
   constructor(
     reports: readonly Received<ActivityReport>[],
     readonly atMs: number,
-    isStale: boolean,
   ) {
-    this.isComplete = !isStale && !reports.some(({ body }) => body.isTruncated);
     for (const { body, atMs: writtenAtMs } of reports) this.add(body, Math.round(atMs - writtenAtMs));
   }
 

@@ -86,7 +86,7 @@ export class HolderMonitor {
     this.loop = new PollLoop({ clock: this.clock, poll: () => this.poll() });
   }
 
-  /** By the pattern of the blocked callers. */
+  /** The age of the oldest stuck hold, by the pattern of the blocked callers. */
   get oldestContendedHoldsMs(): ReadonlyMap<string | undefined, number> {
     return this.blockers.oldestHoldsMs(this.clock.now());
   }
@@ -124,7 +124,7 @@ export class HolderMonitor {
     const waitedMs = nowMs - startMs;
     if (waitedMs === 0 && !isTimeout) return;
     const lock = awaitedKey(this.settings.prefix, waitQueue.key, request);
-    this.countWait(lock, waitedMs, isTimeout ? verdict.busy : undefined, nowMs);
+    this.countWait(lock, options, waitedMs, isTimeout ? verdict.busy : undefined, nowMs);
   }
 
   /**
@@ -142,7 +142,7 @@ export class HolderMonitor {
     const key = namespacedKey(prefix, 'flight', name);
     const busy =
       loader === undefined ? (this.flights.get(key)?.waitQueue.status.busy ?? {}) : { holder: loader };
-    this.countWait(awaitedKey(prefix, key, { name, pattern: options.pattern }), waitedMs, busy);
+    this.countWait(awaitedKey(prefix, key, { name, pattern: options.pattern }), options, waitedMs, busy);
     if (this.events.observed)
       this.events.emit(eventOf({ name, waitedMs, verdict: { kind: 'busy', busy } }, options));
   }
@@ -189,6 +189,7 @@ export class HolderMonitor {
   /** @param refusal set if the wait has timed out */
   private countWait(
     lock: AwaitedKey,
+    { hasOnBusy, waitMs }: ResolvedLockOptions,
     waitedMs: number,
     refusal: Busy | undefined,
     nowMs = this.clock.now(),
@@ -196,8 +197,10 @@ export class HolderMonitor {
     this.history.record(lock.key, lock.name, waitedMs, refusal !== undefined, nowMs);
     this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs), nowMs);
     if (!refusal) return;
-    const blocker = this.blockers.onTimeout(lock, refusal.holder, nowMs);
-    this.loop.wakeWithin(blocker?.timeouts === 2 ? MIN_POLL_MS : POLL_MS);
+    // A single attempt with an `onBusy` makes no lock stuck, but its error still names the holder.
+    const blocker = this.blockers.meet(lock, refusal.holder, nowMs);
+    blocker?.onRefusal(!(hasOnBusy && waitMs === 0), nowMs);
+    this.loop.wakeWithin(blocker?.refusals === 2 ? MIN_POLL_MS : POLL_MS);
   }
 
   private async poll(): Promise<number> {
@@ -229,14 +232,14 @@ export class HolderMonitor {
   /** Resolves with the time until the next call. */
   private async watchBlockers(report: ActivityReport, atMs: number): Promise<number> {
     const { blockers, log } = this;
-    await this.lookUpHolders(atMs);
+    const due = blockers.dueForCheck(atMs);
+    await this.lookUpHolders(due, atMs);
     if (blockers.size === 0) {
       this.lastView = undefined;
       return Infinity;
     }
     const view = (this.lastView = this.viewWith(report, atMs));
     for (const blocker of blockers.all) blocker.learn(view);
-    const due = blockers.dueForCheck(atMs);
     const hasNewDeadlock = view.graph
       .cycles()
       .some((cycle) => !log.hasLogged(cycle) && cycle.some(({ owner }) => this.locks.isOwn(owner)));
@@ -256,23 +259,20 @@ export class HolderMonitor {
     for (const cycle of view.confirmedGraph(snapshots).cycles())
       if (cycle.some(({ owner }) => this.locks.isOwn(owner)))
         this.log.addDeadlock(deadlockOf(cycle, snapshots), nowMs);
-    const stuck = this.blockers.stuck.filter((blocker) => checked.includes(blocker));
+    const stuck = this.blockers.stuck(nowMs).filter((blocker) => checked.includes(blocker));
     this.log.addStuck(stuck, view, nowMs);
   }
 
-  /** One refused attempt is not worth a request, unless its holder stays for long. */
-  private async lookUpHolders(atMs: number): Promise<void> {
-    const isOwn = ({ owners }: Blocker): boolean =>
-      owners.length > 0 && owners.every((owner) => this.locks.isOwn(owner));
+  /** One refused attempt is not worth a request, until its holder is due for a check. */
+  private async lookUpHolders(due: readonly Blocker[], atMs: number): Promise<void> {
+    const isOwn = ({ holders }: Blocker): boolean =>
+      holders.length > 0 && holders.every(({ owner }) => this.locks.isOwn(owner));
+    const isNew = ({ metAtMs }: Blocker): boolean => atMs - metAtMs < SLOW_READ_MS;
     const foreign = this.blockers.all.filter(
-      (blocker) =>
-        !isOwn(blocker) &&
-        blocker.state !== 'released' &&
-        (blocker.callers > 0 || blocker.timeouts > 1 || blocker.isOverdue(atMs)),
+      (blocker) => !isOwn(blocker) && (blocker.waiters || blocker.refusals > 1 || due.includes(blocker)),
     );
     if (foreign.length === 0) return;
-    const hasNew = foreign.some(({ metAtMs }) => atMs - metAtMs < SLOW_READ_MS);
-    await this.others.refresh(hasNew ? VIEW_MAX_AGE_MS : SLOW_READ_MS);
+    await this.others.refresh(foreign.some(isNew) ? VIEW_MAX_AGE_MS : SLOW_READ_MS);
     if (!this.others.reports.some(({ body }) => body.isTruncated)) return;
     const keys = foreign.map(({ lock }) => lock.key);
     await this.publisher.requestHolds(keys, atMs);
@@ -304,7 +304,7 @@ export class HolderMonitor {
   }
 
   private viewWith(own: ActivityReport, atMs: number): ClusterView {
-    return new ClusterView([...this.others.reports, { body: own, atMs }], atMs, this.others.isStale);
+    return new ClusterView([...this.others.reports, { body: own, atMs }], atMs);
   }
 }
 

@@ -6,6 +6,7 @@ import type { HeldLock } from '../lease/held-lock.js';
 import type { CallHold } from './lock-call.js';
 import {
   clip,
+  DEFAULT_HOLD_LIMIT_MS,
   reportedKey,
   type ReportedHold,
   type ReportedKey,
@@ -40,6 +41,7 @@ export interface KeyWaiters {
   /** Whether they wait for the server instead of a holder. */
   readonly isOutage: boolean;
   callers: number;
+  hasUnlimitedWait: boolean;
 }
 
 export function awaitedKey(
@@ -74,16 +76,26 @@ export class LocalActivity {
       const followers = hold.source?.followers?.();
       if (!followers?.count) continue;
       const { key, owner: holder } = hold.grant.claim;
-      const { sinceMs, count: callers } = followers;
+      const { sinceMs, count: callers, hasUnlimitedWait } = followers;
       const lock = awaitedKey(prefix, key, hold);
-      waiters.set(key, { lock, sinceMs, waitMs: Infinity, holder, isOutage: false, callers });
+      waiters.set(key, {
+        lock,
+        sinceMs,
+        waitMs: Infinity,
+        holder,
+        isOutage: false,
+        callers,
+        hasUnlimitedWait,
+      });
     }
     for (const request of pending) {
       const { hadToWait, options, waitQueue, startMs } = request;
       if (!hadToWait || !options.call) continue;
       const ofKey = waiters.get(waitQueue.key) ?? waitersBehind(prefix, request);
       waiters.set(waitQueue.key, ofKey);
-      ofKey.callers += options.call.source.followers?.().count ?? 1;
+      const followers = options.call.source.followers?.();
+      ofKey.callers += followers?.count ?? 1;
+      ofKey.hasUnlimitedWait ||= followers?.hasUnlimitedWait ?? options.waitMs === Infinity;
       if (this.isLong(startMs)) this.linkHolders(request, ofKey.lock);
     }
     this.waiters = [...waiters.values()];
@@ -128,20 +140,22 @@ export class LocalActivity {
   }
 
   private describe(hold: HeldLock): ReportedHold {
-    const { site: caller, traceId, timeLimit, awaitsCommit } = hold.source ?? {};
+    const { site: caller, traceId, atMostMs, awaitsCommit } = hold.source ?? {};
     const retainer = awaitsCommit ? 'transaction' : LockOwners.retainerOf(hold);
     const site = retainer ? `${RETAINERS[retainer]} around ${caller ?? 'a finished call'}` : caller;
     const key = this.keyOf(hold);
+    const heldMs = Math.round(this.atMs - hold.sinceMs);
     return {
       ...reportedKey(key, listedName(key, hold.name)),
       owner: hold.grant.claim.owner,
       isPermit: hold.mode === 'permits',
       ...(site !== undefined && { site: clip(site) }),
       ...(traceId !== undefined && { traceId }),
-      heldMs: Math.round(this.atMs - hold.sinceMs),
+      heldMs,
       renews: hold.renews,
       ttlMs: hold.reliableTtlMs,
-      ...(timeLimit && { limitInMs: Math.round(timeLimit.leftMs) }),
+      ...(atMostMs !== undefined && { atMostMs }),
+      limitInMs: (atMostMs ?? DEFAULT_HOLD_LIMIT_MS) - heldMs,
       ...(retainer && { isRetained: true }),
       waitsFor: [...(this.awaited.get(hold)?.values() ?? [])],
     };
@@ -176,5 +190,6 @@ function waitersBehind(prefix: string, first: AcquireRequest): KeyWaiters {
     holder: status.busy?.holder,
     isOutage: status.failure !== undefined,
     callers: 0,
+    hasUnlimitedWait: false,
   };
 }

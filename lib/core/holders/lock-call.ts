@@ -34,8 +34,8 @@ export class LockCall {
   private readonly earlier: readonly CallHold[];
 
   /** @param site a decorated method */
-  constructor(site?: string) {
-    this.source = new LockSource(site);
+  constructor(site?: string, atMostMs?: number) {
+    this.source = new LockSource(site, atMostMs);
     this.earlier = acquireChain.last?.stillHeld() ?? NONE;
   }
 

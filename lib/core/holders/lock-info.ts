@@ -38,7 +38,10 @@ export interface LockInfo extends LockSnapshot {
   readonly deadlock?: Deadlock;
 }
 
-/** A lock that stays with one holder while callers time out or keep waiting. */
+/**
+ * A lock that its holder has kept for longer than its own `atMost`, or for two minutes if it has none, while other
+ * calls time out or wait without a limit.
+ */
 export interface StuckLock {
   readonly lock: LockInfo;
   /** The holder that blocks the callers; one of `lock.holders`. */

@@ -24,12 +24,13 @@ export interface Followers {
   readonly count: number;
   /** When the first of them began to wait. */
   readonly sinceMs: number;
+  readonly hasUnlimitedWait: boolean;
 }
 
 /** The code and the trace that acquire a lock. A stack is formatted only if the lock is reported. */
 export class LockSource {
   traceId = activeTraceId();
-  /** The `atMost` of the call, or of the nearest call or job run around it. */
+  /** The `atMost` of the call, or of the nearest call or job run around it. Within it, a hold is not `held-long`. */
   timeLimit: TimeLimit | undefined;
   /** Set for a single flight. */
   declare followers?: () => Followers;
@@ -38,8 +39,14 @@ export class LockSource {
   private sample: LockSource | undefined;
   private trace: { stack?: unknown } | undefined;
 
-  /** @param label a decorated method */
-  constructor(private label?: string) {}
+  /**
+   * @param label a decorated method
+   * @param atMostMs that method's own `atMost`, after which its lock may be stuck
+   */
+  constructor(
+    private label?: string,
+    readonly atMostMs?: number,
+  ) {}
 
   /** Records the caller of a running entry point. */
   captureCallerOf(entryPoint: EntryPoint): void {

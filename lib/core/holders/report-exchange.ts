@@ -109,8 +109,6 @@ function received<T>(
 /** The last reports of one topic. Concurrent readers share a request. */
 export class ReportCache<T> {
   reports: readonly Received<T>[] = [];
-  /** Whether the last read has failed. */
-  isStale = false;
   private readAtMs = -Infinity;
   private reading: Promise<void> | undefined;
 
@@ -130,9 +128,7 @@ export class ReportCache<T> {
 
   private async read(): Promise<void> {
     this.readAtMs = this.exchange.clock.now();
-    const reports = await this.exchange.read(this.topic, this.parse);
-    this.isStale = !reports;
-    this.reports = reports ?? this.reports;
+    this.reports = (await this.exchange.read(this.topic, this.parse)) ?? this.reports;
     this.reading = undefined;
   }
 }

@@ -16,9 +16,11 @@ export interface ReportedHold extends ReportedKey {
   readonly traceId?: string;
   readonly heldMs: number;
   readonly renews: boolean;
-  /** Release 0.3 writes neither this field nor the next two. */
+  /** Release 0.3 writes neither this field nor the next three. */
   readonly ttlMs?: number;
-  /** The rest of its `atMost`. Negative once that has passed, or the work under it has ended. */
+  /** Its own `atMost`. Release 0.4 does not write it. */
+  readonly atMostMs?: number;
+  /** The rest of its limit, for release 0.4, which itself writes the rest of the nearest `atMost` around the hold. */
   readonly limitInMs?: number;
   /** Whether its call has returned, and a transaction or request keeps it. */
   readonly isRetained?: boolean;
@@ -62,6 +64,15 @@ export interface ReportedEviction {
   readonly ageMs: number;
 }
 
+/** How long a holder without an `atMost` may block other calls. */
+export const DEFAULT_HOLD_LIMIT_MS = 120_000;
+
+/** Release 0.4 ends `limitInMs` when the method returns, so that field can only extend the default. */
+export function holdLimitMs(hold: Pick<ReportedHold, 'atMostMs' | 'heldMs' | 'limitInMs'>): number {
+  const { atMostMs, heldMs, limitInMs = -Infinity } = hold;
+  return atMostMs ?? Math.max(DEFAULT_HOLD_LIMIT_MS, heldMs + limitInMs);
+}
+
 /** Bounds the size of a report. */
 const MAX_TEXT_LENGTH = 200;
 
@@ -89,6 +100,7 @@ export function parseActivity(body: unknown): ActivityReport {
     isPermit: 'boolean',
     renews: 'boolean',
     ttlMs: 'number?',
+    atMostMs: 'number?',
     limitInMs: 'number?',
     isRetained: 'boolean?',
     site: 'string?',

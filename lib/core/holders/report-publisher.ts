@@ -38,7 +38,7 @@ export class ReportPublisher {
     const isChanged =
       waits !== this.waits ||
       isTruncated !== this.wasTruncated ||
-      holds.some((hold) => !this.isPublished(hold, nowMs));
+      holds.some((hold) => !this.isPublished(hold));
     const refreshMs = waits ? WAITS_REFRESH_MS : holds.length > 0 ? HOLDS_REFRESH_MS : Infinity;
     if (!isChanged && refreshMs === Infinity) return Infinity;
     const dueAtMs = Math.max(this.notBeforeMs, isChanged ? nowMs : this.writtenAtMs + refreshMs);
@@ -84,11 +84,9 @@ export class ReportPublisher {
     return Infinity;
   }
 
-  private isPublished({ owner, site, ttlMs, limitInMs }: ReportedHold, nowMs: number): boolean {
+  private isPublished({ owner, site, ttlMs, atMostMs }: ReportedHold): boolean {
     const last = this.holds.get(owner);
-    if (!last || last.site !== site || last.ttlMs !== ttlMs) return false;
-    if (last.limitInMs === undefined || limitInMs === undefined) return last.limitInMs === limitInMs;
-    return Math.abs(this.writtenAtMs + last.limitInMs - (nowMs + limitInMs)) < MIN_INTERVAL_MS;
+    return last !== undefined && last.site === site && last.ttlMs === ttlMs && last.atMostMs === atMostMs;
   }
 }
 

@@ -14,8 +14,13 @@ const MAX_LINES_PER_MINUTE = 10;
 const MAX_METHODS_PER_MINUTE = 100;
 const MAX_REMEMBERED_DEADLOCKS = 1_000;
 
+/** The CLI prints it too. */
+export const STUCK_ADVICE =
+  'First find out whether the holder hangs or is only slow: a forced release does not stop it, and lets the work run again.';
+
 export class StuckLockLog {
-  private readonly repeats = new WeakMap<Blocker, { readonly atMs: number; readonly intervalMs: number }>();
+  /** By the record of a hold, so that the next holder of the key starts afresh. */
+  private readonly repeats = new WeakMap<object, { readonly atMs: number; readonly intervalMs: number }>();
   private readonly deadlocks = new Set<string>();
   private minute = { startMs: -Infinity, lines: 0, methods: new Set<string>() };
 
@@ -23,16 +28,15 @@ export class StuckLockLog {
 
   /** A lock that exceeds the limit of this minute is logged in a later one. */
   addStuck(stuck: readonly Blocker[], view: ClusterView, nowMs: number): void {
-    const neverLoggedFirst = stuck.toSorted(
-      (a, b) => Number(this.repeats.has(a)) - Number(this.repeats.has(b)),
-    );
-    for (const blocker of neverLoggedFirst) {
-      const last = this.repeats.get(blocker);
+    const recordOf = (blocker: Blocker): object => blocker.holders[0] ?? blocker;
+    const wasLogged = (blocker: Blocker): number => Number(this.repeats.has(recordOf(blocker)));
+    for (const blocker of stuck.toSorted((a, b) => wasLogged(a) - wasLogged(b))) {
+      const last = this.repeats.get(recordOf(blocker));
       if (last && nowMs - last.atMs < last.intervalMs) continue;
       const method = view.holdOf(blocker.owner ?? '')?.site ?? blocker.lock.pattern;
       if (!this.takeLine(`stuck ${method}`, nowMs)) continue;
       const intervalMs = last ? Math.min(last.intervalMs * 2, MAX_REPEAT_MS) : MIN_REPEAT_MS;
-      this.repeats.set(blocker, { atMs: nowMs, intervalMs });
+      this.repeats.set(recordOf(blocker), { atMs: nowMs, intervalMs });
       const total = stuck.length > 1 ? ` ${stuck.length} locks are stuck in all.` : '';
       this.warn(stuckMessage(blocker, view, nowMs) + total);
     }
@@ -69,22 +73,21 @@ function idOf(cycle: readonly { readonly owner: string }[]): string {
     .join(' ');
 }
 
-function stuckMessage(
-  { lock, owner = '', sinceMs, timeouts, callers }: Blocker,
-  view: ClusterView,
-  nowMs: number,
-): string {
+function stuckMessage(blocker: Blocker, view: ClusterView, nowMs: number): string {
+  const { lock, owner = '', sinceMs, timeouts } = blocker;
+  const callers = blocker.waiters?.callers ?? 0;
   const hold = view.holdOf(owner);
   const holder = describeHolder(owner, hold && detailsOf(hold));
   const duration = hold ? '' : ` for at least ${durationText(nowMs - sinceMs)}`;
+  const limit = hold?.atMostMs === undefined ? '' : `, beyond its atMost of ${durationText(hold.atMostMs)}`;
   const waiting = callers === 0 ? '' : `, and ${callers} still ${callers === 1 ? 'waits' : 'wait'}`;
-  return `The lock "${printedKey(lock)}" is stuck: it stays with ${holder}${duration}. In this process, ${countText(timeouts, 'call')} timed out behind that holder${waiting}. If the holder hangs, release it in the console or with "nestjs-interlock release".${adviceFor(hold)}`;
+  return `The lock "${printedKey(lock)}" is stuck: it stays with ${holder}${duration}${limit}. In this process, ${countText(timeouts, 'call')} timed out behind that holder${waiting}. ${STUCK_ADVICE}${adviceFor(hold)}`;
 }
 
 /** Once-per-key calls and single flights, whose keys start with `~`, have no `atMost`. */
 function adviceFor(hold: ReportedHold | undefined): string {
   if (hold?.isRetained)
     return ' The call that acquired the lock has returned, so look at the code that runs after it.';
-  if (!hold || hold.limitInMs !== undefined || hold.key.startsWith('~')) return '';
-  return ' If its work may take this long, set atMost on @Locked or on its job.';
+  if (!hold || hold.atMostMs !== undefined || hold.key.startsWith('~')) return '';
+  return ' If its work may take this long, use @Locked with an atMost.';
 }

@@ -1,4 +1,4 @@
-/** Records the `atMost` under which a lock is held, so that a hold within it is not reported as a problem. */
+/** Records the `atMost` under which a lock is held, so that a hold within it is not reported as `held-long`. */
 import type { Clock } from '../../common/clock.js';
 import { jobRunStorage } from '../context/scope-storage.js';
 

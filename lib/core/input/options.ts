@@ -112,8 +112,12 @@ export interface ResolvedLockOptions {
   readonly traces?: readonly { readonly stack?: string }[];
   /** The call, for the details of holders. Absent for locks that are not reported, such as leaderships. */
   readonly call?: LockCall | undefined;
-  /** Whether a busy key is an ordinary result of a single attempt, and no sign of a stuck lock. */
+  /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean | undefined;
+  /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */
+  readonly hasOnBusy?: boolean | undefined;
+  /** The method's own `atMost`, for holder reports. */
+  readonly atMostMs?: number | undefined;
   /** Called when the server has queued the request. */
   readonly onQueued?: (() => void) | undefined;
   /** The local handoff window; 0 sends every acquisition to the server. */
@@ -197,6 +201,8 @@ export function resolveLockOptions(
     site: undefined,
     failsFast: undefined,
     expectsBusy: undefined,
+    hasOnBusy: undefined,
+    atMostMs: undefined,
   };
 }
 

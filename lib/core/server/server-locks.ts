@@ -7,6 +7,7 @@ import { evictHolder, resolveForceReleaseOptions } from '../holders/force-releas
 import { VIEW_MAX_AGE_MS, type HolderMonitor } from '../holders/holder-monitor.js';
 import { inspectKeys } from '../holders/inspect-keys.js';
 import type { ForceReleaseOptions, LockContention, LockInfo, StuckLock } from '../holders/lock-info.js';
+import { holdLimitMs, type ReportedBlocker, type ReportedHold } from '../holders/report-formats.js';
 import type { ResolvedSettings } from '../input/settings.js';
 
 /** The console pauses after each page, so a page must hold more than one key. */
@@ -72,9 +73,9 @@ export class ServerLocks {
   async contention(): Promise<LockContention> {
     await this.lifecycle.start();
     const [view, keys] = await Promise.all([this.monitor.view(), this.monitor.contendedKeys()]);
-    // A waiter of release 0.3 also reports a holder that is within its atMost.
+    // The waiters of releases 0.3 and 0.4 report a holder before it has reached its limit.
     const reported = [...view.stuck.values()]
-      .filter(({ owner }) => (view.holdOf(owner)?.limitInMs ?? 0) <= 0)
+      .filter((blocker) => isOverdue(view.holdOf(blocker.owner) ?? blocker))
       .sort((a, b) => b.heldMs - a.heldMs)
       .slice(0, MAX_STUCK);
     const snapshots = await this.snapshotsOf([...reported, ...view.graph.blocked]);
@@ -224,6 +225,10 @@ export class ServerLocks {
       void items.return().catch(() => undefined);
     }
   }
+}
+
+function isOverdue(hold: ReportedHold | ReportedBlocker): boolean {
+  return hold.heldMs >= holdLimitMs(hold);
 }
 
 /** The marker of a finished once-per-key call holds up no caller, so only `OnceMarkers` shows and clears it. */

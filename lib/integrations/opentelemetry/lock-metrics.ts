@@ -22,8 +22,7 @@ const GAUGES = {
   contended: {
     name: 'interlock.contended.hold.age',
     unit: 's',
-    description:
-      'Age of the oldest hold, in any process, that callers in this process wait for, unless within atMost',
+    description: 'Age of the oldest stuck lock, held in any process, that blocks callers in this process',
   },
   owed: { name: 'interlock.owed', unit: '{cleanup}', description: 'Pending cleanups on the lock server' },
   unsent: {

@@ -52,6 +52,7 @@ class Execution {
     this.delegation = new Delegation(job.sites);
     this.scope = new RunScope(job.name, started.order, journal.isRecorded, started.dueShards, {
       hasTimeLimit: job.policy.atMostMs !== undefined,
+      atMostMsOf: (site) => (job.sites.has(site) ? job.policy.atMostMs : undefined),
       onGuardedCall: (self, wrapper) => this.delegation.noteCall(self, wrapper),
       onTimeLimit: (site, signal) => {
         if (job.sites.has(site)) this.watchdog.followLimit(signal);

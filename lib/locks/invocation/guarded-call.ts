@@ -74,6 +74,8 @@ export interface GuardedCall {
   readonly whenBusy: (error: LockTimeoutError) => unknown;
   /** Whether a busy key skips the call, which only an event reports. */
   readonly skips: boolean;
+  /** Whether the application has set `onBusy`, and so expects a busy key. */
+  readonly hasOnBusy?: boolean;
   /** Absent if the call waits through an outage and then throws. */
   readonly outage?: OutageHandler | undefined;
   /** Set for a once-per-key call. */

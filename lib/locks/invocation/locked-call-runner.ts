@@ -137,7 +137,8 @@ export class LockedCallRunner {
     });
   }
 
-  protected termsOf({ options, site, origin, outage, skips, once }: GuardedCall): ResolvedLockOptions {
+  protected termsOf(call: GuardedCall): ResolvedLockOptions {
+    const { options, site, origin, outage, skips, once } = call;
     // An interceptor learns its handler only from a call.
     if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
     return {
@@ -146,6 +147,8 @@ export class LockedCallRunner {
       call: origin,
       failsFast: outage !== undefined,
       expectsBusy: skips,
+      hasOnBusy: call.hasOnBusy,
+      atMostMs: call.atMostMs ?? runStorage.getStore()?.atMostMsOf?.(site),
     };
   }
 

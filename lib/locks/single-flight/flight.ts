@@ -92,7 +92,8 @@ export class Flight implements CallerHost {
 
   private readonly followers = (): Followers => {
     const waiting = [...this.callers].filter((caller) => caller !== this.loader);
-    return { count: waiting.length, sinceMs: waiting[0]?.call.sinceMs ?? 0 };
+    const hasUnlimitedWait = waiting.some(({ call }) => call.terms.waitMs === Infinity);
+    return { count: waiting.length, sinceMs: waiting[0]?.call.sinceMs ?? 0, hasUnlimitedWait };
   };
 
   /** Never rejects. */

@@ -12,6 +12,8 @@ export interface CallListener {
   readonly onTimeLimit?: (site: string, signal: AbortSignal) => void;
   /** Whether the run's job has an `atMost`. */
   readonly hasTimeLimit?: boolean;
+  /** Returns the `atMost` of the run's job, if the method at `site` is that job. */
+  readonly atMostMsOf?: (site: string) => number | undefined;
 }
 
 interface EnclosingRun extends CallListener {

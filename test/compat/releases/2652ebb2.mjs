@@ -1,5 +1,6 @@
 import { HANDED_OFF_TICK, WITHOUT_TURNS } from './additions.mjs';
 import fourth from './e4ddc57.mjs';
+import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
 /** The features that are new in this release. */
 const ADDED = [
@@ -43,6 +44,7 @@ export default {
     },
   ],
   replacements: [
+    STUCK_AFTER_TWO_MINUTES,
     HANDED_OFF_TICK,
     // a failed attempt whose retry is dropped was never reported
     {

@@ -1,4 +1,5 @@
 import fifth from './2652ebb2.mjs';
+import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
 /** The main tests of each feature. */
 const SAMPLE = [
@@ -47,6 +48,7 @@ export default {
     })),
   ],
   replacements: [
+    STUCK_AFTER_TWO_MINUTES,
     // its own declarations refuse these too
     { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
     {

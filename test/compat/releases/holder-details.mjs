@@ -38,3 +38,10 @@ export const HOLDER_DETAILS = [
     now: 'was lost: the service was shut down.',
   },
 ];
+
+/** Releases 0.3 and 0.4 called a holder without an `atMost` stuck after 10 s, which was a wrong result. */
+export const STUCK_AFTER_TWO_MINUTES = {
+  file: 'e2e/holders.spec.ts',
+  before: "await checkout[method]('7')",
+  now: "await clock.advance(120_000); await checkout[method]('7')",
+};

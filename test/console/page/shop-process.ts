@@ -19,7 +19,7 @@ const bothHaveStarted = new Promise<void>((resolve) => {
 
 @Injectable()
 class Checkout {
-  @Locked('inventory:<0>', { wait: '5m' })
+  @Locked('inventory:<0>', { wait: Infinity, atMost: '5s' })
   async reserve(sku: string): Promise<void> {
     console.log(`holding inventory:${sku}`);
     await never;
