@@ -1,116 +1,41 @@
 /** One instance of a busy application without faults. It sends its warnings, work and metrics to its parent. */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Inject, Injectable, Module } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { BullModule, getQueueToken } from '@nestjs/bullmq';
+import { Module } from '@nestjs/common';
+import { APP_FILTER, NestFactory } from '@nestjs/core';
+import { ClientProxyFactory, Transport } from '@nestjs/microservices';
+import { ScheduleModule } from '@nestjs/schedule';
 import { PrometheusExporter, PrometheusSerializer } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import knex from 'knex';
+import type { Queue } from 'bullmq';
+import { lastValueFrom } from 'rxjs';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
-import {
-  JobHandler,
-  JobService,
-  LeaderOnly,
-  Locked,
-  LockModule,
-  LockService,
-  LockTimeoutError,
-  OncePerKey,
-  OncePerTick,
-  OnJobFailed,
-  Sharded,
-  type JobRecord,
-  type Shard,
-} from '../../lib/index.js';
+import { LockExceptionFilter, LockModule, LockService, LockTimeoutError } from '../../lib/index.js';
 import { LockTelemetryModule } from '../../lib/integrations/opentelemetry/index.js';
-import { Consumes, QueueModule, QueueService } from '../../lib/queues/index.js';
-
-export type Report = readonly [kind: 'alarm' | 'done' | 'metrics', text: string];
+import { QueueModule, QueueService } from '../../lib/queues/index.js';
+import {
+  alarm,
+  ContactsWorker,
+  database,
+  draining,
+  Handlers,
+  Jobs,
+  report,
+  settings,
+  Shop,
+  work,
+  workLong,
+} from './healthy-recipes.js';
 
 /** Less than a tenth of the shortest TTL, from which a renewal counts as late. */
 const STALL_NS = 300e6;
+const HANG_MS = 3_600_000;
 
-const [identity = '', lockUrl = '', databaseUrl = '', longMs = ''] = process.argv.slice(2);
-const database = knex({ client: 'pg', connection: databaseUrl, pool: { min: 0, max: 2 } });
+const { identity, backend, redisUrl, databaseUrl, longMs } = settings;
 const exporter = new PrometheusExporter({ preventServerStart: true });
-const report = (...message: Report): void => void (process.connected && process.send?.(message));
-const alarm = (what: unknown): void => report('alarm', `${identity}: ${String(what)}`);
-
-async function workLong(name: string): Promise<void> {
-  await sleep(Number(longMs));
-  report('done', name);
-}
-
-@Injectable()
-class Shop {
-  constructor(@Inject(LockService) private readonly locks: LockService) {}
-
-  @Locked('export', { wait: 0, atMost: '30m' })
-  async export(): Promise<void> {
-    await workLong('export');
-  }
-
-  @Locked('stock', { wait: '1m' })
-  async reserve(transaction: knex.Knex.Transaction): Promise<void> {
-    await transaction('stock').increment('n');
-    report('done', 'transaction');
-  }
-
-  @Locked('vendor', { permits: 2, wait: 0 })
-  async callVendor(): Promise<void> {
-    await sleep(1_500);
-  }
-
-  @OncePerKey('webhook:<0>', { within: '1h', wait: '1s' })
-  async webhook(_id: number, workMs: number): Promise<void> {
-    await sleep(workMs);
-  }
-
-  token(): Promise<string> {
-    return this.locks.singleFlight('token', { cached: () => undefined }, () => sleep(100, 'token'));
-  }
-
-  @Cron('*/3 * * * * *')
-  @OncePerTick({ overlap: 'skip', atMost: '10m' })
-  async sendOutbox(): Promise<void> {
-    await workLong('tick');
-  }
-
-  @Cron('*/3 * * * * *')
-  @Locked('reindex', { atMost: '10m' })
-  async reindex(): Promise<void> {
-    await workLong('locked tick');
-  }
-
-  @JobHandler('sync')
-  async sync(): Promise<void> {
-    await workLong('stored job');
-  }
-
-  @Cron('*/3 * * * * *')
-  @LeaderOnly()
-  async updatePrices(): Promise<void> {
-    report('done', 'leader tick');
-  }
-
-  @Cron('*/3 * * * * *')
-  @Sharded({ group: 'mailboxes', shards: 8 })
-  async pollMailboxes(_shards: readonly Shard[]): Promise<void> {
-    report('done', 'sharded tick');
-  }
-
-  @Consumes('mail')
-  async sendMail(): Promise<void> {
-    report('done', 'message');
-  }
-
-  @OnJobFailed()
-  onFailure({ id, outcome, reason }: JobRecord): void {
-    alarm(`@OnJobFailed ${id} ${outcome} ${reason}`);
-  }
-}
+const connection = { host: '127.0.0.1', port: Number(new URL(redisUrl).port) };
 
 @Module({
   imports: [
@@ -119,42 +44,103 @@ class Shop {
       strict: true,
       identity,
       shutdownTimeout: '2m',
-      backend: lockUrl === databaseUrl ? postgres(lockUrl) : redis(lockUrl),
+      backend: backend === 'Redis' ? redis(redisUrl) : postgres(databaseUrl),
     }),
     QueueModule.forRoot(),
+    BullModule.registerQueue({ name: 'contacts', connection }),
     LockTelemetryModule.forRoot({ meterProvider: new MeterProvider({ readers: [exporter] }) }),
   ],
-  providers: [Shop, { provide: 'DATABASE', useValue: database }],
+  controllers: [Handlers],
+  providers: [
+    Shop,
+    Jobs,
+    ContactsWorker,
+    { provide: 'DATABASE', useValue: database },
+    { provide: APP_FILTER, useClass: LockExceptionFilter },
+  ],
 })
 class AppModule {}
 
 process.on('disconnect', () => process.exit());
-const app = await NestFactory.createApplicationContext(AppModule, {
-  logger: { log() {}, warn: alarm, error: alarm },
-});
+const app = await NestFactory.create(AppModule, { logger: { log() {}, warn: alarm, error: alarm } });
+const broker = { transport: Transport.REDIS, options: connection } as const;
+app.connectMicroservice(broker);
+await app.listen(0, '127.0.0.1');
+await app.startAllMicroservices();
 const delays = monitorEventLoopDelay({ resolution: 50 });
 delays.enable();
-const shop = app.get(Shop);
-await app
-  .get(JobService)
-  .schedule('sync:1', { handler: 'sync', every: '3s', overlap: 'skip', atMost: '10m' });
+
+const [shop, locks, queues] = [app.get(Shop), app.get(LockService), app.get(QueueService)];
+const client = ClientProxyFactory.create(broker);
+const url = await app.getUrl();
+const contacts = app.get<Queue>(getQueueToken('contacts'));
+for (const id of ['first', 'second']) await contacts.add('import', { user: 'ada' }, { jobId: id });
+
+/** An ID that all instances share for that long. */
+const idFor = (ms: number): number => Math.floor(Date.now() / ms);
+const uncached = { cached: () => undefined };
+
+/** A duplicate gets 409, and a follower's route 503. */
+async function post(path: string, refusal: number): Promise<void> {
+  const headers = { user: 'ada', 'idempotency-key': `${idFor(5_000)}` };
+  const response = await fetch(`${url}/${path}`, { method: 'POST', headers });
+  const text = await response.text();
+  if (!response.ok && response.status !== refusal) throw new Error(`${path}: ${text}`);
+}
+
+/** The calls of the application, by their interval in seconds. */
+const TRAFFIC: Record<number, () => Promise<unknown>[]> = {
+  1: () => [
+    ...[1, 2, 3].map(() => database.transaction((transaction) => shop.reserve(transaction))),
+    shop.export(),
+    shop.callVendor(),
+    shop.refreshCatalog(),
+    queues.push('mail', {}),
+  ],
+  4: () => [
+    shop.sellSeat(1),
+    shop.transfer(1, 2),
+    shop.transfer(2, 1),
+    shop.readPrices(),
+    shop.writePrices(),
+    shop.callPartner(),
+    shop.ship(),
+    shop.webhook(idFor(2 * longMs), longMs),
+    shop.checkout(idFor(8_000)),
+    locks.scope(() => shop.debit()),
+    locks.using('download', { wait: '10s', signal: draining.signal }, () => workLong('block of code')),
+    locks.using('script', { wait: 0 }, () => workLong('script')),
+    locks.once(`reminder:${idFor(8_000)}`, { within: '1h' }, () => work('reminder')),
+    locks.singleFlight('token', { ...uncached, ttl: '30s', wait: '1m' }, () => work('token', 100)),
+    locks.singleFlight('rates', { ...uncached, wait: '5s', onUnavailable: 'run' }, () => workLong('cache')),
+    app.get(Jobs).debounce(identity),
+    queues.push('callbacks', {}, { key: 'ada', dedupe: { id: `${idFor(4_000)}` } }),
+    post('cart', 409),
+    post('orders', 409),
+    post('leader', 503),
+    lastValueFrom(client.emit('order.paid', idFor(8_000)), { defaultValue: undefined }),
+    lastValueFrom(client.send('invoice.create', idFor(8_000))),
+  ],
+  30: () => [shop.rebuildCatalog()],
+};
 
 const requests = new Set<Promise<unknown>>();
+
 function serve(request: Promise<unknown>): void {
+  const isRefusal = (error: unknown): boolean =>
+    error instanceof LockTimeoutError || (draining.signal.aborted && error === draining.signal.reason);
   const response = request
-    .catch((error: unknown) => (error instanceof LockTimeoutError ? report('done', 'refusal') : alarm(error)))
+    .catch((error: unknown) => (isRefusal(error) ? report('done', 'refusal') : alarm(error)))
     .finally(() => requests.delete(response));
   requests.add(response);
 }
 
-const traffic = setInterval(() => {
-  for (let nth = 0; nth < 3; nth++) serve(database.transaction((transaction) => shop.reserve(transaction)));
-  serve(shop.export());
-  serve(shop.callVendor());
-  serve(shop.webhook(Math.floor(Date.now() / 5_000), 2_500));
-  serve(shop.token());
-  serve(app.get(QueueService).push('mail', {}));
-}, 1_000);
+function repeat(seconds: number, calls: () => Promise<unknown>[]): NodeJS.Timeout {
+  calls().forEach(serve);
+  return setInterval(() => calls().forEach(serve), seconds * 1_000);
+}
+
+const timers = Object.entries(TRAFFIC).map(([seconds, calls]) => repeat(Number(seconds), calls));
 
 setInterval(() => {
   if (delays.max > STALL_NS) report('done', 'stall');
@@ -163,14 +149,15 @@ setInterval(() => {
     .then(({ resourceMetrics }) => report('metrics', new PrometheusSerializer().serialize(resourceMetrics)));
 }, 1_000);
 
-// The incident that ends the test: a call that hangs, and its duplicate.
-process.on('message', () => {
-  for (let nth = 0; nth < 2; nth++) serve(shop.webhook(0, 3_600_000));
-});
+// The incident that ends the test: a call that hangs, and its retries.
+process.on('message', (method) =>
+  repeat(2, () => [method === 'pay' ? shop.pay(HANG_MS) : shop.webhook(0, HANG_MS)]),
+);
 
 // As behind a load balancer, the traffic ends shortly before the shutdown. Long work is still running then.
 process.on('SIGTERM', () => {
-  clearInterval(traffic);
+  timers.forEach(clearInterval);
+  draining.abort();
   void Promise.race([Promise.all(requests), sleep(5_000)])
     .then(() => app.close())
     .then(() => process.disconnect?.());

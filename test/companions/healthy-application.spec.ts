@@ -1,6 +1,6 @@
 /**
  * Watches the logs, `@OnJobFailed`, the console and the shipped alert rules while a healthy application scales and is
- * deployed. The exhaustive run replaces five instances on each backend, with work that outlasts the 30 s thresholds.
+ * deployed, with and without `atMost`. The exhaustive run replaces five instances on each backend, with slower work.
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -20,7 +20,7 @@ import { PrometheusServer, withShorterMinutes } from '../support/servers/prometh
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until, untilReady } from '../support/until.js';
 import { IS_SAMPLED, variants } from '../support/variants.js';
-import type { Report } from './healthy-app.js';
+import type { Report, Settings } from './healthy-recipes.js';
 
 const PROGRAM = 'test/companions/healthy-app';
 const { instances, replaced, longMs } = IS_SAMPLED
@@ -31,17 +31,69 @@ const RULES = withShorterMinutes(
   6,
 );
 const WORK = [
+  'seed',
   'export',
-  'refusal',
+  'seat',
+  'transfer',
+  'catalog',
+  'semaphore',
+  'reader',
+  'writer',
+  'rate limit',
   'transaction',
+  'fenced write',
+  'request lock',
+  'webhook',
+  'checkout',
+  'message',
+  'ordered message',
+  'registered job',
+  'triggered run',
   'tick',
+  'dependent tick',
   'locked tick',
   'stored job',
+  'customer schedule',
+  'debounced job',
   'leader tick',
+  'leader interval',
+  'leader task',
   'sharded tick',
-  'message',
+  'interceptor',
+  'idempotency key',
+  'leader route',
+  'event',
+  'request and response',
+  'postponed job',
+  'BullMQ job',
+  'block of code',
+  'script',
+  'reminder',
+  'token',
+  'cache',
+  'refusal',
 ];
-const LIMIT_MS = 150_000;
+const LIMIT_MS = 200_000;
+/** A hung method, and its alarms. One without an `atMost` is stuck only after two minutes. */
+const INCIDENTS = {
+  pay: [
+    'alert: LockStuck invoice',
+    'console: stuck-locks invoice',
+    expect.stringContaining('Shop.pay has run for longer than its atMost'),
+    expect.stringContaining('"invoice" is stuck: it stays with Shop.pay'),
+  ],
+  webhook: [
+    'alert: LockStuck webhook:<0>',
+    'console: stuck-locks ~once:webhook:0',
+    expect.stringContaining('"~once:webhook:0" is stuck: it stays with Shop.webhook'),
+  ],
+};
+const FORMS = [
+  ['Redis', 'without'],
+  ['Redis', 'with'],
+  ['PostgreSQL', 'without'],
+  ['PostgreSQL', 'with'],
+] as const;
 
 /** The instances, and one endpoint with the metrics of all that are running. */
 class Deployment implements Disposable {
@@ -57,12 +109,12 @@ class Deployment implements Disposable {
 
   constructor(
     private readonly program: string,
-    private readonly args: readonly string[],
+    private readonly settings: Omit<Settings, 'identity'>,
   ) {}
 
   async add(): Promise<void> {
     const identity = `web-${++this.started}`;
-    const child = fork(this.program, [identity, ...this.args], {
+    const child = fork(this.program, [JSON.stringify({ ...this.settings, identity })], {
       execArgv: [],
       env: { ...process.env, NODE_OPTIONS: '' },
     });
@@ -88,25 +140,28 @@ class Deployment implements Disposable {
   }
 }
 
-it.each(variants(['Redis', 'PostgreSQL']))(
-  'a healthy application on %s raises nothing until a call hangs',
-  async (name) => {
+it.each(variants(FORMS))(
+  'a healthy application on %s, %s atMost, raises nothing until a call hangs',
+  async (name, form) => {
     await using library = await CompiledLibrary.make(PROGRAM);
     await using database = await PostgresServer.start();
-    await using cache = name === 'Redis' ? await RedisServer.start() : undefined;
+    await using cache = await RedisServer.start();
     await database.query('CREATE TABLE stock AS SELECT 0 AS n');
-    using deployment = new Deployment(library.pathOf(PROGRAM), [
-      (cache ?? database).url,
-      database.url,
-      `${longMs}`,
-    ]);
+    await database.query('CREATE TABLE orders AS SELECT 0::bigint AS fence');
+    using deployment = new Deployment(library.pathOf(PROGRAM), {
+      backend: name,
+      redisUrl: cache.url,
+      databaseUrl: database.url,
+      longMs,
+      hasAtMost: form === 'with',
+    });
     const { alarms, done, endpoint } = deployment;
     await once(endpoint.listen(0, '127.0.0.1'), 'listening');
     await using prometheus = await PrometheusServer.start(RULES, {
       shop: (endpoint.address() as AddressInfo).port,
     });
     await deployment.add();
-    const backend = cache ? redis(cache.url) : postgres(database.url);
+    const backend = name === 'Redis' ? redis(cache.url) : postgres(database.url);
     const { ask } = await consoleApp(
       'Express',
       { open: true },
@@ -136,7 +191,14 @@ it.each(variants(['Redis', 'PostgreSQL']))(
     for (let count = 0; count < replaced; count++)
       await watch(deployment.add().then(() => deployment.removeOldest()));
     if (!IS_SAMPLED) while (deployment.running.size > 3) await watch(deployment.removeOldest());
-    await watchUntil(() => WORK.every((work) => done.has(work)), 'every kind of work has been done');
+    const missing = (): string[] => WORK.filter((work) => !done.has(work));
+    await watchUntil(() => missing().length === 0, 'every kind of work has been done').catch(
+      (error: unknown) => {
+        throw new Error(`Not done: ${missing().join(', ')}. Raised: ${[...alarms].join('\n')}`, {
+          cause: error,
+        });
+      },
+    );
 
     // A busy machine stalls the instances, so a warning about that is true if they have measured a stall themselves.
     const raised = (): string[] =>
@@ -145,13 +207,10 @@ it.each(variants(['Redis', 'PostgreSQL']))(
     if (stall) throw timingFailure(new Error(`The machine has stalled. ${stall}`));
     expect(raised()).toEqual([]);
 
-    [...deployment.running][0]?.send('hang');
-    await watchUntil(() => raised().length >= 3, 'the hung call is reported');
-    expect(raised().sort()).toEqual([
-      'alert: LockStuck webhook:<0>',
-      'console: stuck-locks ~once:webhook:0',
-      expect.stringContaining('"~once:webhook:0" is stuck: it stays with Shop.webhook'),
-    ]);
+    const hung = IS_SAMPLED || form === 'with' ? 'pay' : 'webhook';
+    [...deployment.running][0]?.send(hung);
+    await watchUntil(() => raised().length >= INCIDENTS[hung].length, 'the hung call is reported');
+    expect(raised().sort()).toEqual(INCIDENTS[hung]);
   },
   900_000,
 );
