@@ -3,6 +3,7 @@ import { nextTick } from '../common/native-scheduling.js';
 import { LinkedList } from '../common/linked-list.js';
 import type { Failure, Outcome } from '../core/requests/outcome.js';
 import type { Timer } from '../common/clock.js';
+import { setResponseTimer } from '../common/timeouts.js';
 import type { IdlePoller } from './idle-poller.js';
 import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';
 import { unavailable } from './push-batcher.js';
@@ -17,6 +18,8 @@ import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
 const POLL_MS = 5_000;
 /** The same for a queue that the {@link IdlePoller} watches; such a receive only deletes expired dead letters. */
 const IDLE_POLL_MS = 60_000;
+/** The least time for a response after the wait has ended, as it may have during a stall. */
+const GRACE_MS = 200;
 const RETRY_DELAY_MS = 250;
 /** The limit of one request, because a script blocks the server. A store may allow more. */
 const DEFAULT_MAX_MESSAGES = 100;
@@ -84,7 +87,13 @@ export class QueueReceiver {
   }
 
   private startTimeout(receive: PendingReceive, ms: number): void {
-    if (ms < Infinity) receive.timer = this.context.clock.setTimer(() => this.onTimeout(receive), ms);
+    if (ms === Infinity) return;
+    const { clock } = this.context;
+    const onTimeout = (): void => this.onTimeout(receive);
+    // the last poll waits for a response, not for a message
+    receive.timer = receive.isLastPoll
+      ? setResponseTimer(clock, onTimeout, ms)
+      : clock.setTimer(onTimeout, ms);
   }
 
   /** @throws LockUnavailableError if the server did not confirm the settlement */
@@ -337,7 +346,7 @@ export class QueueReceiver {
     if (receive.isLastPoll || lastFailure) return receive.fail(this.receiveError(lastFailure));
     // the wait was shorter than a round trip, or the response has not been read yet
     receive.isLastPoll = true;
-    this.startTimeout(receive, Math.max(0, this.context.calls.limitMs - receive.options.waitMs));
+    this.startTimeout(receive, Math.max(GRACE_MS, this.context.calls.limitMs - receive.options.waitMs));
   }
 
   private receiveError(outcome: Outcome<unknown> | undefined): Error {

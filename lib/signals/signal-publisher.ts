@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { backoffMs } from '../common/backoff.js';
 import { retry } from '../common/retry.js';
-import { pause } from '../common/timeouts.js';
+import { pause, setResponseTimer } from '../common/timeouts.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { quote } from '../common/errors.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
@@ -141,7 +141,7 @@ export class SignalPublisher {
       });
       const acknowledged = new Promise<void>((resolve) => {
         // starts after publishing, however long that took
-        timer = clock.setTimer(resolve, ackTimeoutMs);
+        timer = setResponseTimer(clock, resolve, ackTimeoutMs);
         collector.expect(awaited, resolve);
       });
       await (isNotified ? acknowledged : this.pollAcks(acknowledged));

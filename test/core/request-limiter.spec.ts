@@ -144,6 +144,37 @@ describe('many concurrent calls', () => {
     expect(count(rig.backend, 'claim')).toBeLessThanOrEqual(CAPACITY + 1);
   });
 
+  it.each([
+    [0, 5_500],
+    [5_000, 2_000],
+  ])(
+    'with a wait of %i ms succeed after a stall of %i ms that kept them from being sent',
+    async (wait, stallMs) => {
+      const rig = new Rig();
+      const replica = rig.replica({ between: busy(rig) });
+      await replica.locks.start();
+      const calls = acquireMany(replica, rig, 3 * CAPACITY, { wait });
+      rig.clock.skip(stallMs);
+      await rig.clock.advance(1_000);
+      expect(calls.map(({ value, error }) => error ?? value?.held)).toEqual(calls.map(() => true));
+      for (const { value } of calls) void value?.release();
+      await rig.clock.advance(1_000);
+    },
+  );
+
+  it('get time for a response if they are sent after a stall has used up their wait', async () => {
+    const rig = new Rig();
+    const replica = rig.replica({ between: busy(rig) });
+    await replica.locks.start();
+    const calls = acquireMany(replica, rig, 2 * CAPACITY);
+    await rig.clock.advance(0);
+    rig.clock.skip(5_500);
+    await rig.clock.advance(1_000);
+    expect(calls.map(({ value, error }) => error ?? value?.held)).toEqual(calls.map(() => true));
+    for (const { value } of calls) void value?.release();
+    await rig.clock.advance(1_000);
+  });
+
   it('report congestion at each doubling', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });

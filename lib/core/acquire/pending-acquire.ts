@@ -343,7 +343,8 @@ export class PendingAcquire
     if (this.waitMs === 0) return callTimeoutMs;
     // Fast path: the request is sent immediately, so its whole wait remains.
     if (nowMs === this.startMs && this.waitMs + GRACE_MS >= callTimeoutMs) return callTimeoutMs;
-    return Math.max(1, Math.min(callTimeoutMs, this.deadlineMs + GRACE_MS - nowMs));
+    // After a stall, it may be sent past the deadline.
+    return Math.min(callTimeoutMs, Math.max(0, this.deadlineMs - nowMs) + GRACE_MS);
   }
 
   /** A request that only its caller's deadline has cut short shows no outage, and must not fail other callers. */

@@ -1,6 +1,7 @@
 /** Removes, in the background, the server state that failed or cancelled requests may have left. */
 import { Backoff } from '../../common/backoff.js';
 import type { Clock, Timer } from '../../common/clock.js';
+import { setResponseTimer } from '../../common/timeouts.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 
@@ -57,7 +58,7 @@ export class CleanupQueue {
   async drain(limitMs: number): Promise<void> {
     if (this.size > 0) {
       await new Promise<void>((resolve) => {
-        const timer = this.clock.setTimer(resolve, limitMs);
+        const timer = setResponseTimer(this.clock, resolve, limitMs);
         this.drainListeners.push(() => {
           timer.clear();
           resolve();

@@ -4,6 +4,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { LinkedList, type Link } from '../../common/linked-list.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Batch, GroupCommit } from './group-commit.js';
+import { TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
 import type { Failure } from './outcome.js';
 
 /** Congestion is reported at this queue length and at each doubling. */
@@ -76,6 +77,8 @@ export class RequestBacklog {
   private begun = 0;
   private timer: Timer | undefined;
   private timerAtMs = Infinity;
+  /** When half of the limit was found to have passed without progress. A stall leaves the other half, as in a response timer. */
+  private secondHalfAtMs = Infinity;
   private threshold = CONGESTION_THRESHOLD;
 
   /** @param limitMs how long requests stay queued without progress */
@@ -104,7 +107,7 @@ export class RequestBacklog {
     const urgent = request.isRelease ? this.releaseQueue : this.priorityQueue;
     const ticket = new QueueTicket(request, hasPriority ? urgent : claims, nowMs, this.begun, claims.size);
     ticket.queue.add(ticket);
-    this.wakeBy(Math.min(nowMs + this.limitMs, request.deadlineMs ?? Infinity), nowMs);
+    this.wakeBy(Math.min(nowMs + this.limitMs / 2, request.deadlineMs ?? Infinity), nowMs);
     if (this.size >= this.threshold) {
       this.threshold *= 2;
       this.owner.onCongestion(this.size);
@@ -125,7 +128,7 @@ export class RequestBacklog {
     if (this.size > 0) return wasQueued;
     this.threshold = CONGESTION_THRESHOLD;
     this.timer?.clear();
-    this.timerAtMs = Infinity;
+    this.timerAtMs = this.secondHalfAtMs = Infinity;
     return wasQueued;
   }
 
@@ -151,24 +154,28 @@ export class RequestBacklog {
     this.timer = this.clock.setTimer(this.wake, atMs - nowMs);
   }
 
-  /** A late timer shows that this process stalled. The requests in flight then get time to show progress, as they do to respond. */
   private readonly wake = (): void => {
     const nowMs = this.clock.now();
-    const lateMs = nowMs - this.timerAtMs;
-    this.timer = this.clock.setTimer(() => this.expire(nowMs), Math.min(lateMs, this.limitMs / 2));
+    this.timer = this.clock.setTimer(() => this.expire(nowMs), TIMEOUT_DEFERRAL_MS);
   };
 
   private expire(nowMs: number): void {
     const { limitMs, owner } = this;
     const progressAtMs = owner.progressAtMs();
-    if (nowMs - progressAtMs >= limitMs) owner.onStall(nowMs - limitMs);
+    if (progressAtMs >= this.secondHalfAtMs) this.secondHalfAtMs = Infinity;
+    if (nowMs >= this.secondHalfAtMs + limitMs / 2) owner.onStall(nowMs - limitMs);
     for (const { request } of this.claims())
       if ((request.deadlineMs ?? Infinity) <= nowMs) request.expireIfDue?.();
     // A second pass, because an expired waiter lets its successor queue.
     let nextMs = Infinity;
     for (const { request } of this.claims()) nextMs = Math.min(nextMs, request.deadlineMs ?? Infinity);
-    for (const { first } of this.queues)
-      if (first) nextMs = Math.min(nextMs, Math.max(first.sinceMs, progressAtMs) + limitMs);
+    const oldestMs = Math.min(...this.queues.map(({ first }) => first?.sinceMs ?? Infinity));
+    const halfwayMs = Math.max(oldestMs, progressAtMs) + limitMs / 2;
+    if (nowMs >= halfwayMs) this.secondHalfAtMs = Math.min(this.secondHalfAtMs, nowMs);
+    nextMs = Math.min(
+      nextMs,
+      nowMs < halfwayMs ? halfwayMs : Math.max(halfwayMs, this.secondHalfAtMs) + limitMs / 2,
+    );
     this.timerAtMs = Infinity;
     if (this.size > 0) this.wakeBy(Math.max(nextMs, nowMs + TIMER_RESOLUTION_MS), this.clock.now());
   }

@@ -190,7 +190,8 @@ describe.each(MYSQL_FLAVORS)('waiters on $name', ({ start }) => {
     it('drop the wake-up connection if its next sleep times out', async () => {
       clock.skip(10_000);
       listenTo(await busy(waiter, trial.claimOf('waiter')));
-      clock.skip(6_000);
+      // In steps, because one jump is a stall, which does not use up a timeout.
+      for (let ms = 0; ms < 6_500; ms += 100) clock.skip(100);
       await until(async () => !(await isThere()), 'its end', 5_000);
     });
 

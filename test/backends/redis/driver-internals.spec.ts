@@ -8,6 +8,7 @@ import {
   failedCommandOf,
   forgetSubscription,
   hasPendingCommands,
+  onEachSocket,
   optionsOf,
   primaryOf,
   seedNodesOf,
@@ -37,6 +38,17 @@ describe('ioredis', () => {
     await client.connect();
     return client;
   }
+
+  it('reveals each socket before it sets the connect timeout on it', async () => {
+    const client = new Redis({ port: server.port, lazyConnect: true, connectTimeout: 60_000 });
+    clients.push(client);
+    const limits: number[] = [];
+    onEachSocket(client, (socket) => {
+      socket.setTimeout = (limitMs) => (limits.push(limitMs), socket);
+    });
+    await client.connect();
+    expect(limits).toEqual([60_000, 0]);
+  });
 
   it.each([2, 3])('exposes that RESP%i was negotiated', async (protocol) => {
     expect(usesResp3(await connect({ protocol }))).toBe(protocol === 3);

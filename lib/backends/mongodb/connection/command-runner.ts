@@ -5,7 +5,8 @@ import { closedClient } from '../../shared/connection/closed-client.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
 import { closeIdleConnections, isClosed, lacksPrimary, serversOf } from './driver-internals.js';
 import type { ChangeStream, Database, DriverClient, Session } from './driver.js';
-import { failureOf, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
+import { failureOf, isUnsent, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
+import { repeatAfterStall } from './repeat-after-stall.js';
 import type { RestoreDetector } from './restore-detector.js';
 import { SUSPECT_AFTER_MS } from '../../shared/connection/stall-limit.js';
 
@@ -48,10 +49,11 @@ export class CommandRunner {
     this.collection = settings.collection;
     this.namespace = `${database}.${this.collection}`;
     const limitMs = (this.requestTimeoutMs = settings.requestTimeoutMs);
-    // Our own client has its limits already. Driver releases differ in which of these and `signal` they honour.
+    // Our own client has its limits already. Driver releases differ in whether `socketTimeoutMS` or `signal` frees the
+    // connection. A client's `timeoutMS` is turned off, because it would count a stall of this process.
     this.options = {
       ...FIXED_OPTIONS,
-      ...(settings.source.isSupplied && { timeoutMS: limitMs, socketTimeoutMS: limitMs }),
+      ...(settings.source.isSupplied && { timeoutMS: 0, socketTimeoutMS: limitMs }),
     };
   }
 
@@ -145,7 +147,12 @@ export class CommandRunner {
       sent.sentAtMs = this.clock.now();
       if (!settings.source.isSupplied) this.closeSuspects(client, sent.sentAtMs);
       this.inFlight.add(sent);
-      const response = request(this.databaseOf(client), { ...this.options, signal: abort?.signal });
+      const response = repeatAfterStall(
+        this.clock,
+        settings.requestTimeoutMs,
+        (error) => isUnsent(failureOf(error)),
+        () => request(this.databaseOf(client), { ...this.options, signal: abort?.signal }),
+      );
       return await within(this.clock, settings.requestTimeoutMs, response);
     } catch (error) {
       // Frees the pooled connection of a request that timed out.

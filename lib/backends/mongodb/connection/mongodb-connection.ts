@@ -10,6 +10,7 @@ import type { ChangeStream, DriverClient } from './driver.js';
 import { readLinearizably } from './linearizable-read.js';
 import { membersOf } from './member-health.js';
 import { connectError } from './mongodb-error.js';
+import { repeatAfterStall } from './repeat-after-stall.js';
 import { RestoreDetector } from './restore-detector.js';
 import { unnamedDatabaseError, checkServer, type Capabilities } from './startup-checks.js';
 import { TopologyMonitor } from './topology-monitor.js';
@@ -52,7 +53,16 @@ export class MongodbConnection {
   }
 
   /** Connects, runs the startup checks and creates the TTL index. Call it inside `settings.diagnostics.connect`. */
-  static async open(settings: MongodbSettings, context: BackendContext): Promise<MongodbConnection> {
+  static open(settings: MongodbSettings, context: BackendContext): Promise<MongodbConnection> {
+    return repeatAfterStall(context.clock, settings.requestTimeoutMs, isUnreachable, () =>
+      MongodbConnection.attempt(settings, context),
+    );
+  }
+
+  private static async attempt(
+    settings: MongodbSettings,
+    context: BackendContext,
+  ): Promise<MongodbConnection> {
     const handle = await settings.source.open();
     const { clock } = context;
     let isOpen = false;
@@ -160,6 +170,10 @@ export class MongodbConnection {
     const warning = this.cluster?.clockWarning;
     return warning === undefined ? members : members.map((member) => ({ ...member, warning }));
   }
+}
+
+function isUnreachable(error: unknown): boolean {
+  return error instanceof BackendError && error.certainty === 'unknown';
 }
 
 function warnOfRisk(context: BackendContext, message: string): void {

@@ -115,7 +115,7 @@ function isElection(error: BackendError): boolean {
   return error.code === 'BACKEND_UNREACHABLE' || NOT_PRIMARY.has(failure.code) || isUnsent(failure);
 }
 
-function isUnsent(failure: Failure): boolean {
+export function isUnsent(failure: Failure): boolean {
   return (
     NEVER_SENT.test(failure.name ?? '') ||
     /^Timed out during (?:server selection|connection checkout)/.test(textOf(failure))

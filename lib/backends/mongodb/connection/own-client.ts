@@ -15,6 +15,7 @@ import { lazyDriver } from '../../shared/connection/lazy-driver.js';
 import { addressOption } from '../../shared/connection/remedies.js';
 import { invalidUrl } from '../../shared/connection/unreadable-url.js';
 import { checkDriver, type ClientSource, type DriverClient } from './driver.js';
+import { selectionTimeoutMs } from './repeat-after-stall.js';
 
 export const EXAMPLE = 'mongodb://app:password@db1:27017,db2:27017/shop';
 
@@ -54,7 +55,7 @@ export function urlSource(
   );
   const defaults = Object.entries({
     appName: 'nestjs-interlock',
-    serverSelectionTimeoutMS: Math.ceil(requestTimeoutMs / 2),
+    serverSelectionTimeoutMS: selectionTimeoutMs(requestTimeoutMs),
     connectTimeoutMS: requestTimeoutMs,
     waitQueueTimeoutMS: requestTimeoutMs,
     // Leaves time for the server's own timeout error.

@@ -3,6 +3,7 @@ import type { Clock } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
 import { isMissingPackage, lazyDriver } from '../../shared/connection/lazy-driver.js';
+import { withResponseTimer } from './connect-timeout.js';
 import { loadNodeRedis } from './node-redis/load-driver.js';
 import type { NodeRedisSingle } from './node-redis/node-redis-client.js';
 import { createNodeRedisClient } from './node-redis/owned-client.js';
@@ -73,6 +74,15 @@ export async function createClient(
   const Redis = await driver.get();
   if (typeof Redis !== 'function')
     return createNodeRedisClient({ template: Redis, clock }, url, options, login);
+  return withResponseTimer(createIoredisClient(Redis, url, options, login), clock);
+}
+
+function createIoredisClient(
+  Redis: RedisConstructor,
+  url: string | undefined,
+  options: RedisOptions,
+  login: object,
+): RedisClient {
   const { cluster, ...others } = options;
   if (cluster) return createCluster(Redis, cluster, others);
   if (options.sentinels) return createSentinelClient(Redis, url, options, login);

@@ -2,6 +2,7 @@
  * The uses of undocumented ioredis and node-redis APIs. Each has a canary in driver-internals.spec.ts, so that a
  * driver upgrade that removes one fails a test.
  */
+import type { Socket } from 'node:net';
 
 interface Condition {
   readonly protocol?: number;
@@ -33,6 +34,22 @@ export function hasPendingCommands(node: object): boolean {
 export function forgetSubscription(node: object, channel: string): void {
   const { subscriber } = conditionOf(node);
   if (subscriber) subscriber.del?.('subscribe', channel);
+}
+
+interface Connector {
+  connect(...given: unknown[]): Promise<Socket>;
+}
+
+/** Passes on each new socket of an ioredis connection, before the driver sets its connect timeout. */
+export function onEachSocket(node: object, listener: (socket: Socket) => void): void {
+  const { connector } = node as { connector?: Connector };
+  if (!connector) return;
+  const connect = connector.connect.bind(connector);
+  connector.connect = async (...given) => {
+    const socket = await connect(...given);
+    listener(socket);
+    return socket;
+  };
 }
 
 /** The addresses that an ioredis cluster client was created with. */

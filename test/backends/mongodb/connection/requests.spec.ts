@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { BSON, MongoClient, type CommandStartedEvent, type MongoClientOptions } from 'mongodb';
 import mongoose from 'mongoose';
@@ -161,6 +162,19 @@ describe('a failed write', () => {
     expect(await increment(connection)).toBe(1);
   });
 });
+
+it.each(['URL', 'client'])(
+  'a stall fails no write of a %s, also on a connection that is still opening',
+  async (kind) => {
+    const target = kind === 'URL' ? server.url : await clientOf(server.url).connect();
+    await using connection = await open(target, { requestTimeout: 2_000 });
+    await increment(connection);
+    const writes = Array.from({ length: 8 }, () => increment(connection));
+    await setImmediate();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_200);
+    expect(new Set(await Promise.all(writes))).toEqual(new Set([2, 3, 4, 5, 6, 7, 8, 9]));
+  },
+);
 
 it('starts with a warning if building the TTL index takes too long', async () => {
   await server.failPoint('failCommand', { failCommands: ['createIndexes'], errorCode: 50 }, { times: 1 });

@@ -1,10 +1,16 @@
 /** Calls with the default `wait` must succeed after all connections are dropped silently. */
+import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
 import { describe, expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-interlock';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { Tunnel } from '../../../support/network/tunnel.js';
+import { MariadbServer } from '../../../support/servers/mariadb-server.js';
+import { PostgresServer } from '../../../support/servers/postgres-server.js';
 import { RedisServer } from '../../../support/servers/redis-server.js';
-import { IS_SAMPLED } from '../../../support/variants.js';
+import { IS_SAMPLED, variants } from '../../../support/variants.js';
 import { SINGLE_SERVERS } from './single-servers.js';
 
 /** Fills a pool of the default size. */
@@ -48,3 +54,35 @@ describe('a call with the default wait', () => {
     expect(await lockAll(locks, 'after', 1).finally(() => clearTimeout(switching))).toEqual(['ran']);
   });
 });
+
+it.each(
+  variants([
+    {
+      name: 'PostgreSQL',
+      start: () => PostgresServer.start(),
+      backend: (url: string) => postgres(url, { max: 1 }),
+    },
+    {
+      name: 'MariaDB',
+      start: () => MariadbServer.start(),
+      backend: (url: string) => mysql(url, { connectionLimit: 1 }),
+    },
+  ]),
+)(
+  'a connection attempt that $name never answers gives up its place in the pool',
+  async ({ start, backend }) => {
+    await using server = await start();
+    const silent = createServer((socket) => socket.on('error', () => undefined).resume());
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    using _silent = { [Symbol.dispose]: () => void silent.close() };
+    await using tunnel = await Tunnel.to(server.port);
+    const locks = new LockService(backend(server.url.replace(`:${server.port}`, `:${tunnel.port}`)));
+    await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
+    await locks.start();
+    tunnel.redirectTo((silent.address() as AddressInfo).port);
+    tunnel.heal();
+    await expect(locks.using('during', { wait: '1s' }, () => 'ran')).rejects.toThrow();
+    tunnel.redirectTo(server.port);
+    expect(await lockAll(locks, 'after', 1, '30s')).toEqual(['ran']);
+  },
+);

@@ -2,6 +2,7 @@
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '../../../../common/clock.js';
+import { within } from '../../../../common/timeouts.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
 import type { KnownOptions, RedisCluster } from '../redis-client.js';
@@ -192,7 +193,8 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   private async findUpToDateNode(): Promise<NodeRedisSingle | undefined> {
     for (const { client } of this.client.masters) {
       const adapter = client?.isReady && this.adapters.get(client);
-      if (adapter && (await withProbeTimeout(this.reportsOnlyLivePrimaries(adapter)))) return client;
+      if (adapter && (await withProbeTimeout(this.clock, this.reportsOnlyLivePrimaries(adapter))))
+        return client;
     }
     return undefined;
   }
@@ -204,7 +206,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
     const ready = new Set(this.client.masters.filter(({ client }) => client?.isReady).map(formatAddress));
     const probes = distinct(ranges.map(({ primary }) => primary))
       .filter((address) => !ready.has(formatAddress(address)))
-      .map((address) => isReachable(adapter.duplicate(address)));
+      .map((address) => isReachable(adapter.duplicate(address), this.clock));
     return (await Promise.all(probes)).every(Boolean);
   }
 
@@ -216,13 +218,16 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   }
 }
 
-async function isReachable(probe: NodeRedisConnection): Promise<boolean> {
-  const connected = await withProbeTimeout(probe.connect().then(() => true));
+async function isReachable(probe: NodeRedisConnection, clock: Clock): Promise<boolean> {
+  const connected = await withProbeTimeout(
+    clock,
+    probe.connect().then(() => true),
+  );
   probe.disconnect();
   return connected;
 }
 
 /** Resolves to false on failure or timeout. */
-function withProbeTimeout(work: Promise<boolean>): Promise<boolean> {
-  return Promise.race([work.catch(() => false), sleep(PROBE_TIMEOUT_MS, false, { ref: false })]);
+function withProbeTimeout(clock: Clock, work: Promise<boolean>): Promise<boolean> {
+  return within(clock, PROBE_TIMEOUT_MS, work).catch(() => false);
 }

@@ -1,5 +1,6 @@
 /** A node-redis connection that this library opens, reconnects and closes. */
 import type { Clock, Timer } from '../../../../common/clock.js';
+import { noResponse, setResponseTimer } from '../../../../common/timeouts.js';
 import type { KnownOptions, ServerAddress } from '../redis-client.js';
 import { duplicateOptions, knownOptionsOf, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisOptions, NodeRedisSingle } from './node-redis-client.js';
@@ -31,6 +32,9 @@ export interface ConnectionPlan {
   /** Returns the delay before a reconnect. Without it, the first failure ends the connection. */
   readonly retryStrategy?: ((attempt: number) => number) | null | undefined;
 }
+
+/** That of the driver. */
+const DEFAULT_CONNECT_TIMEOUT_MS = 5_000;
 
 type Status = 'wait' | 'connecting' | 'connect' | 'ready' | 'reconnecting' | 'end';
 
@@ -104,15 +108,22 @@ export class OwnedConnection extends NodeRedisConnection {
     };
     this.attempt = attempt;
     this.state = 'connecting';
+    let timer: Timer | undefined;
+    signal.addEventListener('abort', () => timer?.clear());
     try {
       const address = route && (await route.locate(signal));
       if (signal.aborted) return;
-      const socket = { ...options.socket, ...address, reconnectStrategy: false, signal };
+      const socket = { ...options.socket, ...address, connectTimeout: 0, reconnectStrategy: false, signal };
       const client = this.factory.template.duplicate({ ...options, socket });
       this.client = client;
       this.stream = new SocketState(client, fail);
       client.on('error', fail);
+      const limitMs = options.socket?.connectTimeout ?? DEFAULT_CONNECT_TIMEOUT_MS;
+      // The driver's own timer would count a stall of this process.
+      if (limitMs > 0)
+        timer = setResponseTimer(this.factory.clock, () => fail(noResponse(limitMs)), limitMs, true);
       client.on('connect', () => {
+        timer?.clear();
         if (!signal.aborted) this.state = 'connect';
       });
       await client.connect();
