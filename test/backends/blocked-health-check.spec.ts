@@ -5,7 +5,7 @@ import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
 import { HEALTH_TOPOLOGIES } from '../support/servers/health-scenarios.js';
 import { MONGODB_HEALTH_TOPOLOGIES } from '../support/servers/mongodb-health-scenarios.js';
 
-/** The checks of the other topologies take several round trips, which a blocked process cannot make. */
+/** The fault matrix covers the other topologies. */
 const SINGLE_SERVERS = [...HEALTH_TOPOLOGIES, ...MONGODB_HEALTH_TOPOLOGIES].filter(({ title }) =>
   /one Redis|PostgreSQL|MariaDB|standalone/.test(title),
 );

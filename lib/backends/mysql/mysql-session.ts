@@ -242,8 +242,10 @@ export class MysqlSession implements SqlSession {
       const response = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
       const rows = await within(this.clock, limitMs, response);
       const [version = '', readOnly] = (rows as [string, unknown][])[0] ?? [];
-      if (isReadOnly(readOnly))
+      if (isReadOnly(readOnly)) {
+        this.requestContext.dead.onDemoted();
         return [{ node, role: 'replica', state: 'down', version, error: REFUSALS.readOnly }];
+      }
       const latencyMs = this.clock.now() - startedAtMs;
       return [{ node, role: 'primary', state: 'up', latencyMs, version }];
     } catch (error) {

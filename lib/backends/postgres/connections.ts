@@ -161,6 +161,11 @@ export class PostgresConnections {
     }
   }
 
+  /** Replaces the connections used so far, each at its next checkout. */
+  onDemoted(): void {
+    this.dead.onDemoted();
+  }
+
   /** Runs the query first on every future connection. */
   runOnConnect(query: string): void {
     this.pool.on('connect', (connection) => {

@@ -289,7 +289,10 @@ export class PostgresSession implements SqlSession {
         || current_setting('transaction_read_only') || ' ' || current_setting('server_version')`;
       const [answer = ''] = await within(this.clock, limitMs, this.runner.send({ name: '', text }, []));
       const [role = '', readOnly = '', version = ''] = answer.split(' ');
-      if (readOnly === 'on') return [{ node, role, state: 'down', version, error: REFUSALS.readOnly }];
+      if (readOnly === 'on') {
+        this.connections.onDemoted();
+        return [{ node, role, state: 'down', version, error: REFUSALS.readOnly }];
+      }
       return [{ node, role, state: 'up', latencyMs: this.clock.now() - startedAtMs, version }];
     } catch (error) {
       return [{ node, role: 'unknown', state: 'down', error: messageOf(error) }];

@@ -5,7 +5,8 @@
  *     node --import ./scripts/ts.mjs test/faults/matrix/actor-app.ts '<plan as JSON>'
  */
 import 'reflect-metadata';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import type { LockHealth } from '../../../lib/core/health/health-checker.js';
 import {
   leaderKeyOf,
   RESULT,
@@ -41,6 +42,8 @@ export type Command =
   | { readonly do: 'guard'; readonly key: string; readonly ttlMs: number; readonly ms: number }
   /** Makes concurrent calls on distinct keys, and responds with a `Burst`. */
   | { readonly do: 'burst'; readonly key: string; readonly calls: number; readonly waitMs: number }
+  /** Blocks the event loop between two rounds of calls, and responds with a `Stall`. `yields` lets the first be sent. */
+  | { readonly do: 'stall'; readonly key: string; readonly ms: number; readonly yields: boolean }
   | { readonly do: 'leap'; readonly ms: number }
   | { readonly do: 'inspect'; readonly key: string }
   | { readonly do: 'extend'; readonly id: string; readonly ttlMs: number }
@@ -54,6 +57,12 @@ export interface Burst {
   readonly renewals: number;
   /** The largest number of burst responses that arrived while one renewal was in flight. */
   readonly mostBefore: number;
+}
+
+/** The results of the calls around a stall, and of a health check that began before it. */
+export interface Stall {
+  readonly calls: readonly unknown[];
+  readonly health: LockHealth | undefined;
 }
 
 /** An event reported by an actor. Times come from the machine's monotonic clock. */
@@ -285,6 +294,20 @@ async function block(id: string, releasedId: string, ms: number): Promise<boolea
   return isHeld;
 }
 
+async function stall({ key, ms, yields }: Extract<Command, { do: 'stall' }>): Promise<Stall> {
+  const round = (name: string): Promise<unknown>[] =>
+    [0, 5_000].map(async (waitMs) => {
+      const request = { key: `${key}:${name}${waitMs}`, ttlMs: BURST_TTL_MS, waitMs };
+      return library.guard?.(request, async () => RESULT).catch(String);
+    });
+  const before = round('before');
+  const health = library.health?.();
+  if (yields) await setImmediate();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+  const calls = await Promise.all([...before, ...round('after')]);
+  return { calls: [...calls, ...(await Promise.all(round('later')))], health: await health };
+}
+
 function count(): Readonly<Record<string, number>> {
   const resources = process.getActiveResourcesInfo();
   const kindsOf = (pattern: RegExp): number => resources.filter((kind) => pattern.test(kind)).length;
@@ -313,6 +336,8 @@ async function execute(command: Command): Promise<unknown> {
       return guard(command);
     case 'burst':
       return burst(command);
+    case 'stall':
+      return stall(command);
     case 'leap':
       leapMs += command.ms;
       return undefined;

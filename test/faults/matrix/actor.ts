@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { LockHealth } from '../../../lib/core/health/health-checker.js';
 import { untilReady } from '../../support/until.js';
 import type { Command, ActorEvent } from './actor-app.js';
-import type { ActorPlan, KeyState } from './library-adapter.js';
+import { UNREPORTED, type ActorPlan, type KeyState } from './library-adapter.js';
 import type { History } from './history.js';
 import { readLines, writeLine } from './json-lines.js';
 import { nowMs } from './monotonic.js';
@@ -141,6 +141,11 @@ export class Actor {
   /** Runs work under a lock and returns its result. */
   guard(key: string, ttlMs: number, ms: number): Promise<unknown> {
     return this.send({ do: 'guard', key, ttlMs, ms });
+  }
+
+  /** Makes concurrent calls on other keys, which opens connections and sessions. */
+  async warmUp(key: string, calls: number): Promise<void> {
+    await this.send({ do: 'burst', key: `${UNREPORTED}${key}:warm`, calls, waitMs: 30_000 });
   }
 
   async count(): Promise<Readonly<Record<string, number>>> {

@@ -9,6 +9,7 @@ import {
   historyCompacted,
   sessionExpired,
 } from './scenarios/ensemble-faults.js';
+import { idleFailover, idleOutage } from './scenarios/idle-faults.js';
 import { leaderGone } from './scenarios/leader-faults.js';
 import {
   connectionCut,
@@ -42,6 +43,7 @@ import {
   serverRefuses,
   stateWiped,
 } from './scenarios/server-faults.js';
+import { loopStalled } from './scenarios/stall-faults.js';
 import { FAULTS, type Fault, type Letter } from './fault-table.js';
 import { TOPOLOGIES } from './topologies/index.js';
 
@@ -83,6 +85,9 @@ const SCENARIOS: Readonly<Record<number, FaultScenario>> = {
   36: batchInterrupted,
   37: primaryKilled,
   38: primaryIsolated,
+  39: idleFailover,
+  40: idleOutage,
+  41: loopStalled,
 };
 
 /** Consensus clusters have different guarantees from Redlock, so they need their own scenarios. */

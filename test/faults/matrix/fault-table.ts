@@ -77,6 +77,9 @@ export const FAULTS: readonly Fault[] = [
   fault(36, 'batch interrupted: response lost, delivered late, connection killed', 'PY', 'I1 I2 I5 I6 I7 I8'),
   fault(37, 'primary killed under contention', 'G', 'I1 I2 I3 I5 I6 I7 I8'),
   fault(38, 'primary partitioned from its majority, then rolled back', 'G', 'I1 I2 I3 I5 I6 I7 I8'),
+  fault(39, 'failover while an instance only answers health checks', 'RSCLZPYEG', 'I6 I7 I9'),
+  fault(40, 'outage while an instance only answers health checks', ALL_BUT_M, 'I6 I7 I9'),
+  fault(41, 'event loop blocked past every timeout, with healthy servers', ALL_BUT_M, 'I7 I8 I9'),
 ];
 
 /** There is no fault 26: the soak test repeats all the others. */

@@ -281,6 +281,39 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'the health check stays with a demoted Redis',
+    cells: ['39R', '39L'],
+    patches: [{ file: 'backends/redis/servers/single-primary.ts', find: 'this.onDemoted();', replace: '' }],
+  },
+  {
+    name: 'the health check stays with a demoted database',
+    cells: ['39Y', '39P'],
+    patches: [
+      {
+        file: 'backends/shared/sql/dead-connections.ts',
+        find: 'this.demotedAtMs = this.clock.now();',
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'a stall uses up the timeouts',
+    cells: ['41P', '41Y', '41E', '41Z'],
+    patches: [
+      {
+        file: 'common/timeouts.ts',
+        find: 'after(limitMs / 2, () => after(TIMEOUT_DEFERRAL_MS, onTimeout))',
+        replace: 'onTimeout()',
+      },
+      { file: 'common/timeouts.ts', find: 'limitMs / 2,\n    background,', replace: 'limitMs, background,' },
+      {
+        file: 'common/timeout-queue.ts',
+        find: 'timeout.dueAtMs = nowMs + this.halfMs;',
+        replace: 'timeout.dueAtMs += this.halfMs;',
+      },
+    ],
+  },
 ];
 
 export function patchesOf(name: string): readonly Patch[] {

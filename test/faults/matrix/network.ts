@@ -18,6 +18,10 @@ export interface Network {
   partition(): void;
   /** Drops all connections, but accepts new ones. */
   cut(): void;
+  /** Silences the existing connections without closing them. New ones work. */
+  dropSilently(): void;
+  /** Leads new connections to these servers, in the order of the topology's own. */
+  redirectTo(ports: readonly number[]): void;
   dropNotifications(): void;
   /** Forwards requests but holds their responses until `heal`. */
   holdReplies(): void;
@@ -43,6 +47,8 @@ export const NO_NETWORK: Network = {
   target: undefined,
   partition: unsupported,
   cut: unsupported,
+  dropSilently: unsupported,
+  redirectTo: unsupported,
   dropNotifications: unsupported,
   holdReplies: unsupported,
   watchReplies: unsupported,

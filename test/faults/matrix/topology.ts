@@ -13,6 +13,11 @@ export interface Denial {
   end(): Promise<void>;
 }
 
+/** The new primaries after a failover behind fixed addresses. Disposing stops them and restores the old ones. */
+export interface Successors extends AsyncDisposable {
+  readonly ports: readonly number[];
+}
+
 /** A Redlock node. */
 export interface Voter {
   freeze(): void;
@@ -46,6 +51,8 @@ export interface Servers {
   evict?(ready: () => Promise<void>): Promise<void>;
   /** Triggers a failover. */
   failOver?(key: string, nth: number): Promise<void>;
+  /** Starts new primaries, and makes the old ones read-only without closing their connections. */
+  demote?(): Promise<Successors>;
   readonly voters?: readonly Voter[];
   /** A network for an actor whose Redlock backend quarantines restarted nodes. */
   quarantiningNetwork?(): Promise<Network>;

@@ -61,7 +61,7 @@ export class FaultProxy implements AsyncDisposable {
 
   private constructor(
     private server: Server,
-    private readonly target: number,
+    private target: number,
     readonly port: number,
     /** @internal */
     readonly roll: () => number,
@@ -132,6 +132,16 @@ export class FaultProxy implements AsyncDisposable {
   /** Drops all connections, but accepts new ones. */
   cut(): void {
     for (const connection of this.active) connection.cut();
+  }
+
+  /** Silences the existing connections for good, as a NAT does when it forgets them. New ones work. */
+  dropSilently(): void {
+    for (const connection of this.active) connection.silence();
+  }
+
+  /** Leads new connections to another server, as a DNS name does after a failover. */
+  redirectTo(port: number): void {
+    this.target = port;
   }
 
   /** Drops all connections and refuses new ones. */
@@ -249,9 +259,13 @@ export abstract class ProxyConnection {
     return hasResponded;
   }
 
-  cut(): void {
+  silence(): void {
     this.requests.close();
     this.replies.close();
+  }
+
+  cut(): void {
+    this.silence();
     this.client.destroy();
     this.server.destroy();
   }

@@ -11,7 +11,6 @@ import { adaptClient, detach, survivesStallMonitor, type SuppliedClient } from '
 import {
   isCluster,
   isIoredis4,
-  isSentinelClient,
   usesTls,
   type RedisClient,
   type RedisNode,
@@ -20,6 +19,7 @@ import {
 import { cannotStart, isDemoted, isMissingScript, notRunning, NotSent, redisError } from '../redis-error.js';
 import { FenceClock } from '../servers/fence-clock.js';
 import { RedisNotifications } from '../notifications/redis-notifications.js';
+import { HEALTH_TIMEOUT_MS, runCheck } from '../servers/node-health.js';
 import { assertReplicated } from '../servers/replica-acks.js';
 import type { RedisServers } from '../servers/redis-servers.js';
 import { neverResent, resendTracker, type WasResent } from './resends.js';
@@ -35,8 +35,6 @@ import { nextTick } from '../../../common/native-scheduling.js';
 import { stallLimitMs } from '../../shared/connection/stall-limit.js';
 
 const START_TIMEOUT_MS = 5000;
-/** Minimum interval between reconnects to an address that led to a replica. */
-const DEMOTED_RECONNECT_MS = 1_000;
 const WRITE_BATCH_SIZE = 16;
 
 type Stream = NonNullable<RedisNode['stream']>;
@@ -55,7 +53,6 @@ export class RedisConnection {
   private readonly fenceClock: FenceClock | undefined;
   private stallMonitor: StalledConnectionMonitor | undefined;
   private writesThisTick = 0;
-  private reconnectedAtMs = -Infinity;
   private isClosed = false;
 
   private constructor(
@@ -202,7 +199,7 @@ export class RedisConnection {
   ): Promise<T> => {
     const what = `${request.verb} ${request.key}`.trimEnd();
     const { client, servers } = this;
-    if (isDemoted(failure)) this.leaveDemotedServer();
+    if (isDemoted(failure)) servers.onDemoted?.();
     const wasResentBefore = wasResent();
     if (!isMissingScript(failure)) throw redisError(what, servers.address, failure, wasResentBefore);
     // Before a resend, another server that had the script may have executed it.
@@ -235,8 +232,8 @@ export class RedisConnection {
     return { addresses: [this.servers.address], database: db ? String(db) : undefined };
   }
 
-  health(limitMs?: number): Promise<readonly NodeHealth[]> {
-    return this.servers.health(limitMs);
+  health(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
+    return runCheck(this.clock, limitMs, (check) => this.servers.health(check));
   }
 
   /** @throws BackendError after `close()`, even though a user-supplied client still works */
@@ -278,17 +275,6 @@ export class RedisConnection {
       stallLimitMs(context),
       () => [...this.notifications.connections(), ...(servers.subscribers?.() ?? [])],
     );
-  }
-
-  /** Reconnects, because the Sentinels or the same address may lead to the new primary by now. */
-  private leaveDemotedServer(): void {
-    const { client, ownsClient } = this;
-    if (client.status !== 'ready' || isCluster(client)) return;
-    const nowMs = this.clock.now();
-    if (!isSentinelClient(client) && (!ownsClient || nowMs < this.reconnectedAtMs + DEMOTED_RECONNECT_MS))
-      return;
-    this.reconnectedAtMs = nowMs;
-    client.disconnect(true);
   }
 
   private async connect(): Promise<void> {

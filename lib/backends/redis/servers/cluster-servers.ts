@@ -13,6 +13,8 @@ import {
   healthOf,
   downStatus,
   PROBE_OPTIONS,
+  runCheck,
+  type HealthCheck,
 } from './node-health.js';
 import { isNodeRedisBased } from '../client/supplied-client.js';
 import { MINIMAL_HANDSHAKE } from '../client/create-client.js';
@@ -31,7 +33,6 @@ import type { RedisServers } from './redis-servers.js';
 import { SlotFences } from './slot-fences.js';
 import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
-import { within } from '../../../common/timeouts.js';
 
 /** Redirections reveal moved slots, but only polling reveals the failover of an idle primary. */
 const REFRESH_MS = 2_000;
@@ -152,12 +153,11 @@ export class ClusterServers implements RedisServers {
     return new ClusterSubscription(this.client, listener, this.context.clock);
   }
 
-  async health(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
+  async health(check: HealthCheck): Promise<readonly NodeHealth[]> {
     const current = this.members();
-    const untilMs = this.context.clock.now() + limitMs;
     const [connected, others] = await Promise.all([
-      this.healthOfAll(current.nodes, current, limitMs),
-      this.healthOfOthers(current.nodes, untilMs),
+      this.healthOfAll(current.nodes, current, check),
+      this.healthOfOthers(current.nodes, check),
     ]);
     return [...connected, ...others];
   }
@@ -165,12 +165,12 @@ export class ClusterServers implements RedisServers {
   private healthOfAll(
     nodes: readonly RedisNode[],
     { replicas }: Members,
-    limitMs: number,
+    check: HealthCheck,
   ): Promise<readonly NodeHealth[]> {
     return Promise.all(
       nodes.map(async (node) =>
         asMember(
-          await this.healthOf(node, addressOf(node), limitMs),
+          await this.healthOf(node, addressOf(node), check),
           replicas.has(node) ? 'replica' : 'primary',
         ),
       ),
@@ -198,7 +198,9 @@ export class ClusterServers implements RedisServers {
   private async isCurrent(): Promise<boolean> {
     const ready = this.primaries().filter(({ status }) => status === 'ready');
     const asked = ready.slice(this.refreshCount++ % Math.max(1, ready.length)).slice(0, 1);
-    const members = await this.fetchMembers(asked, this.context.clock.now() + HEALTH_TIMEOUT_MS);
+    const members = await runCheck(this.context.clock, HEALTH_TIMEOUT_MS, (check) =>
+      this.fetchMembers(asked, check),
+    );
     const { nodes, replicas } = this.members();
     const withReplicas = replicas.size > 0 || !isNodeRedisBased(this.client);
     const reported = members?.filter(
@@ -213,23 +215,29 @@ export class ClusterServers implements RedisServers {
     );
   }
 
-  private healthOf(node: RedisNode, address: string, limitMs: number, where?: object): Promise<NodeHealth> {
-    const { clock } = this.context;
-    if (!where && node.status === 'ready') return healthOf(node, address, clock, limitMs);
-    return probeHealth(node.duplicate({ ...PROBE_OPTIONS, ...where }), address, clock, limitMs);
+  private healthOf(
+    node: RedisNode,
+    address: string,
+    check: HealthCheck,
+    where?: object,
+  ): Promise<NodeHealth> {
+    if (!where && node.status === 'ready') return healthOf(node, address, check);
+    return probeHealth(node.duplicate({ ...PROBE_OPTIONS, ...where }), address, check);
   }
 
   /** Covers the failed or joining nodes to which the client has no connection. */
-  private async healthOfOthers(nodes: readonly RedisNode[], untilMs: number): Promise<readonly NodeHealth[]> {
-    const { clock } = this.context;
+  private async healthOfOthers(
+    nodes: readonly RedisNode[],
+    check: HealthCheck,
+  ): Promise<readonly NodeHealth[]> {
     const known = new Set(nodes.map(addressOf));
     const ready = nodes.filter(({ status }) => status === 'ready');
-    const members = await this.fetchMembers(ready, untilMs);
+    const members = await this.fetchMembers(ready, check);
     const [any] = ready;
     if (!any || !members) {
       // The client forgets unreachable nodes, so probe the last known ones.
       const forgotten = this.latest.nodes.filter((node) => !known.has(addressOf(node)));
-      return this.healthOfAll(forgotten, this.latest, Math.max(1, untilMs - clock.now()));
+      return this.healthOfAll(forgotten, this.latest, check);
     }
     const byName = members.some(({ name, port }) => known.has(`${name}:${port}`));
     const others = members.filter((member) => ![...known].some((address) => hasAddress(member, address)));
@@ -239,23 +247,22 @@ export class ClusterServers implements RedisServers {
         const address = `${host}:${port}`;
         const error = new Error('the cluster reports a failed state');
         if (failed) return asMember(downStatus(address, error), role);
-        const leftMs = Math.max(1, untilMs - clock.now());
-        return asMember(await this.healthOf(any, address, leftMs, { host, port }), role);
+        return asMember(await this.healthOf(any, address, check, { host, port }), role);
       }),
     );
   }
 
   /** Undefined if no node responds, or if `natMap` makes addresses incomparable. */
-  private fetchMembers(
+  private async fetchMembers(
     nodes: readonly RedisNode[],
-    untilMs: number,
-  ): Promise<ClusterMember[] | undefined> | undefined {
-    const { clock } = this.context;
+    check: HealthCheck,
+  ): Promise<ClusterMember[] | undefined> {
     if (knownOptions(this.client).natMap) return undefined;
     // Use the first response, since other nodes may be unresponsive.
-    return Promise.any(
-      nodes.map((node) => within(clock, untilMs - clock.now(), node.call('CLUSTER', 'NODES'))),
-    ).then(parseClusterNodes, () => undefined);
+    return Promise.any(nodes.map((node) => check.limit(node.call('CLUSTER', 'NODES')))).then(
+      parseClusterNodes,
+      () => undefined,
+    );
   }
 
   /** Braces in the client prefix can spread a lock's keys over several slots. */

@@ -4,6 +4,7 @@ import { sentinelConnection, sentinelsOf } from './sentinels.js';
 import { backoffMs } from '../../../common/backoff.js';
 
 const CHANNEL = '+switch-master';
+const CONNECT_TIMEOUT_MS = 1_000;
 const RECONNECT_BACKOFF = { initialMs: 100, maxMs: 5000 };
 
 /**
@@ -23,6 +24,7 @@ export class FailoverMonitor {
   constructor(private readonly client: RedisNode) {
     this.subscribers = sentinelsOf(client).map((address) =>
       sentinelConnection(client, address, {
+        connectTimeout: CONNECT_TIMEOUT_MS,
         retryStrategy: (attempt: number) => backoffMs(RECONNECT_BACKOFF, attempt),
       }),
     );

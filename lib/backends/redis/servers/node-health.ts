@@ -1,23 +1,44 @@
-import type { Clock } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import { NotSent, reasonOf } from '../redis-error.js';
 import { evictionWarning, parseInfo } from './redis-server-info.js';
-import { within } from '../../../common/timeouts.js';
+import { noResponse, setResponseTimer, within } from '../../../common/timeouts.js';
 
 export const HEALTH_TIMEOUT_MS = 1000;
 
-/** Checks one server's health with INFO. Never rejects. */
-export async function healthOf(
-  client: RedisNode,
-  node: string,
+/** One timeout for all requests of a health check. */
+export interface HealthCheck {
+  readonly clock: Clock;
+  /** Settles like `response`, or rejects when the check has timed out. */
+  limit<T>(response: Promise<T>): Promise<T>;
+}
+
+/** Runs a check whose requests must all be answered within `limitMs` from now. */
+export async function runCheck<T>(
   clock: Clock,
-  limitMs = HEALTH_TIMEOUT_MS,
-): Promise<NodeHealth> {
+  limitMs: number,
+  body: (check: HealthCheck) => Promise<T>,
+): Promise<T> {
+  let timer: Timer | undefined;
+  const timeout = new Promise<never>((_, reject) => {
+    timer = setResponseTimer(clock, () => reject(noResponse(limitMs)), limitMs);
+  });
+  timeout.catch(() => undefined);
+  try {
+    return await body({ clock, limit: (response) => Promise.race([response, timeout]) });
+  } finally {
+    timer?.clear();
+  }
+}
+
+/** Checks one server's health with INFO. Never rejects. */
+export async function healthOf(client: RedisNode, node: string, check: HealthCheck): Promise<NodeHealth> {
+  const { clock } = check;
   const startedAtMs = clock.now();
   try {
     if (client.status !== 'ready') throw new NotSent(client.status);
-    const info = parseInfo(await within(clock, limitMs, client.info()));
+    const info = parseInfo(await check.limit(client.info()));
     const { role, version, loading } = info;
     if (loading) return { ...downStatus(node, new Error('it is still loading its data'), role), version };
     const warning = evictionWarning(info, node);
@@ -35,18 +56,12 @@ export async function healthOf(
 }
 
 /** Checks health over a temporary connection, and closes it. */
-export async function probeHealth(
-  probe: RedisNode,
-  node: string,
-  clock: Clock,
-  limitMs = HEALTH_TIMEOUT_MS,
-): Promise<NodeHealth> {
-  const untilMs = clock.now() + limitMs;
+export async function probeHealth(probe: RedisNode, node: string, check: HealthCheck): Promise<NodeHealth> {
   let firstError: unknown;
   probe.on('error', (error: unknown) => (firstError ??= error));
   try {
-    await within(clock, limitMs, probe.connect());
-    const health = await healthOf(probe, node, clock, Math.max(1, untilMs - clock.now()));
+    await check.limit(probe.connect());
+    const health = await healthOf(probe, node, check);
     // ioredis 5 reports ready even if the password was rejected.
     return health.state === 'down' && firstError !== undefined ? downStatus(node, firstError) : health;
   } catch (error) {
@@ -67,6 +82,7 @@ export async function connectErrorOf(probe: RedisNode, clock: Clock): Promise<un
   return firstError;
 }
 
+/** For temporary connections. Their user limits the time to connect. */
 export const PROBE_OPTIONS = {
   lazyConnect: true,
   enableOfflineQueue: false,
@@ -75,7 +91,7 @@ export const PROBE_OPTIONS = {
   retryStrategy: null,
   sentinelRetryStrategy: null,
   sentinelCommandTimeout: HEALTH_TIMEOUT_MS,
-  connectTimeout: HEALTH_TIMEOUT_MS,
+  connectTimeout: 0,
   disconnectTimeout: HEALTH_TIMEOUT_MS,
 } as const;
 

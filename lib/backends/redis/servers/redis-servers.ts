@@ -1,5 +1,6 @@
 import type { LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
+import type { HealthCheck } from './node-health.js';
 import type { Subscription, Listener } from '../notifications/subscription.js';
 
 /** The servers behind a client, in whatever topology. */
@@ -29,12 +30,14 @@ export interface RedisServers {
   readonly isDivided: boolean;
   /** One script can only cover locks of one slot. */
   slotOf(key: string): number;
+  /** Called when a server has refused a write as a replica. A cluster redirects instead. */
+  onDemoted?(): void;
   /** Calls `onChange` after a reconnect to a primary, or a failover. */
   watch(onChange: () => void): void;
   unwatch(): Promise<void>;
   /** The connections that receive failover announcements. */
   subscribers?(): readonly RedisNode[];
   subscription(listener: Listener): Subscription;
-  /** Checks all nodes concurrently, each within `limitMs`. Never rejects. */
-  health(limitMs?: number): Promise<readonly NodeHealth[]>;
+  /** Checks all nodes concurrently. Never rejects. */
+  health(check: HealthCheck): Promise<readonly NodeHealth[]>;
 }

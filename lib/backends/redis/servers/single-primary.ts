@@ -2,7 +2,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import { FailoverMonitor } from './failover-monitor.js';
 import { fenceName, lockName, prefixOf } from '../operations/key-names.js';
-import { HEALTH_TIMEOUT_MS, probeHealth, healthOf, downStatus, PROBE_OPTIONS } from './node-health.js';
+import { probeHealth, healthOf, downStatus, PROBE_OPTIONS, type HealthCheck } from './node-health.js';
 import { OutageReporter } from '../client/outage-reporter.js';
 import { addressOf, isSentinelClient, keyPrefixOf, type RedisNode } from '../client/redis-client.js';
 import { ServerSubscription, type Subscription, type Listener } from '../notifications/subscription.js';
@@ -14,6 +14,17 @@ import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
 import { failedCommandOf } from '../client/driver-internals.js';
 
+/** Minimum interval between reconnects to an address that led to a replica. */
+const DEMOTED_RECONNECT_MS = 1_000;
+/** The messages of a timeout, and of a node-redis connection that the stall monitor has given up. */
+const UNANSWERED = /no response within|has not responded/;
+/** Only the application can replace the connection of its client. */
+const CLIENT_REMEDIES = {
+  demoted: 'make the supplied client reconnect after a READONLY error (`reconnectOnError` in ioredis)',
+  silent: 'make the supplied client close dead connections (`socketTimeout`)',
+  disconnected: 'make the supplied client keep reconnecting (`retryStrategy` or `reconnectStrategy`)',
+} as const;
+
 /** The topology with one primary at a time: a fixed address, or the server that the Sentinels name. */
 export class SinglePrimary implements RedisServers {
   readonly address: string;
@@ -22,6 +33,9 @@ export class SinglePrimary implements RedisServers {
   private onChange: (() => void) | undefined;
   private failover: FailoverMonitor | undefined;
   private lost = false;
+  private reconnectedAtMs = -Infinity;
+  /** One at a time, because a client may resend it until it reaches a primary. */
+  private probeWrite: Promise<unknown> | undefined;
   /** For the most recent prefix; there is rarely more than one. */
   private cachedFenceName = { prefix: '', name: '' };
   /** Only set for a cluster behind a single address. */
@@ -120,30 +134,69 @@ export class SinglePrimary implements RedisServers {
     return new ServerSubscription(this.client, listener, this.outage, this.ownsClient);
   }
 
-  async health(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
-    const { client, context } = this;
+  /** Reconnects, because the Sentinels or the same address may lead to the new primary by now. */
+  onDemoted(): void {
+    const { client, ownsClient } = this;
+    if (client.status !== 'ready') return;
+    const nowMs = this.context.clock.now();
+    if (!isSentinelClient(client) && (!ownsClient || nowMs < this.reconnectedAtMs + DEMOTED_RECONNECT_MS))
+      return;
+    this.reconnectedAtMs = nowMs;
+    client.disconnect(true);
+  }
+
+  async health(check: HealthCheck): Promise<readonly NodeHealth[]> {
+    const { client } = this;
     const [primary, others] = await Promise.all([
-      this.healthOfPrimary(limitMs),
-      isSentinelClient(client) ? sentinelHealth(client, context.clock, limitMs) : [],
+      client.status === 'ready' ? this.healthOfConnection(check) : this.diagnoseDisconnect(check),
+      isSentinelClient(client) ? sentinelHealth(client, check) : [],
     ]);
     return [primary, ...others];
   }
 
-  private async healthOfPrimary(limitMs: number): Promise<NodeHealth> {
-    const { client, address, context } = this;
-    const health =
-      client.status === 'ready'
-        ? await healthOf(client, address, context.clock, limitMs)
-        : await this.diagnoseDisconnect(limitMs);
+  /** Leaves a replica as a refused request would. An instance that is not ready gets no requests. */
+  private async healthOfConnection(check: HealthCheck): Promise<NodeHealth> {
+    const { client, address } = this;
+    const health = await healthOf(client, address, check);
+    if (UNANSWERED.test(health.error ?? '')) return this.withRemedy(health, 'silent');
     if (health.state === 'down' || health.role === 'primary') return health;
-    return downStatus(address, new Error(`it is a ${health.role}, which rejects writes`), health.role);
+    if (this.ownsClient || isSentinelClient(client)) {
+      this.onDemoted();
+      return rejectsWrites(health);
+    }
+    this.provokeRefusal();
+    return this.withRemedy(rejectsWrites(health), 'demoted');
+  }
+
+  /** Lets the client's `reconnectOnError` see the refusal. Where the write is accepted, it changes nothing. */
+  private provokeRefusal(): void {
+    this.probeWrite ??= this.client
+      .eval("return redis.call('DEL', KEYS[1])", 1, lockName(PROBE_KEY))
+      .catch(() => undefined)
+      .finally(() => (this.probeWrite = undefined));
   }
 
   /** Opens a new connection to learn why the client is disconnected. */
-  private async diagnoseDisconnect(limitMs: number): Promise<NodeHealth> {
-    const { client, address, context } = this;
-    const health = await probeHealth(client.duplicate(PROBE_OPTIONS), address, context.clock, limitMs);
+  private async diagnoseDisconnect(check: HealthCheck): Promise<NodeHealth> {
+    const { client, address } = this;
+    const health = await probeHealth(client.duplicate(PROBE_OPTIONS), address, check);
     if (health.state === 'down') return health;
-    return downStatus(address, new Error('it responds, but this process is still reconnecting'), health.role);
+    if (health.role !== 'primary') return rejectsWrites(health);
+    const reconnecting = downStatus(
+      address,
+      'it responds, but this process is still reconnecting',
+      health.role,
+    );
+    return this.withRemedy(reconnecting, 'disconnected');
   }
+
+  private withRemedy(health: NodeHealth, problem: keyof typeof CLIENT_REMEDIES): NodeHealth {
+    if (this.ownsClient) return health;
+    const remedy = `if this lasts, ${CLIENT_REMEDIES[problem]}, or pass redis() the address instead of the client`;
+    return { ...health, error: `${health.error}; ${remedy}` };
+  }
+}
+
+function rejectsWrites({ node, role }: NodeHealth): NodeHealth {
+  return downStatus(node, `it is a ${role}, which rejects writes`, role);
 }

@@ -8,8 +8,8 @@ interface Request {
 }
 
 /**
- * Finds the pooled connections that a firewall or a failover has dropped silently. They usually die together, and each
- * would cost a caller one timeout.
+ * Finds the pooled connections that a firewall has dropped silently, or that a failover has left on the old primary.
+ * They usually fail together, and each would cost a caller one timeout or refusal.
  */
 export class DeadConnections<Connection extends object> {
   /** The requests in flight, oldest first. */
@@ -19,6 +19,7 @@ export class DeadConnections<Connection extends object> {
   private lastAnswerMs = -Infinity;
   /** The send time of the latest request that stalled. */
   private stalledAtMs = -Infinity;
+  private demotedAtMs = -Infinity;
 
   /**
    * @param capacity the size of the pool
@@ -50,9 +51,14 @@ export class DeadConnections<Connection extends object> {
     this.forget(connection);
   }
 
-  /** Whether an idle connection has not been used since a request on another one stalled. */
+  /** Call when the server has turned out to be read-only. After a failover, only new connections reach the primary. */
+  onDemoted(): void {
+    this.demotedAtMs = this.clock.now();
+  }
+
+  /** Whether an idle connection has not been used since a request on another one stalled or found the server demoted. */
   isSuspect(connection: Connection): boolean {
-    return (this.answeredAtMs.get(connection) ?? Infinity) <= this.stalledAtMs;
+    return (this.answeredAtMs.get(connection) ?? Infinity) <= Math.max(this.stalledAtMs, this.demotedAtMs);
   }
 
   /** Returns a connection to close, if stalled requests occupy the whole pool. */

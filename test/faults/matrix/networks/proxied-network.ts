@@ -31,6 +31,14 @@ export abstract class ProxiedNetwork implements Network {
     for (const proxy of this.proxies) proxy.cut();
   }
 
+  dropSilently(): void {
+    for (const proxy of this.proxies) proxy.dropSilently();
+  }
+
+  redirectTo(ports: readonly number[]): void {
+    for (const [at, port] of ports.entries()) this.proxies[at]?.redirectTo(port);
+  }
+
   dropNotifications(): void {
     for (const proxy of this.proxies) proxy.dropsNotifications = true;
   }

@@ -1,13 +1,22 @@
 import { createConnection, type Connection } from 'mysql2/promise';
+import { mysql } from '../../../../lib/backends/mysql/index.js';
+import { LockService } from '../../../../lib/index.js';
 import { MariadbServer } from '../../../support/servers/mariadb-server.js';
 import { mysqlLeftovers } from '../../../support/backends/sql-leftovers.js';
 import { MysqlProxyConnection } from '../../../support/network/sql-protocol.js';
 import { PREFIX } from '../actor-pool.js';
 import { SqlNetwork } from '../networks/sql.js';
 import { DISCONNECTED, SqlTopology, USER } from './sql.js';
-import type { Denial } from '../topology.js';
+import type { Denial, Successors } from '../topology.js';
 
 const FROM_HERE = `${USER}@'127.0.0.1'`;
+
+async function startServer(): Promise<MariadbServer> {
+  const database = await MariadbServer.start();
+  await database.query(`CREATE USER ${FROM_HERE}`);
+  await database.query(`GRANT ALL ON locks.* TO ${FROM_HERE}`);
+  return database;
+}
 
 /** One MariaDB server. */
 export class MariadbTopology extends SqlTopology<Connection> {
@@ -23,15 +32,25 @@ export class MariadbTopology extends SqlTopology<Connection> {
   }
 
   static async start(): Promise<MariadbTopology> {
-    const database = await MariadbServer.start();
-    await database.query(`CREATE USER ${FROM_HERE}`);
-    await database.query(`GRANT ALL ON locks.* TO ${FROM_HERE}`);
-    return new MariadbTopology(database);
+    return new MariadbTopology(await startServer());
   }
 
   async erase(): Promise<void> {
     await this.database.query('DROP DATABASE locks', 'mysql');
     await this.database.query('CREATE DATABASE locks', 'mysql');
+  }
+
+  async demote(): Promise<Successors> {
+    const successor = await startServer();
+    // Creates the tables and routines, which replication would have copied.
+    const locks = new LockService(mysql(successor.urlOf(USER)), { startTimeout: '1m' });
+    await locks.start().finally(() => locks.stop());
+    await this.database.query('SET GLOBAL read_only = ON');
+    const restore = async (): Promise<void> => {
+      await this.database.query('SET GLOBAL read_only = OFF');
+      await successor.stop();
+    };
+    return { ports: [successor.port], [Symbol.asyncDispose]: restore };
   }
 
   async leftovers(stem: string): Promise<string[]> {

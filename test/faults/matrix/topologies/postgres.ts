@@ -9,7 +9,7 @@ import { nowMs } from '../monotonic.js';
 import type { Network } from '../network.js';
 import { SqlNetwork } from '../networks/sql.js';
 import { DISCONNECTED, SqlTopology, USER, type Undo } from './sql.js';
-import type { Denial } from '../topology.js';
+import type { Denial, Successors } from '../topology.js';
 
 const POOL = 10;
 /** The timeout for a changed setting to take effect. */
@@ -46,6 +46,19 @@ export class PostgresTopology extends SqlTopology<pg.Client> {
     const replace = `DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT ALL ON SCHEMA public TO ${USER}`;
     // It may be chosen as the victim of a deadlock with a lock operation.
     await this.database.query(replace).catch(() => this.database.query(replace));
+  }
+
+  /** The old primary stays up, as that of a managed database does after a switchover. */
+  async demote(): Promise<Successors> {
+    const successor = await this.database.startStandby();
+    await successor.query('SELECT pg_promote()');
+    const admin = await this.connect();
+    const reset = await this.setting(admin, 'default_transaction_read_only', 'on');
+    const restore = async (): Promise<void> => {
+      await reset();
+      await Promise.all([admin.end(), successor.stop()]);
+    };
+    return { ports: [successor.port], [Symbol.asyncDispose]: restore };
   }
 
   async leftovers(stem: string): Promise<string[]> {

@@ -11,7 +11,7 @@ import { PREFIX } from '../actor-pool.js';
 import type { Letter } from '../fault-table.js';
 import { RedisNetwork } from '../networks/redis.js';
 import type { Network } from '../network.js';
-import type { Denial, Servers, Topology } from '../topology.js';
+import type { Denial, Servers, Successors, Topology } from '../topology.js';
 
 /** Acknowledged writes are durable. */
 export const SETTINGS = [
@@ -137,6 +137,18 @@ export abstract class RedisTopology implements Topology, Servers {
       return Number(/calls=(\d+)/.exec(stats)?.[1] ?? 0);
     });
     return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  /** Makes each node the replica of a new server. */
+  protected async replaceNodes(): Promise<Successors> {
+    const successors = await Promise.all(this.nodes.map(() => RedisServer.launch({ settings: SETTINGS })));
+    const ports = successors.map(({ port }) => port);
+    await Promise.all(this.nodes.map((node, at) => node.call('REPLICAOF', '127.0.0.1', ports[at]!)));
+    const restore = async (): Promise<void> => {
+      await this.toAll('REPLICAOF', 'NO', 'ONE');
+      await Promise.all(successors.map((server) => server.stop()));
+    };
+    return { ports, [Symbol.asyncDispose]: restore };
   }
 
   protected async onPrimaries<T>(step: (server: RedisServer) => Promise<T>): Promise<T[]> {
@@ -282,6 +294,10 @@ export class SingleRedisTopology extends RedisTopology {
         end: async () => void (await admin.call('CONFIG', 'SET', 'maxclients', '10000')),
       },
     ];
+  }
+
+  demote(): Promise<Successors> {
+    return this.replaceNodes();
   }
 
   shiftClock(ms: number): Promise<void> {

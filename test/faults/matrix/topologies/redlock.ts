@@ -6,7 +6,7 @@ import { PREFIX } from '../actor-pool.js';
 import { RedisNetwork } from '../networks/redis.js';
 import { RedisTopology, SETTINGS } from './redis.js';
 import type { Network } from '../network.js';
-import type { Voter } from '../topology.js';
+import type { Successors, Voter } from '../topology.js';
 
 const SIZE = 5;
 /** Covers the longest TTL of any scenario. */
@@ -83,6 +83,10 @@ export class RedlockTopology extends RedisTopology {
   /** Every request goes to all nodes. */
   override async requests(): Promise<number> {
     return (await super.requests()) / SIZE;
+  }
+
+  demote(): Promise<Successors> {
+    return this.replaceNodes();
   }
 
   shiftClock(ms: number): Promise<void> {
