@@ -87,7 +87,7 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
       onHeartbeat: () => runner.supervise(),
       inspect: (key) => host.inspect(key),
       runRequested: (job, order, shards) => pipeline.runRequested(job, order, shards),
-      oldestClaimMs: (job) => claimer.backlog.oldestMs(job),
+      oldestClaimMs: (job) => Math.min(claimer.backlog.oldestMs(job), recorder.claims.oldestMs(job)),
       retireTick: (job, tickMs) => claimer.retire(job, tickMs),
     },
     recorder,

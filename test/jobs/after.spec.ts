@@ -78,6 +78,17 @@ describe('a job with a dependency', () => {
     expect(one.events.filter(({ type }) => type === 'job-failed')).toEqual([]);
   });
 
+  it('reports each superseded tick once, although an outage queues several in one millisecond', async () => {
+    const one = await apps.start();
+    await jobsOf(one).register('report', { cron: '1-4 0 3 * * *', timeZone: 'UTC', after: 'load' }, () => 0);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    apps.cut(one);
+    await apps.pass(5_000);
+    apps.heal(one);
+    await apps.pass(10_000);
+    expect(one.events.filter(({ type }) => type === 'job-failed')).toHaveLength(3);
+  });
+
   it('waits for the same tick without holding a lock, then runs once', async () => {
     const one = await apps.start(Imports, Reports);
     const two = await apps.start(Imports, Reports);

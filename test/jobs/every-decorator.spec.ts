@@ -2,6 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { Cron, type CronOptions } from '@nestjs/schedule';
 import {
+  BackendError,
   JobService,
   LeaderOnly,
   Locked,
@@ -12,6 +13,7 @@ import {
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
+import { MemoryJobLogStore } from '../../lib/jobs/records/stores/memory/memory-job-log-store.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
@@ -151,6 +153,16 @@ describe.each(GUARDS)('under %s', (_name, guard) => {
 });
 
 describe.each(GUARDS.slice(1))('under %s', (_name, guard) => {
+  it('a tick runs if the server has always rejected the records', async () => {
+    jest
+      .spyOn(MemoryJobLogStore.prototype, 'exchange')
+      .mockRejectedValue(new BackendError('no such table', 'denied', { said: 'no such table' }));
+    const one = await fixture.apps.start(jobWith(guard));
+    await fixture.until('03:00:00');
+    await fixture.apps.tick('job', one);
+    expect(fixture.ran).toHaveLength(1);
+  });
+
   it('a direct call runs although its tick has', async () => {
     const { apps } = fixture;
     const Jobs = jobWith(guard);

@@ -61,6 +61,17 @@ describe('an instance that shuts down', () => {
     await expectEveryTick('03:00:00', '03:00:12');
   });
 
+  /** Shuts the leader down while its slow job keeps the term until 03:00:40. */
+  async function handOff(job: Decorators, jobMs: number): Promise<Instance> {
+    const old = await start(job, slowLeaderJob, jobMs);
+    const next = await start(job, slowLeaderJob, jobMs);
+    await fixture.until('03:00:01.500');
+    void old.close();
+    await fixture.until('03:00:39');
+    expect(leads(old)).toBe(true);
+    return next;
+  }
+
   it.each(
     variants<[string, Decorators, number]>(
       [
@@ -71,27 +82,49 @@ describe('an instance that shuts down', () => {
       2,
     ),
   )(
-    'leads until its own job ends, and its successor runs the ticks of that time under %s',
+    'leads until its own job ends, and its successor runs the latest tick under %s',
     async (_kind, job, ms) => {
-      const old = await start(job, slowLeaderJob, ms);
-      await start(job, slowLeaderJob, ms);
-      await fixture.until('03:00:01.500');
-      void old.close();
-      await fixture.until('03:00:39');
-      expect([leads(old), fixture.runsOf(JOB).at(-1)]).toEqual([true, '03:00:01']);
-      await expectEveryTick('03:00:00', '03:01:20');
+      await handOff(job, ms);
+      await fixture.until('03:01:20');
+      expect(
+        fixture
+          .runsOf(JOB)
+          .filter((tick) => tick < '03:00:40')
+          .at(-1),
+      ).toBe('03:00:01');
+      await expectEveryTick('03:00:40', '03:01:20');
     },
   );
 
-  it('passes on the ticks that it has not caught up itself', async () => {
-    const startOne = (): Promise<Instance> => start(leaderJob, slowLeaderJob, 300);
-    const [first, second] = [await startOne(), await startOne(), await startOne()];
-    await fixture.until('03:00:01.500');
-    void first.close();
-    await fixture.until('03:00:42');
-    void second.close();
+  it("leaves every tick to its successor under misfire: 'all'", async () => {
+    await handOff(() => [...leaderJob(), OncePerTick({ misfire: 'all' })], 300);
     await expectEveryTick('03:00:00', '03:01:20');
   });
+
+  it.each(
+    variants<[string, Decorators]>(
+      [
+        ['@LeaderOnly', () => []],
+        ["overlap: 'skip'", () => [OncePerTick({ overlap: 'skip' })]],
+        ['@Locked', () => [Locked('job')]],
+      ],
+      1,
+    ),
+  )(
+    'has the earlier ticks skipped, and the next one wait for the late run, under %s',
+    async (_kind, more) => {
+      const { jobs } = await handOff(() => [Cron('0,14,28,42 * * * * *'), LeaderOnly(), ...more()], 5_000);
+      await fixture.until('03:00:44.900');
+      expect(fixture.runsOf(JOB)).toEqual(['03:00:00', '03:00:28']);
+      await fixture.until('03:00:59');
+      const history = (await jobs.runs(JOB)).map(
+        ({ tick, outcome, reason = outcome }) => `${timeOf(tick)} ${reason}`,
+      );
+      expect(history).toEqual(['03:00:42 done', '03:00:28 done', '03:00:14 superseded', '03:00:00 done']);
+      await fixture.until('03:01:30');
+      expect([fixture.reported, fixture.logged]).toEqual([[], []]);
+    },
+  );
 
   it('causes no overlap under waitForCompletion', async () => {
     const job: Decorators = () => [everySecond({ waitForCompletion: true }), LeaderOnly()];
@@ -104,31 +137,7 @@ describe('an instance that shuts down', () => {
     expect(runs.filter((run, nth) => run.startedAt < (runs[nth - 1]?.endedAt ?? 0))).toEqual([]);
     await fixture.until('03:01:20');
     expect([fixture.reported, fixture.logged]).toEqual([[], []]);
-    expect(fixture.runsOf(JOB)).toContain('03:00:37');
-  });
-
-  it('leaves its successor the time to run the ticks of a job that must not overlap', async () => {
-    const job: Decorators = () => [Cron('*/15 * * * * *'), LeaderOnly(), OncePerTick({ overlap: 'skip' })];
-    const old = await start(job, slowLeaderJob, 2_000);
-    await start(job, slowLeaderJob, 2_000);
-    await fixture.until('03:00:01.500');
-    void old.close();
-    await fixture.until('03:00:50');
-    expect(fixture.runsOf(JOB)).toEqual(['03:00:00', '03:00:15', '03:00:30', '03:00:45']);
-  });
-
-  it('causes no alert for the ticks that find the lock held by a caught-up run', async () => {
-    const job: Decorators = () => [...leaderJob(), Locked('job')];
-    const old = await start(job, slowLeaderJob, 700);
-    await start(job, slowLeaderJob, 700);
-    await fixture.until('03:00:21.500');
-    void old.close();
-    await fixture.until('03:01:00');
-    expect([fixture.runsOf(JOB).includes('03:00:22'), fixture.reported, fixture.logged]).toEqual([
-      true,
-      [],
-      [],
-    ]);
+    expect(fixture.runsOf(JOB)).toContain('03:00:40');
   });
 
   it('leaves the ticks of a longer downtime to be reported', async () => {
@@ -143,20 +152,20 @@ describe('an instance that shuts down', () => {
   });
 });
 
-it('an only instance that resigns runs the ticks between its terms', async () => {
+it('an only instance that resigns runs the latest tick between its terms', async () => {
   const { app } = await start(leaderJob);
   await fixture.until('03:00:00.500');
   await fixture.cluster.finish(app.get(LeaderService).resign());
-  await expectEveryTick('03:00:00', '03:00:30');
+  await expectEveryTick('03:00:02', '03:00:30');
 });
 
-it('a leader that is partitioned hands off no tick, because it may have run some without a record', async () => {
+it('a leader that is partitioned hands off no tick, because an older release may run some without a record', async () => {
   const old = await start(leaderJob);
   await start(leaderJob);
   await fixture.until('03:00:00.500');
   old.cut('before');
   await fixture.until('03:00:40');
-  expect(fixture.runsOf(JOB).filter((tick) => tick === '03:00:01')).toHaveLength(1);
+  expect(fixture.runsOf(JOB)).not.toContain('03:00:01');
   expect(fixture.reported).toContain(`${JOB} missed not-started`);
 });
 
@@ -182,12 +191,12 @@ describe('an instance whose timers are stopped', () => {
       ],
       1,
     ),
-  )('hands off the leadership with the ticks of %s', async (_kind, job, stop) => {
+  )('hands off the leadership with the latest tick of %s', async (_kind, job, stop) => {
     const web = await start(job);
     await start(job);
     await fixture.until('03:00:00.500');
     stop(web);
-    await expectEveryTick('03:00:00', '03:00:30');
+    await expectEveryTick('03:00:02', '03:00:30');
   });
 
   it('does not keep the leadership for a @Timeout method', async () => {

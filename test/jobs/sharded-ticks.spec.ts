@@ -69,6 +69,19 @@ describe.each(['logs', 'documents'])('the shards of a tick, with %s', (store) =>
     expect([sorted(ran), fixture.alerts]).toEqual([ALL, []]);
   });
 
+  it('do not run on their next owner if the job was paused at the tick', async () => {
+    await jobsOf(one).pause(JOB);
+    await fixture.until('03:00:59');
+    const next = await fixture.apps.start(Billing);
+    await fixture.until('03:01:00');
+    await fixture.apps.tick('job', next);
+    await fixture.apps.pass(100);
+    await jobsOf(one).resume(JOB);
+    await fixture.apps.stop(one, two);
+    await fixture.until('03:01:55');
+    expect([ran, fixture.alerts]).toEqual([[], []]);
+  });
+
   it('are reported once if no instance could run them in time', async () => {
     await fixture.until('03:01:00');
     await fixture.apps.tick('job', one);

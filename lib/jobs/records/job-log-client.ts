@@ -292,8 +292,13 @@ export class JobLogClient {
     const store = await this.store.get();
     const send = async (part: typeof wanted, added?: LogAppend): Promise<ExchangeResult> => {
       const sequence = ++this.sent;
-      const response = await this.access.ask(operation, () => store.exchange(added, part));
-      this.applyResponse(sequence, response);
+      const response = await this.access.ask(operation, async () => {
+        const result = await store.exchange(added, part);
+        // also after the timeout, so that a slow server can confirm a claim
+        this.applyPages(sequence, result.pages);
+        return result;
+      });
+      this.lastResponse = { serverMs: response.nowMs, clockMs: this.access.settings.clock.now() };
       return response;
     };
     const split = store.split?.bind(store);
@@ -302,8 +307,7 @@ export class JobLogClient {
     return send(parts.at(-1) ?? [], append);
   }
 
-  private applyResponse(sequence: number, { nowMs, pages }: ExchangeResult): void {
-    this.lastResponse = { serverMs: nowMs, clockMs: this.access.settings.clock.now() };
+  private applyPages(sequence: number, pages: readonly LogPage[]): void {
     for (const page of pages) {
       const { log } = page;
       if (log === REPLICA_LOG) this.applyPage(sequence, this.replicaLog, page, ReplicaState);

@@ -95,6 +95,9 @@ export const UNREPORTED_LOG = `${UNLISTED}unreported`;
 /** Logs may be deleted after this long without an append, and a job's after this long out of use. */
 export const LOG_RETENTION_MS = 90 * 86_400_000;
 
+/** An overloaded server may apply a write long after its caller has timed out. */
+export const MAX_WRITE_DELAY_MS = 300_000;
+
 /** Whether a log differs from the client's position. */
 export function hasChanged(
   { generation, length }: Pick<LogPosition, 'generation' | 'length'>,

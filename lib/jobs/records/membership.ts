@@ -1,6 +1,9 @@
 /** Heartbeats and failure detection for the instances that run jobs. */
+import type { Clock } from '../../common/clock.js';
+import { deadlineOf } from '../../core/lease/held-lock.js';
+import { outlastingLeaseMs, type FailoverSettings } from '../../spi/failover.js';
 import type { JobLogClient } from './job-log-client.js';
-import { REPLICA_TTL_MS } from './state/replica-state.js';
+import { REPLICA_RETENTION_MS, REPLICA_TTL_MS } from './state/replica-state.js';
 import { CHANGE_LOG } from './job-log-store.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { InstanceView } from '../rules/crash-rule.js';
@@ -28,7 +31,12 @@ export function stopsLabel(job: string): string {
   return `~~stops:${JSON.stringify(job)}`;
 }
 
-/** Sends this instance's heartbeats and decides which others are live. Times are the server's. */
+/**
+ * Sends this instance's heartbeats and decides which others are live. Times are the server's.
+ *
+ * A heartbeat also renews a lease for the instance's stored runs, which hold no lock. It outlasts a failover, as far as
+ * the log remembers a silent instance.
+ */
 export class Membership implements InstanceView {
   /** The time of the first heartbeat. */
   joinedMs: number | undefined;
@@ -37,12 +45,23 @@ export class Membership implements InstanceView {
   private labels: Readonly<Record<LabelKind, readonly string[]>> = { handlers: [], stops: [] };
   private connectedSinceMs = Infinity;
   private announced: readonly JobDefinition[] | undefined;
+  private readonly leaseMs: number;
+  /** By the local clock. */
+  private leaseEndMs = -Infinity;
 
   constructor(
     private readonly logs: JobLogClient,
     readonly replica: string,
     private readonly version: string | undefined,
-  ) {}
+    private readonly settings: FailoverSettings & { readonly clock: Clock },
+  ) {
+    this.leaseMs = Math.min(outlastingLeaseMs(REPLICA_TTL_MS, settings), REPLICA_RETENTION_MS);
+  }
+
+  /** The time for which all instances certainly consider this one's lease valid. */
+  get leaseLeftMs(): number {
+    return this.leaseEndMs - this.settings.clock.now();
+  }
 
   /** False after a start, an outage or a stall, until the others have had time to send their heartbeats. */
   get isSettled(): boolean {
@@ -80,7 +99,9 @@ export class Membership implements InstanceView {
       ...(version !== undefined && { version }),
       ...(joinedMs !== undefined && { sinceMs: joinedMs }),
     };
+    const sentAtMs = this.settings.clock.now();
     await logs.addReplicaEntry({ type: 'alive', replica, ...details }, watched);
+    this.leaseEndMs = deadlineOf(sentAtMs, this.leaseMs);
     if (labels === this.labels) this.announced = jobs;
     const { nowMs } = logs;
     this.joinedMs ??= Math.floor(nowMs);
@@ -102,6 +123,10 @@ export class Membership implements InstanceView {
   /** As of the latest heartbeat, which is when the others were last read for certain. */
   isLive(replica: string): boolean {
     return this.logs.replicas.isLive(replica, this.beatMs);
+  }
+
+  hasLease(replica: string): boolean {
+    return this.logs.replicas.isLive(replica, this.beatMs - (this.leaseMs - REPLICA_TTL_MS));
   }
 
   mayBeLive(replica: string): boolean {

@@ -20,10 +20,16 @@ export interface RunStart {
   /** Distinguishes multiple runs of one tick. */
   readonly part?: string;
   readonly shards?: ShardSet | undefined;
-  /** Whether to leave out the shards that have already run for the tick. */
-  readonly claimsShards?: boolean;
+  /** False for a direct call, an interval or a timeout, which do not share their tick with other instances. */
+  readonly isTimed?: boolean;
   /** Whether the lock of its tick was granted. */
   readonly isClaimed?: true;
+  /** Whether only its record keeps other instances from running the tick too. */
+  readonly isContested?: boolean;
+  /** Each aborts when a part of its permission to run ends. */
+  readonly signals?: readonly AbortSignal[] | undefined;
+  /** Called before it waits for an earlier run. */
+  readonly onRecorded?: () => void;
 }
 
 /** A run that may start. */
@@ -35,6 +41,8 @@ export interface StartedRun {
   /** The shards in its record, and the mask of those that it must work on. */
   readonly shards?: ShardSet | undefined;
   readonly dueShards?: bigint | undefined;
+  /** The signal that has aborted while it waited for an earlier run. It fails with that reason, without a call. */
+  readonly interruption?: AbortSignal | undefined;
 }
 
 export interface RunEnding {

@@ -17,6 +17,7 @@ import { hasNextAttempt, postFailure } from './dropped-retries.js';
 import { JobLogClient } from './job-log-client.js';
 import { LocalShardRuns } from './local-shard-runs.js';
 import { Membership } from './membership.js';
+import { RecordClaims, UNCONFIRMED } from './record-claims.js';
 import {
   isFinalFailure,
   storedEndingOf,
@@ -28,17 +29,11 @@ import {
   type StartedRun,
 } from './run-journal.js';
 import { ScheduleReconciler } from './schedule-reconciler.js';
+import { StartQueue } from './start-queue.js';
 import type { JobEntry } from './state/job-entry.js';
 import { firstAttemptId, replicaName, runId, type JobState, type StoredRun } from './state/job-state.js';
 import type { OutputEntry } from './state/output-state.js';
-import {
-  explain,
-  NOT_DUE,
-  OVERLAPPING,
-  reasonOf,
-  SHARDS_HAVE_RUN,
-  type Explanation,
-} from './state/run-reasons.js';
+import { explain, NOT_DUE, SHARDS_HAVE_RUN, SUPERSEDED, type Explanation } from './state/run-reasons.js';
 import { startedShards, storedShards } from './state/shard-progress.js';
 
 /** The number of entries buffered while writes fail. */
@@ -61,8 +56,9 @@ export interface RunListener {
 }
 
 /**
- * Wraps each run in a `begin` and an `end` entry. The first write also returns whether the job is paused. A failed
- * write does not prevent a scheduled run: its outcome is buffered and written later.
+ * Wraps each run in a `begin` and an `end` entry. The first write also returns whether the job is paused. If it fails,
+ * a tick that no other instance could repeat runs anyway, and its outcome is buffered and written later. Any other
+ * waits in {@link RecordClaims}.
  */
 export class RunRecorder implements RunJournal {
   readonly isRecorded = true;
@@ -71,6 +67,7 @@ export class RunRecorder implements RunJournal {
   readonly logs: JobLogClient;
   readonly membership: Membership;
   readonly schedules: ScheduleReconciler;
+  readonly claims: RecordClaims;
   readonly declined = new DeclinedTicks();
   readonly shardRuns = new LocalShardRuns();
   /** Set after a failed request, so that runs do not wait for the server until it responds again. */
@@ -81,6 +78,7 @@ export class RunRecorder implements RunJournal {
   private readonly unconfirmed = new Map<string, Map<string, RunRequest>>();
   private readonly unsent: UnsentEntry[] = [];
   private readonly blocked: BlockedTicks;
+  private readonly starts: StartQueue;
   private readonly reports = new Set<Promise<void>>();
 
   /** @param version the application version, if configured */
@@ -92,10 +90,12 @@ export class RunRecorder implements RunJournal {
   ) {
     this.replica = `${context.identity}~${randomBytes(5).toString('hex')}`;
     this.logs = new JobLogClient(context.server);
-    this.membership = new Membership(this.logs, this.replica, version);
+    this.membership = new Membership(this.logs, this.replica, version, context.server.settings);
     this.schedules = new ScheduleReconciler(this.logs, this.membership, times, (job) =>
       listener.reconciled(job),
     );
+    this.claims = new RecordClaims(context, this.logs, this.replica, (job, run) => listener.failed(job, run));
+    this.starts = new StartQueue(context, this.logs);
     this.blocked = new BlockedTicks(this.logs, this.schedules, times);
   }
 
@@ -114,25 +114,21 @@ export class RunRecorder implements RunJournal {
     return this.schedules.isDue(job, tick) ? undefined : NOT_DUE.error;
   }
 
-  async begin(start: RunStart): Promise<StartedRun | Refusal> {
-    const { job, tickMs, part } = start;
-    const order: RunRequest = { id: runId(job.name, tickMs, 1, part), tickMs, cause: 'cron', attempt: 1 };
-    const { after } = job.policy;
-    if (after !== undefined && job.isOncePerTick) return { why: await this.enqueue(start, order, after) };
-    const started = this.noteShards(job, await this.writeBegin(job, order, start));
-    if ('why' in started || !started.isNoted || !job.isOncePerTick) return started;
-    const why = await this.recheck(start, started.order);
-    return why === undefined ? started : this.withdraw(job, started.order, why);
+  begin(start: RunStart): Promise<StartedRun | Refusal> {
+    const recording = this.record(start);
+    // runs on the same shard exclude each other anyway
+    return start.isTimed && !start.shards ? this.starts.join(start, recording) : recording;
   }
 
   /** Starts a pending run, unless another instance has. @param mask the shards that it is for */
   async beginRequested(job: JobDefinition, order: RunRequest, mask?: bigint): Promise<StartedRun | Refusal> {
     const shards = job.shards && mask !== undefined ? { of: job.shards.of, mask } : undefined;
     const request = { ...order, tickMs: order.rerunMs ?? order.tickMs };
-    return this.noteShards(job, await this.writeBegin(job, request, { shards, claimsShards: true }));
+    return this.noteShards(job, await this.writeBegin(job, request, { shards, isTimed: true }));
   }
 
   end(job: JobDefinition, started: StartedRun, ending: RunEnding, lines: readonly LogLine[]): void {
+    this.starts.leave(started);
     this.shardRuns.end(job, started, this.logs.nowMs);
     const sending = this.report(job, started, ending, lines).finally(() => this.reports.delete(sending));
     // only shutdown waits for this write
@@ -185,11 +181,11 @@ export class RunRecorder implements RunJournal {
     await this.write(job, { type: 'drop', id, why: error, reason, replica: this.replica });
   }
 
-  /** Records a tick that does not start because an earlier run is in progress. */
-  async skipOverlapping(job: JobDefinition, tickMs: number): Promise<void> {
+  /** Records a tick that is not caught up, because a later one is due too. */
+  async skipSuperseded(job: JobDefinition, tickMs: number): Promise<void> {
     const atMs = Math.floor(this.logs.nowMs);
     const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
-    const skip = { outcome: 'skipped', ...OVERLAPPING, beganMs: atMs, endedMs: atMs } as const;
+    const skip = { outcome: 'skipped', ...SUPERSEDED, beganMs: atMs, endedMs: atMs } as const;
     await this.writeOrBuffer(job, { type: 'late', order, replica: this.replica, ...skip });
   }
 
@@ -219,6 +215,52 @@ export class RunRecorder implements RunJournal {
       await settledWithin(this.context.clock, limitMs, Promise.allSettled(this.reports));
   }
 
+  private async record(start: RunStart): Promise<StartedRun | Refusal> {
+    const { job, tickMs, part } = start;
+    const order: RunRequest = { id: runId(job.name, tickMs, 1, part), tickMs, cause: 'cron', attempt: 1 };
+    const { after } = job.policy;
+    if (after !== undefined && job.isOncePerTick) return { why: await this.enqueue(start, order, after) };
+    const writing = this.needsConfirmation(start)
+      ? this.claim(start, order)
+      : this.writeBegin(job, order, start);
+    const started = this.noteShards(job, await writing);
+    if ('why' in started || !started.isNoted || !job.isOncePerTick) return started;
+    const why = await this.recheck(start, started.order);
+    return why === undefined ? started : this.withdraw(job, started.order, why);
+  }
+
+  /**
+   * Whether another instance could repeat the tick if it ran without a record. An instance that starts later fires no
+   * earlier tick, but it does complete the shards of one.
+   */
+  private needsConfirmation({ job, isContested = false }: RunStart): boolean {
+    const { logs, membership, replica } = this;
+    // a server that has always rejected the records has none, as with `records: false`
+    if (membership.joinedMs === undefined) return isContested && !this.isRejected;
+    const hasRival = (): boolean =>
+      logs.replicas.withJob(job.name, membership.beatMs).some((one) => one !== replica);
+    return isContested && (job.shards !== undefined || hasRival());
+  }
+
+  /** Starts a tick only if its record is confirmed. Otherwise, the supervision catches it up or reports it. */
+  private async claim(start: RunStart, order: RunRequest): Promise<StartedRun | Refusal> {
+    const { job, tickMs, part = '' } = start;
+    const write = async (): Promise<StartedRun | Refusal | undefined> => {
+      const started = await this.writeBegin(job, order, start, true);
+      return 'why' in started || started.isNoted || !this.needsConfirmation(start) ? started : undefined;
+    };
+    const isBehind = this.claims.oldestMs(job.name) !== Infinity;
+    const outcome = (isBehind ? undefined : await write()) ?? (await this.claims.confirm(start, write));
+    if (!outcome || ('why' in outcome && this.isUnavailable)) this.claims.abandon(job.name, order.id);
+    if (outcome) return outcome;
+    const { error: why, reason } = UNCONFIRMED;
+    if (job.shards) this.declined.add(job, { tickMs, part, why, reason });
+    this.context.log.warn(
+      `The run ${order.id} did not start, because the lock server did not confirm its record in time. Its tick will be caught up or reported as missed.`,
+    );
+    return { why };
+  }
+
   /** Checks a claimed tick against the state that its first write returned. Returns the reason to skip it. */
   private async recheck(
     { job, tickMs, source = job.plan }: RunStart,
@@ -238,10 +280,18 @@ export class RunRecorder implements RunJournal {
     const { job } = call;
     const order = { ...tick, cause: 'after' } as const;
     const nextMs = this.schedules.timeline(job)(order.tickMs);
+    const reportSuperseded = async (): Promise<void> => {
+      for (const run of this.logs.job(job.name).data.runs)
+        if (run.supersededBy === order.id)
+          this.listener.failed(job.name, {
+            ...run,
+            error: `${run.error} It was still waiting for ${after}.`,
+          });
+    };
     const state = await this.write(
       job,
       { type: 'order', order, ...(nextMs !== undefined && { nextMs }) },
-      true,
+      !this.isRejected,
     );
     if (!state) {
       if (this.logs.job(job.name).data.paused) return 'the job is paused';
@@ -255,17 +305,12 @@ export class RunRecorder implements RunJournal {
         beganMs: nowMs,
         endedMs: nowMs,
       } as const;
-      await this.writeOrBuffer(job, { type: 'late', order, ...result });
+      // the failed write may have arrived
+      await this.writeOrBuffer(job, { type: 'late', order, ...result }, reportSuperseded);
       this.listener.failed(job.name, { ...order, ...result });
       return error;
     }
-    for (const run of state.data.runs)
-      if (reasonOf(run) === 'superseded' && run.endedMs === state.order(order.id)?.dueMs)
-        this.listener.failed(job.name, {
-          ...run,
-          reason: 'superseded',
-          error: `${run.error} It was still waiting for ${after}.`,
-        });
+    await reportSuperseded();
     const why = await this.recheck(call, order);
     if (why !== undefined) await this.drop(job, order, why);
     this.listener.changed(job);
@@ -275,7 +320,8 @@ export class RunRecorder implements RunJournal {
   private async writeBegin(
     job: JobDefinition,
     order: RunRequest,
-    { shards, claimsShards, isClaimed }: Pick<RunStart, 'shards' | 'claimsShards' | 'isClaimed'>,
+    { shards, isTimed, isClaimed }: Pick<RunStart, 'shards' | 'isTimed' | 'isClaimed'>,
+    isAwaited = false,
   ): Promise<StartedRun | Refusal> {
     const nextMs = this.schedules.timeline(job)(order.tickMs);
     const state = await this.write(
@@ -288,7 +334,7 @@ export class RunRecorder implements RunJournal {
         ...(shards && { shards: storedShards(shards) }),
         ...(isClaimed && { isClaimed }),
       },
-      isClaimed,
+      isAwaited || (isClaimed && !this.isRejected),
     );
     if (state) this.unconfirmed.get(job.name)?.delete(order.id);
     else if (order.cause !== 'cron')
@@ -296,16 +342,17 @@ export class RunRecorder implements RunJournal {
         job.name,
         (this.unconfirmed.get(job.name) ?? new Map<string, RunRequest>()).set(order.id, order),
       );
-    const own = state?.data.runs.findLast(
+    // the response to an earlier attempt may have arrived after its timeout
+    const known = isAwaited ? this.logs.job(job.name) : state;
+    const own = known?.data.runs.findLast(
       ({ id, tickMs, replica, outcome }) =>
         outcome === undefined &&
         replica === this.replica &&
         (id === order.id || (isClaimed && tickMs === order.tickMs)),
     );
     const started = { beganMs: this.logs.nowMs, shards, dueShards: shards?.mask };
-    if (state && own) {
-      if (shards && claimsShards)
-        started.dueShards = shards.mask & ~startedShards(state.data, own.tickMs, own);
+    if (known && own) {
+      if (shards && isTimed) started.dueShards = shards.mask & ~startedShards(known.data, own.tickMs, own);
       if (started.dueShards === 0n) return this.withdraw(job, own, SHARDS_HAVE_RUN);
       return { ...started, order: orderOf(own), isNoted: true };
     }
@@ -396,19 +443,19 @@ export class RunRecorder implements RunJournal {
   private write(
     job: JobDefinition,
     entry: JobEntry | OutputEntry,
-    isClaimed = false,
+    isUrgent = false,
   ): Promise<JobState | undefined> {
-    return this.attempt(job, () => this.send(job.name, entry), isClaimed);
+    return this.attempt(job, () => this.send(job.name, entry), isUrgent);
   }
 
-  /** @param isClaimed whether the server has just granted a lock, which suggests that an outage is over */
+  /** @param isUrgent whether to try despite an earlier failure: a run waits for it, or a lock has just been granted */
   private async attempt<T>(
     job: JobDefinition,
     request: () => Promise<T>,
-    isClaimed = false,
+    isUrgent = false,
   ): Promise<T | undefined> {
     const wasUnavailable = this.isUnavailable;
-    if (wasUnavailable && (!isClaimed || this.isRejected)) return undefined;
+    if (wasUnavailable && !isUrgent) return undefined;
     try {
       const result = await request();
       if (wasUnavailable) this.isUnavailable = false;
@@ -417,7 +464,7 @@ export class RunRecorder implements RunJournal {
       if (wasUnavailable) return undefined;
       this.isUnavailable = true;
       this.context.log.warn(
-        `Could not write the job record of ${job.name}; jobs keep running and the record will be written later: ${errorMessage(error)}`,
+        `Could not write the job record of ${job.name}; retrying: ${errorMessage(error)}`,
         error,
       );
       return undefined;

@@ -18,6 +18,8 @@ export interface InstanceView {
   /** Whether it has not yet lived long enough to detect and report a crash. */
   readonly isStarting: boolean;
   isLive(replica: string): boolean;
+  /** Whether an instance may not yet have aborted the runs that depend on its heartbeats. */
+  hasLease(replica: string): boolean;
 }
 
 export function hasCrashed({ outcome, replica, beganMs }: StoredRun, view: InstanceView): boolean {

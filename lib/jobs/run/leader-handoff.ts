@@ -2,8 +2,8 @@
  * Passes the ticks of leader-only jobs from a leader that shuts down or resigns to its successor.
  *
  * Such a leader starts no ticks, but holds its lock until its running calls have ended. It records in each job's log
- * where it has stopped, and the successor fires the ticks from there on. They are claimed like any tick, so a late timer
- * cannot repeat them. A leader that crashes or loses its lock hands nothing off, because it may have run ticks without
+ * where it has stopped, and the successor catches up the latest tick since then. It is claimed like any tick, so a late
+ * timer cannot repeat it. A leader that crashes or loses its lock hands nothing off, because it may have run ticks without
  * recording them.
  */
 import { CombinedSignal, onceAborted } from '../../common/abort.js';

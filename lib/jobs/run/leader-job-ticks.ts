@@ -1,15 +1,11 @@
-import { settledWithin } from '../../common/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { isAudited, isSameSchedule } from '../definitions/job-plan.js';
 import type { Recording } from '../records/recording.js';
 import type { RunRecorder } from '../records/run-recorder.js';
-import { CATCH_UP_MS, RESERVED_MS, TAKEOVER_MS } from '../rules/handoff-rule.js';
+import { RESERVED_MS, TAKEOVER_MS } from '../rules/handoff-rule.js';
 import type { JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
-
-/** A job has at most one tick per second. */
-const MIN_PERIOD_MS = 1_000;
 
 export interface HandoffHost {
   readonly context: RuntimeContext;
@@ -26,7 +22,7 @@ export interface HandoffHost {
 export class LeaderJobTicks {
   /** No leader has started a tick after this time. */
   private afterMs = wallNowMs();
-  /** The ticks up to this time are fired by the catch-up instead of the timer. */
+  /** The ticks up to this time are handled by the catch-up instead of the timer. */
   private caughtUpMs = -Infinity;
   private isCatchingUp = false;
   /** The number of runs in progress that the catch-up has fired. */
@@ -47,9 +43,10 @@ export class LeaderJobTicks {
     await this.reading;
     if (this.stopping.aborted && this.recorder) return 'it is left to the next leader';
     if (!isCaughtUp && (this.isCatchingUp || tickMs <= this.caughtUpMs))
-      return 'it runs after the ticks that the previous leader has handed off';
+      return 'it is handled with the ticks that the previous leader has handed off';
     // the scheduler's `waitForCompletion` knows only of its own calls
-    if (!isCaughtUp && this.isBusy) return 'an earlier run is still in progress';
+    if (!isCaughtUp && this.job.skipsWhileBusy && this.running > 0)
+      return 'an earlier run is still in progress';
     this.afterMs = Math.max(this.afterMs, tickMs);
     return undefined;
   }
@@ -67,10 +64,6 @@ export class LeaderJobTicks {
     return recorder?.isUnavailable || !this.job.isRecorded ? undefined : recorder;
   }
 
-  private get isBusy(): boolean {
-    return this.job.skipsWhileBusy && this.running > 0;
-  }
-
   private async takeOver(): Promise<void> {
     await this.host.recording.opening;
     const { recorder, job } = this;
@@ -84,39 +77,34 @@ export class LeaderJobTicks {
     void this.host.scheduler.inBackground(() => this.catchUp(recorder, handoff.atMs + RESERVED_MS));
   }
 
-  /** Fires the due ticks, including those that become due meanwhile. Never rejects. */
+  /**
+   * Fires the latest due tick, or each one under `misfire: 'all'`, and records the others as skipped. That includes
+   * those that become due meanwhile. Never rejects.
+   */
   private async catchUp(recorder: RunRecorder, untilMs: number): Promise<void> {
     const { job, stopping } = this;
     let tickMs = this.tickAfter(recorder, this.afterMs);
-    const startMs = wallNowMs();
-    // the backlog is replayed at least at double speed, so that catching up ends however long the runs take
-    const speed = Math.max(2, (startMs - tickMs) / CATCH_UP_MS);
     this.isCatchingUp = true;
     while (tickMs <= wallNowMs() && !stopping.aborted && job.isStarted() && recorder.logs.nowMs < untilMs) {
-      const nextMs = this.tickAfter(recorder, tickMs);
-      const paceMs = (nextMs <= startMs ? nextMs - tickMs : MIN_PERIOD_MS) / speed;
+      const isWanted = job.policy.misfire === 'all' || this.tickAfter(recorder, tickMs) > wallNowMs();
       this.caughtUpMs = tickMs;
-      if (this.isBusy) await recorder.skipOverlapping(job, tickMs);
-      else if (this.isOwed(recorder, tickMs)) await this.fire(recorder, tickMs, paceMs);
+      if (this.isOwed(recorder, tickMs))
+        await (isWanted ? this.fire(recorder, tickMs) : recorder.skipSuperseded(job, tickMs));
       tickMs = this.tickAfter(recorder, tickMs);
     }
     this.isCatchingUp = false;
   }
 
-  /** Resolves when the run has ended, or has lasted `paceMs`. */
-  private async fire({ schedules }: RunRecorder, tickMs: number, paceMs: number): Promise<void> {
-    const { job } = this;
-    const { context, scheduler } = this.host;
-    let run = Promise.resolve();
+  /** Resolves when the tick has been recorded or refused. */
+  private fire({ schedules }: RunRecorder, tickMs: number): Promise<void> {
+    const tick = { tickMs, source: schedules.inForce(this.job), isResumed: true } as const;
     this.running++;
-    await new Promise<void>((onStarted) => {
-      const tick = { tickMs, source: schedules.inForce(job), isResumed: true } as const;
-      run = scheduler.fire(job.name, tick, onStarted).then(() => {
+    return new Promise((onStarted) => {
+      void this.host.scheduler.fire(this.job.name, tick, onStarted).then(() => {
         this.running--;
         onStarted();
       });
     });
-    await settledWithin(context.clock, paceMs, run);
   }
 
   /** Whether the job's timer would have fired the tick on a leader. */

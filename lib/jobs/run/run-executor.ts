@@ -24,6 +24,8 @@ import { RunWatchdog } from './run-watchdog.js';
 export interface RunGrant extends CallGrant {
   /** Keeps that lock after the run, because its next attempt is requested through the records. */
   readonly retainClaim?: () => void;
+  /** Called when the start has been recorded, which may be well before the body is called. Idempotent. */
+  readonly onStarted?: () => void;
   /** The name of a stored job's handler. */
   readonly handler?: string;
 }
@@ -108,6 +110,8 @@ export class RunExecutor {
     const { atMostMs } = job.policy;
     if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
     try {
+      if (started.interruption) scope.cancelling.abort(started.interruption.reason);
+      started.interruption?.throwIfAborted();
       const result = await runStorage.run(scope, () => this.continue(scope, grant));
       this.end(execution, this.endingOf(execution, result));
       return result;
@@ -177,9 +181,9 @@ export class RunExecutor {
     // no later tick makes up for the run of a one-off job or for a retry, so this counts as a failed attempt
     if ((isOneOff(job.plan) && !isTriggered(scope.order)) || scope.order.cause === 'retry')
       return { ...skip, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: true };
-    // only a once-per-tick job can leave a started tick to another instance
-    const isTickLost = reason === 'shutdown' && !isOnlyHere && cronOptionsOf(job.plan) !== undefined;
-    return { ...skip, needsReport: isTickLost && !scope.isCancelled };
+    // only a once-per-tick job whose start was recorded can leave a started tick to another instance
+    const isLost = isOnlyHere ? scope.isRecorded && !started.isNoted : cronOptionsOf(job.plan) !== undefined;
+    return { ...skip, needsReport: reason === 'shutdown' && isLost && !scope.isCancelled };
   }
 
   private failureOf(execution: Execution, cause: Pick<RunEnding, 'error' | 'reason' | 'stack'>): RunEnding {

@@ -5,8 +5,8 @@
  *    shards, or, for `@OncePerTick` and `register`, merely has the job.
  * 2. **Claim.** One admitted instance gets the tick. A once-per-tick job takes a lock on it. The others already hold
  *    a lock, so the record of the next step serves as their claim. That saves a request per run, at a price: while
- *    records cannot be written, only their own lock excludes a second run.
- * 3. **Record** the start, which also applies pauses and dependencies.
+ *    records cannot be written, their ticks wait.
+ * 3. **Record** the start, which also applies pauses and dependencies, and waits for a run that has started late.
  * 4. **Execute**, and record the end.
  *
  * A requested run, such as a retry, is recorded first, because the log assigns it to one instance. It then passes the
@@ -216,9 +216,12 @@ export class RunPipeline {
     const journal = job && tick && recording.journalOf(job);
     if (!journal) return { result: await grant.body() };
     const { tickMs = wallNowMs(), source } = tick;
-    const started = await journal.begin({ job, tickMs, source, shards: grant.shards, ...claim });
+    const { shards, signals } = grant;
+    const onRecorded = (): void => [tick, grant].forEach(({ onStarted }) => onStarted?.());
+    const start = { job, tickMs, source, shards, signals, isTimed: tick.origin !== 'call', onRecorded };
+    const started = await journal.begin({ ...start, ...claim });
     if ('why' in started) return started;
-    tick.onStarted?.();
+    onRecorded();
     try {
       return { result: await executor.execute(job, started, journal, grant), isNoted: started.isNoted };
     } catch (thrown) {
@@ -244,7 +247,7 @@ export class RunPipeline {
 }
 
 type Subject = Pick<AdmissionPolicy, 'key'>;
-type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'claimsShards'>;
+type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'isContested'>;
 
 function scopeOf(job: string | undefined): RunScope | undefined {
   const scope = currentRunScope();
@@ -257,10 +260,10 @@ function ownsTick({ call, job, tick }: Run): boolean {
 }
 
 /** The log accepts one run per id, so instances that compute the same id claim the tick against each other. */
-function claimOf({ job, tick }: Run, { exclusiveKey }: CallGrant): RunClaim {
+function claimOf({ job, tick }: Run, { exclusiveKey: key, shards }: CallGrant): RunClaim {
   const isTimed = tick !== undefined && tick.origin !== 'call';
-  if (isTimed && exclusiveKey !== undefined && !job?.shards) return { part: partOf(exclusiveKey) };
-  return { part: randomBytes(3).toString('hex'), claimsShards: isTimed };
+  if (isTimed && key !== undefined && !job?.shards) return { part: partOf(key), isContested: true };
+  return { part: randomBytes(3).toString('hex'), isContested: isTimed && shards !== undefined };
 }
 
 function partOf(key: string): string {

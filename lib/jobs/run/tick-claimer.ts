@@ -135,7 +135,12 @@ export class TickClaimer {
   private async claimAndRun(call: TickClaim, next: NextStep, onStarted?: () => void): Promise<RunOutcome> {
     const claim = await this.claim(call).catch((error: unknown): DeniedClaim => this.giveUp(call, error));
     if (!('why' in claim)) return this.hold(call, claim, next, onStarted);
-    if (call.settings.retries && claim.runsForMs !== undefined) void this.watch(call, claim.runsForMs, next);
+    const { job, retries } = call.settings;
+    // a second timer of this process must not repeat a local run whose release an outage prevents
+    const isLocal = [...(this.claims.get(job) ?? [])].some(
+      ({ lease }) => lease.key === tickKey(job, call.tickMs),
+    );
+    if (retries && !isLocal && claim.runsForMs !== undefined) void this.watch(call, claim.runsForMs, next);
     return claim;
   }
 

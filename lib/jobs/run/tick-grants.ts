@@ -25,7 +25,7 @@ export class TickGrants {
   }
 
   of(call: TickCall, claim: TickClaim, claimed: ClaimedTick): RunGrant {
-    const { lease, retain } = claimed;
+    const { lease, retain, onStarted } = claimed;
     const work = (): Promise<unknown> =>
       this.leases.within(lease, () =>
         this.underFormerName(claim, claimed, () =>
@@ -33,14 +33,14 @@ export class TickGrants {
         ),
       );
     const body = (): Promise<unknown> => {
-      claimed.onStarted();
+      onStarted();
       lease.assertFresh();
       const scope = currentRunScope();
       // the executor times the runs of the jobs that this process knows
       const atMostMs = scope?.job === call.settings.job ? undefined : call.settings.atMostMs;
       return withTimeLimit(this.context, lease, atMostMs, call.site, work, scope?.cancelling.signal);
     };
-    return { body, retainClaim: retain };
+    return { body, retainClaim: retain, onStarted };
   }
 
   /** Lets the run's signal follow a lease. */

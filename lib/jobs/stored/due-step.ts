@@ -14,7 +14,7 @@ const MAX_SKIPPED = 100;
 /** Records the runs of dead instances, and returns those to report. */
 export function endCrashedRuns(job: StoredJob, nowMs: number, instances: InstanceView): StoredRun[] {
   return job.openRuns
-    .filter((run) => hasCrashed(run, instances))
+    .filter((run) => hasCrashed(run, instances) && !(job.needsLease(run) && instances.hasLease(run.replica)))
     .flatMap((run) => {
       const entry = diedEntryOf(job.definition.policy, run, instances.replica);
       job.apply(nowMs, entry);
@@ -78,7 +78,7 @@ export function startNextRun(job: StoredJob, nowMs: number, replica: string): St
   }
   if (!skipOverlappingTicks(job, nowMs) || job.history.data.paused || job.isBusy) return undefined;
   const { nextMs: tickMs = Infinity } = job;
-  if (tickMs > nowMs) return undefined;
+  if (job.nextStartMs > nowMs) return undefined;
   const order = job.tickOrder(tickMs);
   job.advancePast(tickMs);
   return begin(order);

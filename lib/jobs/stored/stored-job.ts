@@ -18,6 +18,8 @@ import {
 import { OutputState, type OutputEntry } from '../records/state/output-state.js';
 import { REPLICA_TTL_MS } from '../records/state/replica-state.js';
 import { PAUSED, reasonOf, REPLACED, type Explanation } from '../records/state/run-reasons.js';
+import { storedWaitMs } from '../rules/late-run-rule.js';
+import { retryAfterCrash } from '../rules/retry-rule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { plannedTick } from '../schedule/planned-tick.js';
 import { fulfillingRun, inputOf, isReplacedRun, replacedRetries, unusedTickMs } from './one-off-rules.js';
@@ -81,6 +83,13 @@ export class StoredJob {
     return nextMs === undefined ? undefined : (oneOffTimeOf(this.plan) ?? nextMs);
   }
 
+  /** When the next tick may start, after a late run. `misfire: 'all'` asks for several runs at a time. */
+  get nextStartMs(): number {
+    const { nextMs = Infinity, overlap, plan, definition } = this;
+    const waits = overlap === 'allow' && !isOneOff(plan) && definition.policy.misfire !== 'all';
+    return nextMs + (waits ? storedWaitMs(this.history.data.runs) : 0);
+  }
+
   get overlap(): JobOverlap {
     const { overlap, declaredOverlap = overlap } = this.fields.definition;
     return declaredOverlap === 'skip' && isOneOff(this.plan) ? 'queue' : declaredOverlap;
@@ -115,10 +124,15 @@ export class StoredJob {
     return hasFailed && (!isOnce || reasonOf(last) === 'no-handler') ? 'failed' : 'scheduled';
   }
 
+  /** Whether a run must have stopped when it is taken for crashed, because a retry or a tick then takes its place. */
+  needsLease({ attempt }: StoredRun): boolean {
+    const isRetried = retryAfterCrash(this.definition.policy, { attempt, isCancelled: false }) !== undefined;
+    return isRetried || this.overlap !== 'allow';
+  }
+
   /** The due time of the oldest run that waits for nothing but a slot; undefined if there is none. */
   waitingSinceMs(nowMs: number): number | undefined {
-    const { nextMs = Infinity } = this;
-    const tickMs = this.history.data.paused || this.isBusy ? Infinity : nextMs;
+    const tickMs = this.history.data.paused || this.isBusy ? Infinity : this.nextStartMs;
     const dueMs = Math.min(tickMs, ...this.startableOrders.map((order) => order.dueMs));
     return dueMs <= nowMs ? dueMs : undefined;
   }
@@ -243,7 +257,7 @@ export class StoredJob {
     const isSkipped = this.overlap === 'skip' && openRuns.some(({ beganMs }) => beganMs < nextMs);
     const isWaiting = this.history.data.paused !== undefined || (this.isBusy && !isSkipped);
     const runMs = Math.min(
-      isWaiting ? Infinity : nextMs,
+      isWaiting ? Infinity : this.nextStartMs,
       ...this.startableOrders.map((order) => order.dueMs),
     );
     // a job that is behind queues up again after each start, so that due jobs take turns

@@ -1,3 +1,4 @@
+import type { Timer } from '../../common/clock.js';
 import { errorMessage, LockError } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
@@ -26,6 +27,7 @@ interface LocalRun {
   latest: StoredJob | undefined;
   /** Set while its handler is running. */
   scope?: RunScope | undefined;
+  leaseTimer?: Timer;
   /** Whether it has been reported as timed out. */
   isOverrun?: true;
 }
@@ -53,6 +55,7 @@ export class StoredRuns {
       isRecorded: true,
       end: (_job, _started, ending, lines) => {
         run.scope = undefined;
+        run.leaseTimer?.clear();
         this.track(this.writeEnd(run, ending, lines, known));
       },
       alert: (_job, _started, alert) => this.alert(run, alert),
@@ -61,6 +64,9 @@ export class StoredRuns {
     const body = (): Promise<unknown> => {
       const scope = currentRunScope() as RunScope;
       run.scope = scope;
+      if (job.needsLease(record)) this.watchLease(run);
+      // the response to its claim may have taken longer than the lease
+      scope.cancelling.signal.throwIfAborted();
       const payload: unknown = data === undefined ? undefined : JSON.parse(data);
       return this.callHandler(handler, scope, { ...scope.run, name, data: payload });
     };
@@ -86,6 +92,20 @@ export class StoredRuns {
     const { result, skipped } = await (this.host.telemetry.tracer?.running(traced, call) ?? call());
     scope.leftOut ??= skipped;
     return result;
+  }
+
+  /** Aborts the run by the local clock, before other instances can take it for crashed. */
+  private watchLease(run: LocalRun): void {
+    const { context, membership } = this.host;
+    const leftMs = membership.leaseLeftMs;
+    if (leftMs > 0)
+      run.leaseTimer = context.clock.setTimer(() => this.watchLease(run), Math.ceil(leftMs), true);
+    else
+      run.scope?.cancelling.abort(
+        new LockError(
+          `This run of ${run.asStarted.name} must stop: the lock server has confirmed no heartbeat in time, so another instance may take over.`,
+        ),
+      );
   }
 
   private alert(run: LocalRun, alert: RunAlert): void {

@@ -6,12 +6,12 @@ import { JobService, LockModule, LockService } from 'nestjs-interlock';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import type { Clock, Timer } from '../../../lib/common/clock.js';
-import { sleep } from '../../../lib/common/timeouts.js';
 import type { MemoryLink } from '../../../lib/spi/server-link.js';
 import { Random } from '../../faults/simulator/random.js';
 import { WallClock } from '../../support/wall-clock.js';
 import { partitionable } from '../support/partitionable.js';
 import { SimulatedDocuments } from '../support/simulated-documents.js';
+import { Network, type Message } from './network.js';
 import type { Plan } from './plan.js';
 
 const STEP_MS = 50;
@@ -24,14 +24,13 @@ export class Instance implements Clock {
   app!: INestApplication;
   state: 'live' | 'closing' | 'crashed' = 'live';
   isCut = false;
-  /** Set while the document server is slow. */
-  latency: (() => number) | undefined;
   private readonly overdue: (() => void)[] = [];
 
   constructor(
     readonly name: string,
     private readonly clock: ManualClock,
     private readonly backend: FaultyBackend,
+    readonly network: Network,
   ) {}
 
   get jobs(): JobService {
@@ -53,10 +52,9 @@ export class Instance implements Clock {
     );
   }
 
-  /** A request that is on its way arrives even after a crash. */
-  travel(): Promise<void> | undefined {
-    const ms = this.latency?.() ?? 0;
-    return ms > 0 ? sleep(this.clock, ms) : undefined;
+  /** Carries a message of the document server. */
+  travel(message: Message): Promise<void> | undefined {
+    return this.network.travel(message, 'records');
   }
 
   /** @param fault whether lock requests are refused or get no response */
@@ -91,12 +89,13 @@ export class Instance implements Clock {
 export interface ClusterSettings {
   readonly shutdownTimeout?: string;
   readonly leadership?: { readonly address: string };
+  readonly failoverTime?: string;
 }
 
 export class Cluster implements AsyncDisposable {
   private readonly clock: ManualClock;
   private readonly server: MemoryServer;
-  readonly documents: SimulatedDocuments | undefined;
+  private readonly documents: SimulatedDocuments | undefined;
   private readonly wall: WallClock;
   private readonly open = new Set<Instance>();
   private readonly realTimers = { setTimeout, setInterval, clearTimeout, clearInterval };
@@ -121,11 +120,13 @@ export class Cluster implements AsyncDisposable {
 
   async start(name: string, providersOf: (instance: Instance) => Provider[]): Promise<Instance> {
     const { server, documents } = this;
-    const backend = faulty(memory({ server }));
-    const instance = new Instance(name, this.clock, backend);
+    const network = new Network(this.clock);
+    const backend = faulty(network.connect(memory({ server })));
+    const instance = new Instance(name, this.clock, backend, network);
     const { link, traits } = backend;
     Object.assign(backend, {
-      link: () => documents?.link(instance) ?? partitionable(link?.() as MemoryLink, instance),
+      link: () =>
+        documents?.link(instance) ?? { ...partitionable(link?.() as MemoryLink, instance), network },
       traits: documents ? { ...traits, name: 'etcd' } : traits,
     });
     // Nest takes ids from `uid`, whose shared buffer is refilled at times that depend on earlier simulations

@@ -47,8 +47,16 @@ it.each(Array.from({ length: IS_SAMPLED ? 2 : 24 }, (_, seed) => seed))(
   },
 );
 
+it.each(Array.from({ length: IS_SAMPLED ? 2 : 10 }, (_, seed) => seed))(
+  'a job whose runs fit their period neither repeats a tick nor overlaps itself on a bad network (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS.network(seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
 it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
-  'each tick of a leader runs once through rolling deployments (seed %i)',
+  'each tick of a leader runs once or is superseded through rolling deployments (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS['roll-outs'](seed);
     expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);

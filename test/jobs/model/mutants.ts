@@ -6,7 +6,7 @@ export interface Mutant {
   /** The end of the oracle's message. */
   readonly violation: string;
   /** Default: `ticks`. */
-  readonly scenario?: 'one-offs' | 'blocking' | 'slow-shards' | 'dropped-retries' | 'roll-outs';
+  readonly scenario?: 'one-offs' | 'blocking' | 'slow-shards' | 'dropped-retries' | 'roll-outs' | 'network';
   readonly patches: readonly Patch[];
 }
 
@@ -254,6 +254,78 @@ export const MUTANTS: readonly Mutant[] = [
       {
         file: 'jobs/run/leader-handoff.ts',
         find: 'if (term.isHeld())',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    name: 'a tick runs although its claim was not confirmed',
+    violation: 'ran twice',
+    scenario: 'network',
+    patches: [
+      {
+        file: 'jobs/records/run-recorder.ts',
+        find: 'return isContested && (job.shards',
+        replace: 'return false && (job.shards',
+      },
+    ],
+  },
+  {
+    name: 'an unconfirmed claim that has arrived hides its tick',
+    violation: 'was lost',
+    scenario: 'network',
+    patches: [
+      {
+        file: 'jobs/records/record-claims.ts',
+        find: 'if (isLost)',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    name: 'the next tick does not wait for a tick that is caught up',
+    violation: 'overlapped a run that fits its period',
+    scenario: 'roll-outs',
+    patches: [
+      {
+        file: 'jobs/records/start-queue.ts',
+        find: 'return !run || waitMs <= 0',
+        replace: 'return true || waitMs <= 0',
+      },
+    ],
+  },
+  {
+    name: 'a tick does not wait for a late run on another instance',
+    violation: 'overlapped a run that fits its period',
+    scenario: 'network',
+    patches: [
+      {
+        file: 'jobs/records/start-queue.ts',
+        find: 'if (job.isOncePerTick) await',
+        replace: 'if (false) await',
+      },
+    ],
+  },
+  {
+    name: 'the overdue ticks of a stored job start together',
+    violation: 'overlapped a run that fits its period',
+    scenario: 'network',
+    patches: [
+      {
+        file: 'jobs/stored/stored-job.ts',
+        find: '(waits ? storedWaitMs',
+        replace: '(false ? storedWaitMs',
+      },
+    ],
+  },
+  {
+    name: 'a stored run that is cut off goes on beside its retry',
+    violation: 'overlapped its earlier attempt',
+    scenario: 'network',
+    patches: [
+      {
+        file: 'jobs/stored/stored-runs.ts',
+        find: 'if (job.needsLease(record))',
         replace: 'if (false)',
       },
     ],

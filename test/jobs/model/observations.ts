@@ -12,6 +12,8 @@ export interface Execution extends Span, Attempt {
   readonly data?: unknown;
   /** When its signal aborted because of `atMost`. */
   limitMs?: number;
+  /** When its signal aborted for any reason. */
+  abortedMs?: number;
   /** `stopped`: by the shutdown of its instance. */
   ending: 'running' | 'returned' | 'threw' | 'stopped' | 'crashed';
 }
@@ -32,6 +34,8 @@ export interface SimulationResult {
 
 /** Includes the downtime that may follow the crash. */
 const CRASH_DETECTION_MS = 90_000;
+/** The time without a disturbance in which an instance detects a crash. */
+const QUIET_MS = 25_000;
 
 export class Observations {
   readonly trace: string[] = [];
@@ -43,8 +47,21 @@ export class Observations {
   /** The `skipped` records that the history has shown, by id. */
   readonly skips = new Map<string, Skip>();
   readonly disturbances: Disturbance[] = [];
-  /** Those in which the records were slow. */
+  /** Those in which the server was slow or lost messages. */
   readonly overloads: Disturbance[] = [];
+  /** From the start of an overload until the last requests of an instance that ended in it have arrived. */
+  readonly departures: Span[] = [];
+  /** The `missed` and `died` records that the history has shown, by id. */
+  readonly found = new Map<string, JobRecord>();
+
+  /** The failures that appear only in the history, because the instance that recorded them may have ended at once. */
+  get unsentAlerts(): JobRecord[] {
+    return [...this.found.values()].filter(
+      ({ id, endedAt }) =>
+        !this.alerts.some((alert) => alert.id === id) &&
+        this.departures.some(({ fromMs, toMs }) => fromMs <= Number(endedAt) && Number(endedAt) <= toMs),
+    );
+  }
 
   /** Omits the random suffix of run IDs, so that a seed always gives the same trace. */
   note(text: string): void {
@@ -63,9 +80,13 @@ export class Observations {
 
   /** A removal deletes the open record by which a crash is detected. */
   mayHaveLostCrash({ ending, fromMs, toMs }: Execution, removals: readonly number[]): boolean {
-    return (
-      ending === 'crashed' && removals.some((atMs) => fromMs <= atMs && atMs <= toMs + CRASH_DETECTION_MS)
-    );
+    const isDisturbed = (atMs: number): boolean =>
+      this.disturbances.some((one) => intersect(one, { fromMs: atMs - QUIET_MS, toMs: atMs }));
+    const quietEnds = this.disturbances
+      .map((one) => one.toMs + QUIET_MS + 1)
+      .filter((ms) => ms > toMs && !isDisturbed(ms));
+    const detectedMs = Math.max(toMs + CRASH_DETECTION_MS, quietEnds.length > 0 ? Math.min(...quietEnds) : 0);
+    return ending === 'crashed' && removals.some((atMs) => fromMs <= atMs && atMs <= detectedMs);
   }
 
   addSkip(record: Skip): void {

@@ -1,6 +1,7 @@
 /**
  * Checks the guarantee of docs/reference/jobs.md: each tick that was due ran exactly once, per shard, or was reported exactly
  * once, and no other tick did either. Each failed attempt is followed by another attempt or by one report.
+ * A job whose runs fit their period never overlaps itself, and no attempt starts before the last one was told to stop.
  * Every exception below is one that the docs state.
  */
 import type { JobRecord } from 'nestjs-interlock';
@@ -16,6 +17,10 @@ const RECOVERY_MS = 45_000;
 const BLOCKED_DELAY_MS = 8_500;
 /** The time in which the shards of a tick run or are reported. */
 const SETTLED_MS = 60_000;
+/** The time within which an admin action reaches all instances, and a skipped tick gets its record. */
+const HEARTBEAT_MS = 3_400;
+const HISTORY_LENGTH = 20;
+const LEFT_HISTORY = /its own record has left the history/;
 const MISSED_TICKS = /, starting at (\S+Z)\./;
 
 type InstanceSpan = Span & Pick<Execution, 'instance'>;
@@ -42,6 +47,7 @@ class Oracle {
   private readonly duties: ReadonlyMap<number, Duty>;
   private readonly runs: readonly Execution[];
   private readonly alerts: readonly JobRecord[];
+  private readonly unsentAlerts: readonly JobRecord[];
   private readonly skips: readonly Skip[];
 
   constructor(
@@ -53,6 +59,7 @@ class Oracle {
     this.duties = timeline.duties(endMs);
     this.runs = seen.executions.filter(isOwn);
     this.skips = [...seen.skips.values()].filter(isOwn);
+    this.unsentAlerts = seen.unsentAlerts.filter(isOwn).flatMap((alert) => this.expand(alert));
     this.alerts = seen.alerts.filter(isOwn).flatMap((alert) => this.expand(alert));
   }
 
@@ -88,20 +95,23 @@ class Oracle {
     // a removal deletes the history, with the ticks that were still to be run or reported
     const isRemoved = this.timeline.removals.some((atMs) => atMs >= tickMs);
     const isComplete = isJudged && !isRemoved;
-    // a run on an instance that cannot write its records may be reported although it ran
-    const isCutOff = [...runs, ...alerts.map(spanOf)].some((run) => this.seen.wasCutOff(run));
-    // and the next owner of its shards does not know of it
-    const isKnown = (run: Execution): boolean =>
-      !run.shards ||
-      !this.seen.wasCutOff(run) ||
-      runs.some((other) => other !== run && other.instance === run.instance);
-    if (hasDuplicate(runs.filter(isKnown))) yield 'ran twice';
+    // a run on an instance that cannot claim or record it in time may be reported although it ran
+    const spans = runs.map((run) => (run.cause === 'cron' ? { ...run, fromMs: tickMs } : run));
+    const isCutOff = [...spans, ...alerts.map(spanOf)].some((run) => this.seen.wasCutOff(run));
+    if (hasDuplicate(runs)) yield 'ran twice';
     // on a slow server, the record of a report may leave the history before the tick is audited
     const wasSlow = this.seen.overloads.some((one) =>
       intersect(one, { fromMs: tickMs, toMs: tickMs + SETTLED_MS }),
     );
-    if (hasDuplicate(alerts) && !isCutOff && !wasSlow) yield 'was reported twice';
-    const isExcused = skips.some((skip) => this.isExcused(skip));
+    // the pending retry of a run that has left the history does not tell that the run was reported at its `atMost`
+    const isEcho = ({ error }: JobRecord): boolean => runs.some(hasOverrun) && LEFT_HISTORY.test(error ?? '');
+    if (hasDuplicate(alerts.filter((alert) => !isEcho(alert))) && !isCutOff && !wasSlow)
+      yield 'was reported twice';
+    const isExcused =
+      skips.some((skip) => this.isExcused(skip)) ||
+      this.isOnlyInHistory(tickMs) ||
+      this.isDiscarded(tickMs) ||
+      this.isOvertaken(tickMs);
     if (duty === 'due' && isComplete && runs.length + alerts.length === 0 && !isExcused)
       yield skips.length > 0 ? `was skipped without cause: ${skips[0]?.error}` : 'was lost';
     // otherwise a library that ran nothing and reported everything would pass
@@ -114,6 +124,7 @@ class Oracle {
       yield 'was missed although nothing had happened';
     for (const run of runs) {
       yield* this.checkStart(run);
+      yield* this.checkOverlap(run, account);
       yield* overrunViolationsOf(run, this.seen);
       yield* this.checkBlocking(run);
       if (!isCutOff) yield* this.checkEnd(run, account, isJudged);
@@ -128,7 +139,9 @@ class Oracle {
     if (cause === 'manual' && run.attempt > 1 && !reruns.has(run.id)) yield 'was rerun unasked';
     if (cause === 'misfire' && misfire === 'skip') yield 'was caught up against its options';
     // under the other options, a run may have started before the pause and waited for its turn
-    const isPaused = pauses.some((pause) => pause.fromMs < fromMs && fromMs < pause.toMs);
+    const isPaused = pauses.some(
+      (pause) => pause.fromMs < fromMs && fromMs < pause.toMs && !this.mayHaveWaited(run, pause.fromMs),
+    );
     if (isPaused && cause !== 'manual' && overlap === 'allow') yield 'started during a pause';
     const earlier = this.seen.executions.slice(0, this.seen.executions.indexOf(run));
     const active = earlier.filter((other) => other.toMs > fromMs && !this.seen.wasCutOff(other));
@@ -140,6 +153,22 @@ class Oracle {
       other.job === after && other.cause !== 'manual' && tickOf(other) === tickOf(run);
     if (run.attempt === 1 && cause !== 'manual' && active.some(isAwaited))
       yield 'did not wait for its dependency';
+  }
+
+  /** Unlike `overlap`, these rules also hold for an instance that is cut off. */
+  private *checkOverlap(run: Execution, account: Account): Generator<string> {
+    const isGoingOn = (other: Execution): boolean =>
+      this.runs.indexOf(other) < this.runs.indexOf(run) &&
+      run.fromMs < Math.min(other.toMs, other.abortedMs ?? Infinity, run.abortedMs ?? Infinity);
+    if (run.cause === 'retry' && account.runs.some(isGoingOn)) yield 'overlapped its earlier attempt';
+    const { spec, removals } = this.timeline;
+    const isSteady = !this.timeline.hasChanged({ fromMs: 0, toMs: run.fromMs }) && removals.length === 0;
+    if (spec.maxRunMs === undefined || run.cause !== 'cron' || !isSteady) return;
+    const isBeside = (other: Execution): boolean =>
+      other.cause === 'cron' &&
+      isGoingOn(other) &&
+      (run.shards?.some((shard) => other.shards?.includes(shard)) ?? true);
+    if (this.runs.some(isBeside)) yield 'overlapped a run that fits its period';
   }
 
   /** A run that excludes others raises one alert if it holds up three ticks for 30 s, and never a second one. */
@@ -189,7 +218,7 @@ class Oracle {
     if (run.ending === 'returned') {
       // the wait for an earlier run counts, and may end at the very moment of its `atMost`
       const { atMost = Infinity } = this.timeline.spec.options;
-      const isLate = alerts.some(({ startedAt }) => run.toMs - startedAt.getTime() === atMost);
+      const isLate = alerts.some(({ startedAt }) => Math.abs(run.toMs - startedAt.getTime() - atMost) <= 1);
       if (isReported && !isLate) yield `${subject} and was reported`;
       if (isRetried) yield `${subject} and was retried`;
       return;
@@ -203,7 +232,8 @@ class Oracle {
     if (isRetried && isReported && !isEarly) yield `${subject} and was both retried and reported`;
     if (isReported && mayRetry && !isCancelled && !isDropped && !(isEarly && (isRetried || !isJudged)))
       yield `${subject} and was not retried`;
-    if (isJudged && !isRetried && !isReported && !this.seen.mayHaveLostCrash(run, removals))
+    const mayBeLost = this.seen.mayHaveLostCrash(run, removals) || this.isOnlyInHistory(tickOf(run));
+    if (isJudged && !isRetried && !isReported && !mayBeLost)
       yield `${subject} and was neither retried nor reported`;
   }
 
@@ -212,6 +242,9 @@ class Oracle {
     const { spec, cancelled, pauses } = this.timeline;
     const waited = { fromMs: tickOf(skip), toMs: skip.startedAt.getTime() };
     if (cancelled.has(skip.id) || pauses.some((pause) => intersect(pause, waited))) return true;
+    // a new leader catches up only the latest tick
+    if (spec.kind === 'leader' && skip.reason === 'superseded')
+      return [...this.duties.keys()].some((ms) => waited.fromMs < ms && ms <= waited.toMs);
     if (spec.options.overlap !== 'skip' && spec.kind !== 'locked' && spec.kind !== 'sharded') return false;
     // only a run of the job can keep a shard busy
     if (spec.kind === 'sharded' && skip.cause === 'cron')
@@ -219,9 +252,45 @@ class Oracle {
     return this.wasDisturbed(waited.fromMs) || this.runs.some((run) => intersect(run, waited));
   }
 
+  /** Whether a tick may have been waiting for a late run at a time. The record of a crashed run stays open. */
+  private mayHaveWaited(run: Execution, atMs: number): boolean {
+    const isOpen = (other: Execution): boolean =>
+      tickOf(other) < other.fromMs &&
+      other.fromMs <= run.fromMs &&
+      (other.toMs > atMs || other.ending === 'crashed');
+    return (
+      run.cause === 'cron' && tickOf(run) < atMs && this.runs.some((other) => other !== run && isOpen(other))
+    );
+  }
+
+  /** A pause can overtake a change of the schedule on its way to the instances. */
+  private isOvertaken(tickMs: number): boolean {
+    return this.timeline.pauses.some(
+      ({ fromMs }) =>
+        tickMs <= fromMs &&
+        this.timeline.hasChanged({ fromMs: fromMs - HEARTBEAT_MS, toMs: tickMs }) &&
+        fromMs - tickMs < HEARTBEAT_MS,
+    );
+  }
+
+  private isOnlyInHistory(tickMs: number): boolean {
+    return this.unsentAlerts.some((alert) => tickOf(alert) === tickMs);
+  }
+
+  /** A paused stored job that is resumed or rescheduled skips its overdue ticks, and records only those that its history holds. */
+  private isDiscarded(tickMs: number): boolean {
+    const earlier = this.skips.filter(
+      (skip) =>
+        /^(paused|replaced)$/.test(skip.reason ?? '') &&
+        tickOf(skip) < tickMs &&
+        tickMs < skip.startedAt.getTime(),
+    );
+    return this.timeline.spec.kind === 'stored' && earlier.length >= HISTORY_LENGTH / 2;
+  }
+
   private wasDisturbed(tickMs: number): boolean {
     return this.seen.disturbances.some((one) =>
-      intersect(one, { fromMs: tickMs - RECOVERY_MS, toMs: tickMs + 1_000 }),
+      intersect(one, { fromMs: tickMs - RECOVERY_MS, toMs: tickMs + 1_000 + HEARTBEAT_MS }),
     );
   }
 

@@ -1,6 +1,8 @@
 /** Derives the jobs and the setting of a simulation from its seed. */
 import { Random } from '../../faults/simulator/random.js';
-import { CHANGES, HOUR_MS, type CronSchedule, type Schedule } from './calendar.js';
+import { CHANGES, HOUR_MS, ticksOf, type CronSchedule, type Schedule } from './calendar.js';
+import type { ClusterSettings } from './cluster.js';
+import type { TROUBLES } from './network.js';
 
 export const KINDS = ['cron', 'interval', 'registered', 'leader', 'locked', 'sharded', 'stored'] as const;
 export type Kind = (typeof KINDS)[number];
@@ -41,6 +43,8 @@ export interface JobSpec {
   readonly options: JobOptions;
   /** Those that a release may declare. */
   readonly schedules: Choices<Schedule>;
+  /** Set if its runs fit their period: none lasts longer, and none hangs. */
+  readonly maxRunMs?: number;
 }
 
 export interface Plan {
@@ -57,6 +61,11 @@ export interface Plan {
   readonly events?: Choices<EventName>;
   /** Whether it has no downtime and no fault, so that every tick must run. */
   readonly isHealthy?: true;
+  /** Whether requests take time on a healthy network too. Admin actions then have no exact time, so it has none. */
+  readonly hasLatency?: true;
+  /** The kind of every overload. Default: any. */
+  readonly trouble?: keyof typeof TROUBLES;
+  readonly settings?: ClusterSettings;
 }
 
 const DAY: Choices<CronSchedule> = [
@@ -105,7 +114,38 @@ export function planOf(seed: number): Plan {
   const changeMs = night ? CHANGES[night] - 30_000 : 0;
   const phases: Choices<number> = night ? [changeMs - HOUR_MS, changeMs, changeMs + HOUR_MS] : [DAY_START_MS];
   const store = random.chance(0.3) ? 'documents' : 'memory';
-  return { store, night, phases, hasReleases, jobs: [main, other], overrides };
+  const isFitting = !night && !hasReleases && random.chance(0.6);
+  return { store, night, phases, hasReleases, jobs: [isFitting ? fitting(main) : main, other], overrides };
+}
+
+/** Limits the runs of a job to most of the shortest time between its ticks. */
+function fitting(spec: JobSpec): JobSpec {
+  const ticks = ticksOf(spec.schedules[0], DAY_START_MS, DAY_START_MS + 300_000);
+  const periodMs = Math.min(25_000, ...ticks.slice(1).map((ms, index) => ms - (ticks[index] ?? 0)));
+  return { ...spec, maxRunMs: 0.8 * periodMs };
+}
+
+/** A job with the default options whose runs fit their period, on a network that is never instant and often in trouble. */
+export function networkPlanOf(seed: number): Plan {
+  const kind = (['leader', 'sharded', 'locked', 'cron', 'stored'] as const)[seed % 5] as Kind;
+  const spec: JobSpec = {
+    name: 'Main.run',
+    kind,
+    options: {},
+    schedules: [{ cron: '*/5 * * * * *', timeZone: 'UTC' }],
+  };
+  // only a long run can meet its retry
+  const isRetried = kind === 'stored' && seed % 2 === 1;
+  return {
+    store: seed % 3 === 2 ? 'documents' : 'memory',
+    night: undefined,
+    phases: [DAY_START_MS],
+    hasReleases: false,
+    jobs: [isRetried ? { ...spec, options: { onCrash: 'retry' } } : fitting(spec)],
+    overrides: DAY,
+    events: ['deploy', 'deploy', 'rollOut', 'exit', 'crash', 'outage', 'partition', 'overload'],
+    hasLatency: true,
+  };
 }
 
 /** A frequent sharded job on a document server that is often overloaded, which few seeds of {@link planOf} have. */
@@ -119,6 +159,7 @@ export function slowShardsPlanOf(seed: number): Plan {
     jobs: [{ name: 'Main.run', kind: 'sharded', options: {}, schedules: [{ cron, timeZone: 'UTC' }] }],
     overrides: DAY,
     events: ['deploy', 'deploy', 'overload', 'overload', 'exit', 'trigger'],
+    trouble: 'slow records',
   };
 }
 
@@ -157,7 +198,8 @@ export function rollOutsPlanOf(seed: number): Plan {
   return {
     ...slowShardsPlanOf(seed),
     store: seed % 2 === 0 ? 'memory' : 'documents',
-    jobs: [specOf('Main.run', '*/2 * * * * *'), specOf('Other.run', '*/10 * * * * *')],
+    jobs: [fitting(specOf('Main.run', '*/2 * * * * *')), specOf('Other.run', '*/10 * * * * *')],
+    settings: { shutdownTimeout: seed % 4 < 2 ? '30s' : '5s' },
     events: ['deploy', 'rollOut', 'exit', 'exit'],
     isHealthy: true,
   };

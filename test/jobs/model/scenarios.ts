@@ -1,5 +1,11 @@
 import { simulateOneOffs } from './one-off/simulation.js';
-import { blockingPlanOf, droppedRetriesPlanOf, rollOutsPlanOf, slowShardsPlanOf } from './plan.js';
+import {
+  blockingPlanOf,
+  droppedRetriesPlanOf,
+  networkPlanOf,
+  rollOutsPlanOf,
+  slowShardsPlanOf,
+} from './plan.js';
 import { simulate } from './simulation.js';
 
 /** The ways to run a seed. */
@@ -17,6 +23,8 @@ export const SCENARIOS = {
   'dropped-retries': (seed: number) => simulate(seed, droppedRetriesPlanOf(seed)),
   /** Replaces the leader gracefully, which excuses no missed tick. */
   'roll-outs': (seed: number) => simulate(seed, rollOutsPlanOf(seed)),
+  /** Puts a job whose runs fit their period through deployments and every trouble of the network. */
+  network: (seed: number) => simulate(seed, networkPlanOf(seed)),
   /** Keeps a sharded job on an overloaded document server. */
   'slow-shards': (seed: number) => simulate(seed, slowShardsPlanOf(seed)),
 };

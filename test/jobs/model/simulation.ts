@@ -5,6 +5,7 @@ import { LockError, type JobRecord, type JobService, type PendingJobRun } from '
 import { Random } from '../../faults/simulator/random.js';
 import type { CronSchedule, Schedule } from './calendar.js';
 import { Cluster, type Instance } from './cluster.js';
+import { NO_RESPONSES, TROUBLES, type Conditions } from './network.js';
 import { labelOf, Observations, type Disturbance, type SimulationResult } from './observations.js';
 import { violationsOf } from './oracle.js';
 import { EVENTS, isOncePerTick, planOf, type EventName, type JobSpec, type Plan } from './plan.js';
@@ -20,21 +21,25 @@ const FAILOVER_MS = 17_000;
 const HEARTBEAT_MS = 3_400;
 /** Claims are retried for 10 s. */
 const CLAIM_RETRY_MS = 11_000;
-/** Of each way of a request. */
-const LATENCIES_MS = [0, 0, 20, 20, 150, 150, 600, 1_500, 3_000, 7_000] as const;
+/** The longest way of a message on a healthy network. */
+const MAX_LATENCY_MS = 30;
 /** The time for the last ticks to run or be reported. */
 const DRAIN_MS = 150_000;
 /** Short enough to see every record before it leaves the history. */
 const HISTORY_POLL_MS = 4_000;
 
 export async function simulate(seed: number, plan = planOf(seed)): Promise<SimulationResult> {
-  await using cluster = new Cluster(seed, plan);
-  return await new Simulation(seed, plan, cluster).run();
+  await using cluster = new Cluster(seed, plan, plan.settings);
+  const simulation = new Simulation(seed, plan, cluster);
+  return await simulation.run().catch((error: unknown) => ({
+    violations: [`an event threw ${String(error)}`],
+    trace: [...simulation.seen.trace],
+  }));
 }
 
 /** Each event returns false if it does not apply now. */
 class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<boolean | void>> {
-  private readonly seen = new Observations();
+  readonly seen = new Observations();
   private readonly random: Random;
   private readonly workload: Workload;
   private readonly jobs: readonly ScheduleRules[];
@@ -74,7 +79,6 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     await this.pass(DRAIN_MS);
     const timelines = jobs.map(({ timeline }) => timeline);
     const violations = timelines.flatMap((timeline) => violationsOf(timeline, seen, judgedMs, Date.now()));
-    if (this.cluster.documents) this.cluster.documents.onWrite = undefined;
     // the shutdown that follows is not part of the simulation
     return { violations, trace: [...seen.trace] };
   }
@@ -89,6 +93,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     this.disturb(0);
     const instance = await this.cluster.start(name, (one) => this.workload.providersOf(one, schedules));
     this.live.push(instance);
+    this.restore([instance]);
     for (const job of this.jobs) {
       const spec = specOf(job);
       if (spec.kind === 'registered') await this.define(job, instance);
@@ -141,26 +146,27 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     return true;
   }
 
-  /** The document server responds slowly, often after the timeout, and an instance may crash meanwhile. */
+  /** The server or the way to it is in trouble, and an instance may crash or shut down meanwhile. */
   async overload(): Promise<boolean> {
-    const { documents } = this.cluster;
-    if (!documents || this.plan.hasReleases) return false;
+    const { random, seen, plan } = this;
+    if (plan.hasReleases) return false;
     await this.pass(HEARTBEAT_MS);
-    const instances = this.live;
+    const instances = random.chance(0.7) ? this.live : [this.pick(this.live)];
     const names = instances.map(({ name }) => name);
     const disturbance = this.disturb(Infinity, names);
-    this.seen.overloads.push(disturbance);
-    // afterwards more ticks may be recorded at once than the history keeps
-    let writes = 0;
-    const declared = this.jobs.filter((job) => !['registered', 'stored'].includes(specOf(job).kind));
-    documents.onWrite ??= () => void (++writes % 8 === 0 && this.readSkips(declared));
-    this.seen.note(`overload for ${names.join(' ')}`);
-    for (const instance of instances) instance.latency = () => this.random.pick(LATENCIES_MS);
-    await this.pass(this.random.integer(1, 20_000));
-    if (instances.length > 1 && this.random.chance(0.7)) await this.crash();
-    await this.pass(this.random.integer(5_000, 70_000));
-    for (const instance of instances) instance.latency = undefined;
-    this.seen.note('the overload ends');
+    seen.overloads.push(disturbance);
+    const trouble = plan.trouble ?? this.pick(Object.keys(TROUBLES) as (keyof typeof TROUBLES)[]);
+    const conditions: Conditions = TROUBLES[trouble](random);
+    seen.note(`overload for ${names.join(' ')} (${trouble})`);
+    for (const { network } of instances) network.conditions = conditions;
+    await this.pass(random.integer(1, 20_000));
+    if (this.live.length > 1 && random.chance(0.7)) {
+      await (random.chance(0.7) ? this.crash() : this.exit());
+      seen.departures.push({ fromMs: disturbance.fromMs, toMs: Date.now() + CLAIM_RETRY_MS });
+    }
+    await this.pass(random.integer(5_000, 50_000));
+    this.restore(instances);
+    seen.note('the overload ends');
     await this.pass(CLAIM_RETRY_MS);
     disturbance.toMs = Date.now();
     return true;
@@ -200,7 +206,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     try {
       timeline.reruns.add(await this.act(`rerun ${labelOf(record)}`, (jobs) => jobs.rerun(record.id)));
     } catch (error) {
-      if (!(error instanceof LockError) || !/^JOB_(RERUN_REFUSED|RUN_NOT_FOUND)$/.test(error.code))
+      if (!(error instanceof LockError) || !/^JOB_(RERUN_REFUSED|RUN_NOT_FOUND|NO_REPLICA)$/.test(error.code))
         throw error;
       this.seen.note('the rerun is refused');
     }
@@ -243,6 +249,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
       .getCronJob(name)
       .setTime(new CronTime(schedule.cron, schedule.timeZone));
     job.onChange(instance.name, schedule);
+    // the change is recorded in the background
+    await this.cluster.passUntil(Date.now());
     return true;
   }
 
@@ -279,7 +287,9 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
       return job.onSchedule(schedule);
     }
     const settings = { ...(schedule as CronSchedule), ...options };
-    await this.cluster.finish(jobs.register(name, settings, (run) => this.workload.run(instance, run)));
+    await this.cluster.finish(
+      jobs.register(name, settings, (run) => this.workload.run(instance, run, specOf(job))),
+    );
     job.onChange(instance.name, schedule);
   }
 
@@ -324,14 +334,22 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   private async cut(title: string, instances: readonly Instance[]): Promise<void> {
     await this.pass(HEARTBEAT_MS);
     const ms = this.random.integer(500, 45_000);
-    const fault = this.random.pick(['before', 'hang'] as const);
+    const fault = this.random.pick(['before', 'hang', 'one-sided'] as const);
     const names = instances.map(({ name }) => name);
     this.seen.note(`${title} of ${names.join(' ')} for ${ms} ms (${fault})`);
     this.disturb(ms + HEARTBEAT_MS, names);
-    for (const instance of instances) instance.cut(fault);
+    for (const instance of instances)
+      if (fault === 'one-sided') instance.network.conditions = NO_RESPONSES;
+      else instance.cut(fault);
     await this.pass(ms);
     for (const instance of instances) instance.heal();
+    this.restore(instances);
     await this.pass(CLAIM_RETRY_MS);
+  }
+
+  private restore(instances: readonly Instance[]): void {
+    const healthy: Conditions = () => this.random.integer(1, MAX_LATENCY_MS);
+    for (const { network } of instances) network.conditions = this.plan.hasLatency && healthy;
   }
 
   private disturb(ms: number, instances: readonly string[] = []): Disturbance {
@@ -361,6 +379,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     for (const { timeline } of jobs)
       for (const record of timeline.candidates.length > 0 ? await this.historyOf(timeline.spec.name) : [])
         if (record.outcome === 'skipped') this.seen.addSkip(record);
+        else if (record.outcome === 'missed' || record.outcome === 'died')
+          this.seen.found.set(record.id, record);
   }
 
   private async historyOf(job: string): Promise<JobRecord[]> {

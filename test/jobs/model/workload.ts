@@ -24,6 +24,12 @@ const HANG_RATE = 0.04;
 /** Long enough to be reported for the ticks that it blocks. */
 const HANG_MS = 52_300;
 
+interface RunOptions {
+  readonly shards?: readonly Shard[] | undefined;
+  readonly hangs?: boolean;
+  readonly maxRunMs?: number | undefined;
+}
+
 export class Workload {
   /** Makes further runs succeed at once, so that backlogs clear. */
   isCalm = false;
@@ -60,11 +66,7 @@ export class Workload {
   }
 
   /** The body of every job. It stops at its signal, unless it hangs. */
-  async run(
-    instance: Instance,
-    run: JobRun,
-    { shards, hangs }: { shards?: readonly Shard[] | undefined; hangs?: boolean } = {},
-  ): Promise<void> {
+  async run(instance: Instance, run: JobRun, { shards, hangs, maxRunMs }: RunOptions = {}): Promise<void> {
     if (instance.state === 'crashed') return;
     const { signal, ...details } = run;
     const execution: Execution = {
@@ -74,15 +76,20 @@ export class Workload {
       fromMs: Date.now(),
       toMs: Infinity,
       ending: 'running',
+      ...(signal.aborted && { abortedMs: Date.now() }),
     };
-    const durationMs = this.isCalm ? 0 : this.random.pick(DURATIONS_MS);
+    const durationMs = this.isCalm ? 0 : Math.min(this.random.pick(DURATIONS_MS), maxRunMs ?? Infinity);
     const fails = !this.isCalm && this.random.chance(this.failureRate);
     const isHung =
-      !this.isCalm && instance.state === 'live' && (hangs === true || this.random.chance(HANG_RATE));
+      !this.isCalm &&
+      maxRunMs === undefined &&
+      instance.state === 'live' &&
+      (hangs === true || this.random.chance(HANG_RATE));
     this.seen.executions.push(execution);
     this.seen.note(`${labelOf(execution)} starts on ${instance.name}${isHung ? ' and hangs' : ''}`);
     signal.addEventListener('abort', () => {
       if (String(signal.reason).includes('atMost')) execution.limitMs = Date.now();
+      execution.abortedMs = Date.now();
     });
     if (isHung) await this.hang(instance);
     else if (durationMs > 0 && !signal.aborted)
@@ -126,6 +133,7 @@ export class Workload {
     const work = (shards?: readonly Shard[]): Promise<void> =>
       this.run(instance, instance.jobs.current as JobRun, {
         shards: spec.kind === 'sharded' ? shards : undefined,
+        maxRunMs: spec.maxRunMs,
       });
     class Job {
       async run(shards?: readonly Shard[]): Promise<void> {

@@ -4,7 +4,7 @@ import type { DocumentCollection, DocumentLink } from '../../../lib/spi/document
 interface Connection {
   readonly isCut: boolean;
   /** Delays a request or a response, if it returns a promise. */
-  travel?(): Promise<void> | undefined;
+  travel?(message: 'request' | 'response'): Promise<void> | undefined;
 }
 
 type Exchange = <T>(operation: () => T) => Promise<T>;
@@ -17,7 +17,6 @@ export class SimulatedDocuments {
   maxBytes = 1_000_000;
   /** Decides the fate of each write. */
   fault: (name: string) => 'refuse' | 'lose-response' | undefined = () => undefined;
-  onWrite: (() => void) | undefined;
   private revision = 0;
 
   constructor(private readonly nowMs: () => number) {}
@@ -28,10 +27,10 @@ export class SimulatedDocuments {
     };
     const exchange: Exchange = async (operation) => {
       connect();
-      const request = connection.travel?.();
+      const request = connection.travel?.('request');
       if (request) await request;
       const result = operation();
-      const response = connection.travel?.();
+      const response = connection.travel?.('response');
       if (response) await response;
       if (request ?? response) connect();
       return result;
@@ -71,7 +70,6 @@ export class SimulatedDocuments {
     if (text === null) this.stored.delete(name);
     else this.stored.set(name, { version, text });
     this.writes.push({ name, bytes: text?.length ?? 0 });
-    this.onWrite?.();
     if (fault) throw new BackendError('the response was lost', 'unknown');
     return version;
   }

@@ -36,6 +36,8 @@ export type JobEntry =
       readonly error?: string;
       /** The code of `error`. Releases up to 0.2 ignore it, here and in other entries. */
       readonly reason?: JobReason;
+      /** As in `late`. */
+      readonly missedSinceMs?: number;
       /** What the handler returned. Older releases ignore it. */
       readonly result?: unknown;
       /** The delay until the next attempt. */

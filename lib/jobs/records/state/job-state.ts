@@ -11,7 +11,6 @@ import {
   explainMissed,
   reasonOf,
   SUPERSEDED,
-  type Explanation,
   type JobReason,
   type MissedRange,
 } from './run-reasons.js';
@@ -46,6 +45,8 @@ export interface StoredRun extends RunRequest, MissedRange {
   readonly foundBy?: string;
   /** The successful run that made up for this one. */
   readonly resolvedBy?: string;
+  /** The pending run that has taken its place. Releases up to 0.4 lose this when they compact the log. */
+  readonly supersededBy?: string;
   readonly shards?: StoredShards;
   readonly result?: unknown;
 }
@@ -343,7 +344,8 @@ export class JobState {
     } else {
       if (state.paused) return;
       this.accountTick(order.tickMs, nextMs);
-      for (const older of state.orders) if (older.cause === order.cause) this.skip(atMs, older, SUPERSEDED);
+      for (const older of state.orders)
+        if (older.cause === order.cause) this.skip(atMs, older, { ...SUPERSEDED, supersededBy: order.id });
     }
     state.orders.push({ ...order, dueMs: atMs });
   }
@@ -371,7 +373,7 @@ export class JobState {
     else if (run && run.outcome === undefined) this.change(run, { cancelledBy: by });
   }
 
-  private skip(atMs: number, order: PendingRun, why: Partial<Explanation>, replica = ''): void {
+  private skip(atMs: number, order: PendingRun, why: Partial<StoredRun>, replica = ''): void {
     const { state } = this;
     state.orders = state.orders.filter((one) => one !== order);
     const { dueMs: _, ...rest } = order;

@@ -29,7 +29,7 @@ export type JobReason =
   | 'blocked'
   /** `skipped`: the job named in `after` did not complete. */
   | 'dependency'
-  /** `skipped`: the next tick arrived while it waited for its dependency. */
+  /** `skipped`: the next tick arrived while it waited for its dependency, or for the next leader. */
   | 'superseded'
   /** `skipped`: its instance was shutting down. */
   | 'shutdown'

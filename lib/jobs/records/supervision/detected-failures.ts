@@ -1,9 +1,7 @@
+import { MAX_WRITE_DELAY_MS } from '../job-log-store.js';
 import type { StoredRun } from '../state/job-state.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { SupervisorHost } from './supervisor-host.js';
-
-/** An overloaded server may apply a write long after its caller has timed out. */
-const MAX_WRITE_DELAY_MS = 300_000;
 
 type ExpectedRecord = Pick<StoredRun, 'id' | 'outcome'>;
 

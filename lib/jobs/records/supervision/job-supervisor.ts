@@ -30,6 +30,8 @@ import { outlastingLeaseMs } from '../../../spi/failover.js';
 
 /** Each rejected request adds an error to the server's log. Retries continue, because a failover may fix the cause. */
 const REJECTION_BACKOFF = { initialMs: HEARTBEAT_MS, maxMs: 3_600_000 };
+/** A failed heartbeat is repeated this soon while runs may depend on its lease. */
+const RENEWAL_RETRY_MS = HEARTBEAT_MS / 10;
 const MIN_POLL_DELAY_MS = 10;
 const MAX_LOGGED_WARNINGS = 100;
 /** Most jobs need no request, so a pass yields to the event loop after this many. */
@@ -146,7 +148,10 @@ export class JobSupervisor {
     this.recorder.isUnavailable = true;
     this.recorder.isRejected = !isOutage(error) && !mayBeFailover;
     this.warn('the jobs', error);
-    return this.recorder.isRejected ? this.backoff.nextMs() : HEARTBEAT_MS;
+    if (this.recorder.isRejected) return this.backoff.nextMs();
+    return this.host.running.size > 0 && this.recorder.membership.leaseLeftMs > 0
+      ? RENEWAL_RETRY_MS
+      : HEARTBEAT_MS;
   }
 
   /** Outages go to the throttled outage log; other errors are logged once. */
@@ -235,6 +240,7 @@ export class JobSupervisor {
       await (scope ? recorder.flushLog(scope) : this.crashes.check(job, run));
     }
     this.pending.startUnconfirmed(job);
+    await recorder.claims.reportAbandoned(job.name);
     if (job.shards) await this.shards.complete(job, job.shards);
     else if (!job.isOncePerTick) await recordSkippedTicks(recorder, job);
     if ((logs.job(job.name).data.nextMs ?? Infinity) <= logs.nowMs) await this.unrecorded.probeGroup(job);

@@ -70,10 +70,14 @@ export class ShardCompleter {
 
   private openTicks(job: JobDefinition, { of }: JobShards): OpenTick[] {
     const { logs, schedules, declined } = this.recorder;
-    const { plan, paused, parts, runs } = logs.job(job.name).data;
+    const { cursorMs, data } = logs.job(job.name);
+    const { plan, paused, parts, runs, unaudited = [] } = data;
+    // resuming moves the cursor past the ticks of the pause
+    const isUnaccounted = (ms: number): boolean =>
+      ms > cursorMs || unaudited.some(({ afterMs, untilMs }) => afterMs < ms && ms <= untilMs);
     const ticks = new Map<number, boolean>();
     for (const { tickMs } of declined.of(job))
-      if (tickMs < (paused?.atMs ?? Infinity)) ticks.set(tickMs, false);
+      if (tickMs < (paused?.atMs ?? Infinity) && isUnaccounted(tickMs)) ticks.set(tickMs, false);
     for (const part of parts)
       if (part.of === of && hasShardsLeft(part)) ticks.set(part.tickMs, part.isTriggered === true);
     // an older release keeps no list of started shards, so its ticks are judged while their history is complete

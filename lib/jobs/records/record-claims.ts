@@ -1,0 +1,122 @@
+/**
+ * Confirms the starts whose record is the only claim of their tick, as under `@Locked`, `@LeaderOnly` and `@Sharded`.
+ * Without that record another instance could repeat the tick, so it does not run.
+ */
+import { CombinedSignal } from '../../common/abort.js';
+import { backoffMs, withJitter } from '../../common/backoff.js';
+import { pause } from '../../common/timeouts.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { MAX_LATENESS_MS } from '../rules/misfire-rule.js';
+import type { JobLogClient } from './job-log-client.js';
+import { MAX_WRITE_DELAY_MS } from './job-log-store.js';
+import type { Refusal, RunStart, StartedRun } from './run-journal.js';
+import type { StoredRun } from './state/job-state.js';
+import { coversMissedTick, explain, reasonOf, SHARDS_HAVE_RUN } from './state/run-reasons.js';
+import { startedShards } from './state/shard-progress.js';
+import { parseMask } from '../definitions/shard-mask.js';
+
+const BACKOFF = { initialMs: 100, maxMs: 1_000 };
+
+export const UNCONFIRMED = explain('not-started', 'The lock server did not confirm its start in time.');
+
+/** A tick that waits for its confirmation. */
+interface PendingClaim {
+  readonly tickMs: number;
+  readonly outcome: Promise<unknown>;
+}
+
+export class RecordClaims {
+  /** By job, oldest first. */
+  private readonly pending = new Map<string, readonly PendingClaim[]>();
+  /** Until when the record of an abandoned start may still appear; by job and run id. */
+  private readonly abandoned = new Map<string, Map<string, number>>();
+
+  constructor(
+    private readonly context: RuntimeContext,
+    private readonly logs: JobLogClient,
+    private readonly replica: string,
+    private readonly report: (job: string, run: StoredRun) => void,
+  ) {}
+
+  /** The job's oldest tick that may still start; Infinity if there is none. */
+  oldestMs(job: string): number {
+    return this.pending.get(job)?.[0]?.tickMs ?? Infinity;
+  }
+
+  /**
+   * Repeats a failed write until the server responds. Only the oldest tick of a job sends requests.
+   *
+   * @param write resolves with undefined if it has failed
+   * @returns undefined if the tick has lost its permission to run, or is too late
+   */
+  async confirm(
+    { job: { name }, tickMs, signals = [] }: RunStart,
+    write: () => Promise<StartedRun | Refusal | undefined>,
+  ): Promise<StartedRun | Refusal | undefined> {
+    const { clock, shutdown } = this.context;
+    const end = new CombinedSignal([...signals, shutdown.drained]);
+    const deadlineMs = clock.now() + MAX_LATENESS_MS;
+    const earlier = this.pending.get(name) ?? [];
+    const repeat = async (): ReturnType<typeof write> => {
+      await (earlier.at(-1)?.outcome ?? pause(clock, BACKOFF.initialMs, end.signal));
+      for (let retries = 1; !end.signal.aborted && clock.now() < deadlineMs; retries++) {
+        const outcome = await write();
+        if (outcome) return outcome;
+        await pause(clock, withJitter(backoffMs(BACKOFF, retries)), end.signal);
+      }
+      return undefined;
+    };
+    const claim = { tickMs, outcome: repeat() };
+    this.pending.set(name, [...earlier, claim]);
+    try {
+      return await claim.outcome;
+    } finally {
+      end.end();
+      const rest = this.pending.get(name)?.filter((other) => other !== claim) ?? [];
+      if (rest.length > 0) this.pending.set(name, rest);
+      else this.pending.delete(name);
+    }
+  }
+
+  /** Remembers a run that will not start, although its record may have arrived or may still do so. */
+  abandon(job: string, id: string): void {
+    const ids = this.abandoned.get(job) ?? new Map<string, number>();
+    this.abandoned.set(job, ids.set(id, this.context.clock.now() + MAX_WRITE_DELAY_MS));
+  }
+
+  /**
+   * Reports the abandoned starts that have a record, because the audit takes their ticks for handled. Call it after the
+   * job's log was read.
+   */
+  async reportAbandoned(job: string): Promise<void> {
+    const { logs, replica, context } = this;
+    const ids = this.abandoned.get(job);
+    for (const [id, untilMs] of ids ?? []) {
+      await this.close(job, id);
+      const { runs } = logs.job(job).data;
+      const run = logs.job(job).run(id);
+      if (run || untilMs <= context.clock.now()) ids?.delete(id);
+      // another instance has reported it as crashed or missed
+      if (!run || run.foundBy || runs.some((one) => one !== run && coversMissedTick(one, run.tickMs)))
+        continue;
+      // the others record a tick as skipped if they found the job's lock held
+      const isLost = run.replica === replica ? run.outcome === 'missed' : reasonOf(run) === 'guard';
+      if (isLost) this.report(job, { ...run, outcome: 'missed', ...UNCONFIRMED });
+    }
+    if (ids?.size === 0) this.abandoned.delete(job);
+  }
+
+  /** Ends the record of an abandoned start, if it is open. */
+  private async close(job: string, id: string): Promise<void> {
+    const { logs, replica } = this;
+    const state = logs.job(job);
+    const run = state.run(id);
+    if (run?.replica !== replica || run.outcome !== undefined) return;
+    const hasRun =
+      run.shards && (parseMask(run.shards[1]) & ~startedShards(state.data, run.tickMs, run)) === 0n;
+    const ending = hasRun
+      ? ({ outcome: 'skipped', ...SHARDS_HAVE_RUN } as const)
+      : ({ outcome: 'missed', ...UNCONFIRMED, missedSinceMs: run.tickMs } as const);
+    await logs.add(job, { type: 'end', id, replica, ...ending });
+  }
+}
