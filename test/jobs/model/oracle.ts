@@ -98,7 +98,11 @@ class Oracle {
     // a run on an instance that cannot claim or record it in time may be reported although it ran
     const spans = runs.map((run) => (run.cause === 'cron' ? { ...run, fromMs: tickMs } : run));
     const isCutOff = [...spans, ...alerts.map(spanOf)].some((run) => this.seen.wasCutOff(run));
-    if (hasDuplicate(runs)) yield 'ran twice';
+    // the repetition of a crashed run is a first attempt too, if that run could not be recorded
+    const { retry, onCrash } = this.timeline.spec.options;
+    const isRepeatable = (run: Execution): boolean =>
+      run.ending === 'crashed' && this.seen.wasCutOff(run) && (retry !== undefined || onCrash === 'retry');
+    if (hasDuplicate(runs.filter((run) => !isRepeatable(run)))) yield 'ran twice';
     // on a slow server, the record of a report may leave the history before the tick is audited
     const wasSlow = this.seen.overloads.some((one) =>
       intersect(one, { fromMs: tickMs, toMs: tickMs + SETTLED_MS }),

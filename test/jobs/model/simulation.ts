@@ -45,6 +45,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   private readonly jobs: readonly ScheduleRules[];
   private live: Instance[] = [];
   private started = 0;
+  /** When an override was last removed. */
+  private resetMs = 0;
   /** A process without jobs or listeners, like the CLI. */
   private console!: JobService;
 
@@ -231,6 +233,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     await this.act(`reschedule ${name} ${JSON.stringify(schedule)}`, (jobs) =>
       jobs.reschedule(name, schedule),
     );
+    if (!schedule) this.resetMs = Date.now();
     job.onReschedule(schedule ?? undefined);
     return true;
   }
@@ -302,6 +305,9 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   }
 
   private async stop(...instances: readonly Instance[]): Promise<void> {
+    // only an instance knows the schedule that replaces an override
+    if (instances.length === this.live.length && Date.now() - this.resetMs < HEARTBEAT_MS)
+      await this.pass(HEARTBEAT_MS);
     this.seen.note(`exit ${instances.map(({ name }) => name).join(' ')}`);
     this.leave(instances);
     for (const instance of instances) this.workload.release(instance);
