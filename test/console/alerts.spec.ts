@@ -89,7 +89,7 @@ describe('the console summary', () => {
     await declare('removed', { isLive: false });
     await declare('export', { pattern: '* * * * * *' });
     for (let nth = 0; nth < 7; nth++) await record('export');
-    await clock.advance(8_000);
+    await clock.advance(121_000);
     for (let nth = 0; nth < 3; nth++) await record('export');
     await heartbeat();
 
@@ -239,7 +239,7 @@ describe('the console summary', () => {
       });
     }
     await logs.add('pending', { type: 'order', order: { ...orderOf('pending', nowMs), cause: 'manual' } });
-    await clock.advance(61_000);
+    await clock.advance(121_000);
     await heartbeat();
     expect((await summary()).alerts).toMatchObject([
       { kind: 'hung-runs' },

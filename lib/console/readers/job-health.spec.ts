@@ -57,13 +57,13 @@ class Job {
 
 describe('a run in progress', () => {
   it.each([
-    ['every second, without a success', '* * * * * *', undefined, 5 * SECOND],
+    ['every second, without a success', '* * * * * *', undefined, 2 * MINUTE],
     ['every minute, usually short', '* * * * *', SECOND, 3 * MINUTE],
     ['every minute, usually longer than that', '* * * * *', 2 * MINUTE, 6 * MINUTE],
     ['daily, usually short', '0 12 * * *', SECOND, 5 * MINUTE],
     ['daily, usually an hour', '0 12 * * *', HOUR, 3 * HOUR],
     ['daily, without a success', '0 12 * * *', undefined, HOUR],
-    ['on an interval', 'every 10000 ms', undefined, 30 * SECOND],
+    ['on an interval', 'every 50000 ms', undefined, 150 * SECOND],
   ])('of a job that runs %s is hung only after its limit', (_, pattern, tookMs, limitMs) => {
     const job = new Job(pattern);
     if (tookMs !== undefined) job.run(NOON - 24 * HOUR, 'done', { tookMs });

@@ -1,4 +1,5 @@
 /** Decides which conditions a job is in. Declared and stored jobs follow the same rules. */
+import { DEFAULT_HOLD_LIMIT_MS } from '../../core/holders/report-formats.js';
 import { intervalOf } from '../../jobs/definitions/job-plan.js';
 import { isPostponed, runId, type JobState } from '../../jobs/records/state/job-state.js';
 import { GRACE_MS } from '../../jobs/records/supervision/missed-ticks.js';
@@ -30,9 +31,10 @@ const OVERDUE_MS = 60_000;
 const BLOCKED = { ticks: 3, minMs: 10_000 };
 /**
  * A run without an `atMost` is hung once it has lasted `factor` times the job's longest success, and also either
- * `factor` periods or `usualMs`. Without a success to compare with, `unknownMs` replaces `usualMs`.
+ * `factor` periods or `usualMs`. Without a success to compare with, `unknownMs` replaces `usualMs`. Like a lock's
+ * holder, it gets at least two minutes, because slow work cannot be told from hung work sooner.
  */
-const HUNG = { factor: 3, minMs: 5_000, usualMs: 300_000, unknownMs: 3_600_000 };
+const HUNG = { factor: 3, minMs: DEFAULT_HOLD_LIMIT_MS, usualMs: 300_000, unknownMs: 3_600_000 };
 
 /** The records of a job of either kind. */
 export interface JobSource {
