@@ -53,12 +53,15 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
   const { context, times, registry, scheduler, claimer, pipeline, failures } = host;
   const { FailureReporter, JobSupervisor, recordOf, RunRecorder } = await import('./records/index.js');
   if (context.shutdown.closing.aborted) return {};
-  const notify = (record: JobRecord): void => failures.notify(record);
   const why = host.whyNoRecords();
   if (why !== undefined) {
     if (registry.size > 0) failures.warnOfMissingRecords(why);
-    return { reporter: new FailureReporter(context.identity, times, notify) };
+    return { reporter: new FailureReporter(context.identity, times, (record) => failures.notify(record)) };
   }
+  const notify = (record: JobRecord): void => {
+    supervisor.counts.onFailure(record);
+    failures.notify(record);
+  };
   const report: FailureReport = ({ job, run, stack, stored }) =>
     notify({
       ...recordOf(job, run, recorder.logs.replicas, recorder.logs.nowMs),
@@ -78,6 +81,7 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
   const supervisor = new JobSupervisor(
     {
       context,
+      telemetry: host.telemetry,
       registry,
       scheduler,
       reportFailure: (job, run) => report({ job, run }),

@@ -18,6 +18,10 @@ export interface MeteredJob {
   readonly handler?: string | undefined;
 }
 
+export interface MeteredFailure extends MeteredJob {
+  readonly outcome: string;
+}
+
 export interface EndedRun extends MeteredJob {
   readonly outcome: string;
   readonly durationMs: number;
@@ -34,6 +38,10 @@ export interface JobSample {
 export interface JobTelemetry {
   tracer?: RunTracer | undefined;
   onRunEnded?: ((run: EndedRun) => void) | undefined;
+  /** Counts a failure without a `job-failed` event in this process, such as one that an exited instance has reported. */
+  onFailureCounted?: ((failure: MeteredFailure) => void) | undefined;
+  /** Set by the job runtime before each `job-failed` event. */
+  isFailureCountedElsewhere?: boolean;
   /** Set by the job runtime. */
   sample?: () => JobSample;
 }

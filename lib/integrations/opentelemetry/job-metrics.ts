@@ -1,7 +1,7 @@
 /** OpenTelemetry metrics for jobs. */
 import type { Attributes, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { LockEvent } from '../../core/telemetry/events.js';
-import type { EndedRun, JobTelemetry, MeteredJob } from '../../runtime/job-telemetry.js';
+import type { EndedRun, JobTelemetry, MeteredFailure, MeteredJob } from '../../runtime/job-telemetry.js';
 import { BoundedLabel } from './bounded-label.js';
 import { createDuration, observeGauges, startAtZero, type ReportGauge } from './instruments.js';
 
@@ -38,17 +38,22 @@ export class JobMetrics {
     });
     this.stopObserving = observeGauges(meter, GAUGES, (report) => this.read(report));
     telemetry.onRunEnded = this.countRun;
+    telemetry.onFailureCounted = this.countFailure;
   }
 
   stop(): void {
     this.stopObserving();
     if (this.telemetry.onRunEnded === this.countRun) this.telemetry.onRunEnded = undefined;
+    if (this.telemetry.onFailureCounted === this.countFailure) this.telemetry.onFailureCounted = undefined;
   }
 
   count(event: LockEvent): void {
-    if (event.type === 'job-failed')
-      this.failures.add(1, { ...this.label(event), 'interlock.outcome': event.outcome });
+    if (event.type === 'job-failed' && !this.telemetry.isFailureCountedElsewhere) this.countFailure(event);
   }
+
+  private readonly countFailure = (failure: MeteredFailure): void => {
+    this.failures.add(1, { ...this.label(failure), 'interlock.outcome': failure.outcome });
+  };
 
   private readonly countRun = (run: EndedRun): void => {
     const attributes = { ...this.label(run), 'interlock.outcome': run.outcome };

@@ -7,6 +7,7 @@ import { errorMessage } from '../../common/errors.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobLogClient } from './job-log-client.js';
+import { UNREPORTED_LOG } from './job-log-store.js';
 import {
   firstAttemptId,
   nextAttempt,
@@ -54,8 +55,9 @@ export function hasNextAttempt(state: JobState | undefined, run: RunRequest): bo
 /** Leaves a failure for an instance to report, or else logs it. Never rejects, because the change has been made. */
 export async function postFailure(logs: JobLogClient, failure: UnreportedFailure): Promise<void> {
   try {
-    await logs.addUnreported({ type: 'failure', failure });
-    if (!logs.unreported.has(failureKey(failure))) throw new Error('too many reports are waiting');
+    await logs.addToFailures(UNREPORTED_LOG, { type: 'failure', failure });
+    if (!logs.failuresIn(UNREPORTED_LOG).has(failureKey(failure)))
+      throw new Error('too many reports are waiting');
   } catch (cause) {
     const { id, error = '' } = failure.run;
     nestLogSink('JobService').error(

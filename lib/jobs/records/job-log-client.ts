@@ -12,9 +12,11 @@ import {
   asciiJson,
   CHANGE_LOG,
   REPLICA_LOG,
+  UNCOUNTED_LOG,
   UNLISTED,
   UNREPORTED_LOG,
   type ExchangeResult,
+  type FailureLog,
   type LogPosition,
   type LogPage,
   type LogAppend,
@@ -54,7 +56,7 @@ export class JobLogClient {
   private readonly controls = new Map<string, CachedLog<ControlState>>();
   private readonly replicaLog = emptyLog(REPLICA_LOG, new ReplicaState(undefined));
   private readonly changeLog = emptyLog(CHANGE_LOG, new ChangeState(undefined));
-  private readonly unreportedLog = emptyLog(UNREPORTED_LOG, new UnreportedState(undefined));
+  private readonly failureLogs = new Map<string, CachedLog<UnreportedState>>();
   private sent = 0;
   private readonly store = new Lazy(async () => {
     const link = await this.access.link('Job records', JOB_STORE_KINDS);
@@ -86,8 +88,8 @@ export class JobLogClient {
     return this.changeLog.state;
   }
 
-  get unreported(): UnreportedState {
-    return this.unreportedLog.state;
+  failuresIn(log: FailureLog): UnreportedState {
+    return this.failureLogOf(log).state;
   }
 
   /** The states of all cached jobs. */
@@ -210,18 +212,18 @@ export class JobLogClient {
     await this.exchange('announce a change of the jobs', append, []);
   }
 
-  async addUnreported(entry: UnreportedEntry): Promise<void> {
+  async addToFailures(log: FailureLog, entry: UnreportedEntry): Promise<void> {
     const append = {
-      ...appendOf(this.unreportedLog, entry, MAX_OUTPUT_TAIL_LENGTH),
+      ...appendOf(this.failureLogOf(log), entry, MAX_OUTPUT_TAIL_LENGTH),
       reducer: reducerOf(UnreportedState),
       expires: true,
     };
-    await this.exchange('record a dropped retry', append, []);
-    if (entry.type === 'failure') await this.addChange({ type: 'changed', job: UNREPORTED_LOG });
+    await this.exchange('pass on the failure of a job', append, []);
+    if (entry.type === 'failure') await this.addChange({ type: 'changed', job: log });
   }
 
-  async readUnreported(): Promise<void> {
-    await this.exchange('read the job records', undefined, [this.unreportedLog.position]);
+  async readFailures(log: FailureLog): Promise<void> {
+    await this.exchange('read the job records', undefined, [this.failureLogOf(log).position]);
   }
 
   /** Reads the instances and the change log. */
@@ -312,7 +314,8 @@ export class JobLogClient {
       const { log } = page;
       if (log === REPLICA_LOG) this.applyPage(sequence, this.replicaLog, page, ReplicaState);
       else if (log === CHANGE_LOG) this.applyPage(sequence, this.changeLog, page, ChangeState);
-      else if (log === UNREPORTED_LOG) this.applyPage(sequence, this.unreportedLog, page, UnreportedState);
+      else if (log === UNREPORTED_LOG || log === UNCOUNTED_LOG)
+        this.applyPage(sequence, this.failureLogOf(log), page, UnreportedState);
       else if (log.startsWith(OUTPUT))
         this.applyPage(sequence, logIn(this.outputs, log, OutputState), page, OutputState);
       else if (log.startsWith(CONTROL))
@@ -349,6 +352,10 @@ export class JobLogClient {
 
   private jobLogOf(job: string): CachedLog<JobState> {
     return logIn(this.jobs, logName(job), JobState);
+  }
+
+  private failureLogOf(log: FailureLog): CachedLog<UnreportedState> {
+    return logIn(this.failureLogs, log, UnreportedState);
   }
 
   private outputOf(job: string): CachedLog<OutputState> {

@@ -90,7 +90,13 @@ export const UNLISTED = '~~';
 export const CHANGE_LOG = `${UNLISTED}changes`;
 
 /** The log of failed attempts whose retries were dropped. */
-export const UNREPORTED_LOG = `${UNLISTED}unreported`;
+export const UNREPORTED_LOG = `${UNLISTED}unreported` as const;
+
+/** The log of failures that an instance has reported during its shutdown, too late for its own metrics. */
+export const UNCOUNTED_LOG = `${UNLISTED}uncounted` as const;
+
+/** The logs in which a failure waits until one instance claims it. */
+export type FailureLog = typeof UNREPORTED_LOG | typeof UNCOUNTED_LOG;
 
 /** Logs may be deleted after this long without an append, and a job's after this long out of use. */
 export const LOG_RETENTION_MS = 90 * 86_400_000;

@@ -1,4 +1,4 @@
-/** The state of the log of failed attempts whose retries were dropped, and that an instance has yet to report. */
+/** The state of a log of failures that an instance has yet to report or count. */
 import { asciiJson } from '../job-log-store.js';
 import type { StoredRun } from './job-state.js';
 

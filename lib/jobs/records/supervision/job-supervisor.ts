@@ -13,6 +13,7 @@ import type { RunRecorder } from '../run-recorder.js';
 import { CrashDetector } from './crash-detector.js';
 import { DetectedFailures } from './detected-failures.js';
 import { DroppedRetryReporter } from './dropped-retry-reporter.js';
+import { FailureCountHandoff } from './failure-count-handoff.js';
 import { ForeignLeaderDetector } from './foreign-leader-detector.js';
 import { JobSelector } from './job-selector.js';
 import { GRACE_MS } from './missed-ticks.js';
@@ -50,6 +51,7 @@ interface Pass {
  * log decides each action, so it takes effect once, whichever instance crashes.
  */
 export class JobSupervisor {
+  readonly counts: FailureCountHandoff;
   private readonly selector: JobSelector;
   private readonly failures: DetectedFailures;
   private readonly unrecorded: UnrecordedRuns;
@@ -88,6 +90,7 @@ export class JobSupervisor {
     this.pending = new PendingRuns(host, recorder, unrecorded, failures, this.shards);
     this.orphans = new OrphanDetector(host, recorder, failures);
     this.droppedRetries = new DroppedRetryReporter(host, recorder);
+    this.counts = new FailureCountHandoff(host, recorder);
     this.sweeper = new RecordSweeper(recorder.logs);
     this.loop = new PollLoop({
       clock: host.context.clock,
@@ -116,7 +119,7 @@ export class JobSupervisor {
 
   /** Stops polling, and announces this instance's departure unless it still has runs. */
   async close(): Promise<void> {
-    await this.loop.close();
+    await Promise.all([this.loop.close(), this.counts.flush()]);
     const { recorder } = this;
     if (this.host.running.size > 0 || recorder.isUnavailable) return;
     try {
@@ -194,6 +197,7 @@ export class JobSupervisor {
         if (dueMs > logs.nowMs) nextMs = Math.min(nextMs, dueMs);
     }
     await this.droppedRetries.report().catch((error: unknown) => this.warn('dropped retries', error));
+    await this.counts.countClaimed().catch((error: unknown) => this.warn('interrupted runs', error));
     await this.leaders.check().catch((error: unknown) => this.warn('the leaders', error));
     if ((hasNewMembers || this.sweeper.isScanDue) && (await this.orphans.scan())) this.sweeper.scan();
     await this.orphans.reportDue();

@@ -1,3 +1,4 @@
+import type { JobTelemetry } from '../../../runtime/job-telemetry.js';
 import type { RuntimeContext } from '../../../runtime/runtime-context.js';
 import type { LockSnapshot } from '../../../spi/lock-backend.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
@@ -11,6 +12,7 @@ import type { UnreportedFailure } from '../state/unreported-state.js';
 /** What supervision needs from the rest of the job runtime. */
 export interface SupervisorHost {
   readonly context: RuntimeContext;
+  readonly telemetry: JobTelemetry;
   readonly registry: JobRegistry;
   readonly scheduler: JobScheduler;
   /** The runs in progress in this process. */
