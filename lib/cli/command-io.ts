@@ -1,18 +1,21 @@
 /** Terminal output, confirmation prompts and table formatting. */
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { printable } from '../common/errors.js';
+import { oneLine, printable } from '../common/errors.js';
 
 /** Longer cells do not affect the width of their column. */
 const MAX_COLUMN_WIDTH = 40;
+
+/** One line, or several. A line break within a line is escaped, as are control characters. */
+export type Lines = string | readonly string[];
 
 /** A command's input and output. */
 export interface CommandIo {
   readonly json: boolean;
   /** Writes to stdout: the value with `--json`, otherwise the text. */
-  print(value: unknown, text: () => string): void;
+  print(value: unknown, text: () => Lines): void;
   /** Writes to stderr, also with `--json`. */
-  note(text: string): void;
+  note(text: Lines): void;
   /** Asks a yes/no question. End of input means no. */
   confirm(question: string): Promise<boolean>;
 }
@@ -28,8 +31,8 @@ export interface Terminal {
 export function createCommandIo(json: boolean, { input, output, notes }: Terminal): CommandIo {
   return {
     json,
-    print: (value, text) => void output.write(`${printable(json ? toJson(value) : text())}\n`),
-    note: (text) => void notes.write(`${printable(text)}\n`),
+    print: (value, text) => void output.write(json ? `${printable(toJson(value))}\n` : escaped(text())),
+    note: (text) => void notes.write(escaped(text)),
     confirm: (question) => confirm(question, input, notes),
   };
 }
@@ -58,13 +61,13 @@ function toJson(value: unknown): string {
   return JSON.stringify(value, (_, part: unknown) => (typeof part === 'bigint' ? part.toString() : part));
 }
 
-/** Escapes newlines and control characters. */
-export function oneLine(text: string): string {
-  return printable(text).replaceAll('\n', '\\n');
+export function escaped(lines: Lines): string {
+  return `${[lines].flat().map(oneLine).join('\n')}\n`;
 }
 
 /** Formats a table with right-aligned numeric columns. An overlong cell widens only its own row. */
-export function table(head: readonly string[], given: readonly (readonly string[])[]): string {
+export function table(head: readonly string[], given: readonly (readonly string[])[]): string[] {
+  // escaped first, for the widths
   const rows = given.map((row) => row.map(oneLine));
   const widths = head.map((title, at) => {
     const lengths = rows.map((row) => row[at]?.length ?? 0).filter((length) => length <= MAX_COLUMN_WIDTH);
@@ -76,7 +79,7 @@ export function table(head: readonly string[], given: readonly (readonly string[
       .map((cell, at) => (isNumeric[at] ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
       .join('  ')
       .trimEnd();
-  return [head, ...rows].map(line).join('\n');
+  return [head, ...rows].map(line);
 }
 
 /** Formats a duration. */

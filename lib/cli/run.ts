@@ -1,9 +1,9 @@
-import { LockConfigurationError, printable } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import { redact } from '../common/redact.js';
 import { VERSION } from '../common/version.js';
 import { parseCommandLine, USAGE, UsageError } from './command-line.js';
 import { COMMANDS } from './commands/index.js';
-import { createCommandIo, type Terminal } from './command-io.js';
+import { createCommandIo, escaped, type Terminal } from './command-io.js';
 import { withHints } from './error-hints.js';
 
 /**
@@ -20,7 +20,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     }
     return await COMMANDS[call.command](call, createCommandIo(call.json, terminal));
   } catch (error) {
-    terminal.notes.write(`${printable(redactArguments(withHints(error), args))}\n`);
+    terminal.notes.write(escaped(redactArguments(withHints(error), args)));
     // lock settings come from flags, so configuration errors are usage errors
     if (!(error instanceof UsageError || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');

@@ -183,9 +183,19 @@ export function errorMessage(thrown: unknown): string {
 /** Control and bidirectional characters, except newline, which could control a terminal or disguise text. */
 const CONTROL_CHARACTERS = /(?!\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 
-/** Escapes control characters for terminals and logs. */
+/** Escapes control characters other than line breaks, for terminals and logs. */
 export function printable(text: string): string {
   return text.replace(CONTROL_CHARACTERS, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+/** Also escapes line breaks, with which a name could forge a line of output. */
+export function oneLine(text: string): string {
+  return printable(text).replaceAll('\n', '\\n');
+}
+
+/** Joins the lines of a statement for a message, so that it can still be copied from the log and run. */
+export function joinedLines(sql: string): string {
+  return sql.replace(/\s*\n\s*/g, ' ');
 }
 
 const MAX_QUOTE_LENGTH = 200;

@@ -10,6 +10,7 @@ import {
   type LockEvent,
 } from 'nestjs-interlock';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
+import { nestLogSink } from '../../lib/nest/logging/log-sink.js';
 import { failureOf, guardedApp, type GuardedApp } from '../support/apps/guarded-app.js';
 
 let logged: string[];
@@ -237,6 +238,20 @@ describe('the log of a lock service', () => {
     await locks.stop();
     expect(logged).toEqual([
       expect.stringMatching(/^warn: The lock "k\\nwarn: all is lost\\u001b\[2J\\u009b31m\\u202e" \(fence/),
+    ]);
+  });
+
+  it('escapes line breaks in any message, and indents those in a stack', () => {
+    const error = jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
+    nestLogSink('JobService').error(
+      'The run sync\nWARN forged failed',
+      'Error: sync\nWARN forged\r\n    at run (a.js:1)\nCaused by: Error: refused',
+    );
+    expect(error.mock.calls).toEqual([
+      [
+        'The run sync\\nWARN forged failed',
+        'Error: sync\n  WARN forged\\u000d\n    at run (a.js:1)\nCaused by: Error: refused',
+      ],
     ]);
   });
 

@@ -80,7 +80,7 @@ describe.each(variants(DATABASES, -1))('latches on $name', ({ line, start, backe
     const { message } = (await failure(
       replica(backend(server.url, { name: 'migrated', create: false })),
     )) as Error;
-    const [, definition = ''] = /If it is missing, run this: (CREATE TABLE .*)$/s.exec(message) ?? [];
+    const [, definition = ''] = /If it is missing, run this: (CREATE TABLE .*)$/.exec(message) ?? [];
     await server.query(definition);
     const { latches } = await replica(backend(server.url, { name: 'migrated', create: false }));
     expect(await latches.open('import', { count: 1 })).toBe(true);

@@ -51,7 +51,7 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
     webConsole(await backendAt(call.url, call.storage), settingsOf(call), call, io),
   sql: async ({ subject = '', storage, url }, io) => {
     const sql = await migrationOf(subject, storage, url);
-    io.print({ database: subject, sql }, () => sql.trimEnd() || '-- nothing is missing');
+    io.print({ database: subject, sql }, () => (sql.trimEnd() || '-- nothing is missing').split('\n'));
     return 0;
   },
   dead: deadLetters,

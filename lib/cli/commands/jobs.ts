@@ -2,7 +2,7 @@
 import type { JobInfo, JobRecord, JobRecords } from '../../jobs/records/job-records.js';
 import { quote } from '../../common/errors.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
-import { msText, oneLine, table, type CommandIo } from '../command-io.js';
+import { msText, table, type CommandIo } from '../command-io.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
 import type { StoredJobs } from '../../jobs/stored/stored-jobs.js';
 import type { StoredJobState } from '../../jobs/stored/stored-job.js';
@@ -83,13 +83,12 @@ export async function showRun(jobs: JobRecords, call: CommandCall, io: CommandIo
   const run = await jobs.run(id);
   io.print(run ?? null, () => {
     if (!run) return `${quote(id)} has not started or is no longer recorded ${underPrefix(call)}.`;
-    const lines = [
-      `${oneLine(run.id)}  ${outcomeText(run)}  ${run.replica}`,
-      run.droppedLines > 0 && `(${run.droppedLines} earlier lines were discarded)`,
-      ...run.log.map(({ at, message }) => `${at.toISOString()}  ${oneLine(message)}`),
-      run.stack ?? run.error,
+    return [
+      `${run.id}  ${outcomeText(run)}  ${run.replica}`,
+      ...(run.droppedLines > 0 ? [`(${run.droppedLines} earlier lines were discarded)`] : []),
+      ...run.log.map(({ at, message }) => `${at.toISOString()}  ${message}`),
+      ...((run.stack ?? run.error)?.split('\n') ?? []),
     ];
-    return lines.filter(Boolean).join('\n');
   });
   return run ? 0 : 1;
 }

@@ -17,7 +17,7 @@ import type {
 import { STUCK_ADVICE } from '../../core/holders/stuck-lock-log.js';
 import type { Locks } from '../../core/locks.js';
 import { identityOf } from '../../core/lease/owner.js';
-import { msText, oneLine, table, type CommandIo } from '../command-io.js';
+import { msText, table, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { modeText, waitingText } from '../mode-text.js';
 
@@ -72,18 +72,17 @@ export async function contention(locks: Locks, call: CommandCall, io: CommandIo)
   const found = await locks.contention();
   const problems = [...found.deadlocks.map(describeDeadlock), ...found.stuck.map(stuckText)];
   if (found.stuck.length > 0) problems.push(STUCK_ADVICE);
-  const summary =
-    problems.length > 0 ? problems.join('\n') : `No lock is stuck or deadlocked ${underPrefix(call)}.`;
-  io.print(found, () => `${summary}\n${contendedText(found)}`);
+  const summary = problems.length > 0 ? problems : [`No lock is stuck or deadlocked ${underPrefix(call)}.`];
+  io.print(found, () => [...summary, ...contendedText(found)]);
   return problems.length > 0 ? 1 : 0;
 }
 
-function listText(locks: readonly LockInfo[]): string {
+function listText(locks: readonly LockInfo[]): string[] {
   const head = ['KEY', 'MODE', 'HELD BY', 'FENCE', 'EXPIRES IN', 'WAITING', 'HELD FOR', 'METHOD'];
   const deadlocks = new Map(
     locks.toReversed().flatMap(({ deadlock }) => (deadlock ? [[cycleId(deadlock), deadlock]] : [])),
   );
-  return [table(head, locks.map(rowOf)), ...[...deadlocks.values()].map(describeDeadlock)].join('\n');
+  return [...table(head, locks.map(rowOf)), ...[...deadlocks.values()].map(describeDeadlock)];
 }
 
 /** Shows the longest holder. */
@@ -101,10 +100,10 @@ function rowOf(lock: LockInfo): string[] {
   return [name, modeText(lock), by, `${first.fence}`, expiryText(first), callers, ...details];
 }
 
-function lockText(lock: LockInfo): string {
+function lockText(lock: LockInfo): string[] {
   const { key, name = key, holders, deadlock } = lock;
-  const title = `${oneLine(name)}  ${modeText(lock)}  ${waitingText(lock)}`;
-  if (holders.length === 0) return `${title}\nNo current holder.`;
+  const title = `${name}  ${modeText(lock)}  ${waitingText(lock)}`;
+  if (holders.length === 0) return [title, 'No current holder.'];
   const rows = holders.map((holder) => [
     identityOf(holder.owner),
     holder.state ?? 'held',
@@ -115,12 +114,12 @@ function lockText(lock: LockInfo): string {
   ]);
   return [
     title,
-    table(['HELD BY', 'STATE', 'PERMITS', 'FENCE', 'EXPIRES IN', 'OWNER'], rows),
+    ...table(['HELD BY', 'STATE', 'PERMITS', 'FENCE', 'EXPIRES IN', 'OWNER'], rows),
     ...holders.flatMap(({ owner, fence, details }) =>
       details ? [`Fence ${fence}: ${describeHolder(owner, details)}`] : [],
     ),
     ...(deadlock ? [describeDeadlock(deadlock)] : []),
-  ].join('\n');
+  ];
 }
 
 /** The remaining lease of a lock that is renewed says nothing about its end. */
@@ -133,8 +132,8 @@ function stuckText({ lock, holder, heldMs, timeouts }: StuckLock): string {
   return `Stuck: "${printedKey(lock)}" (fence ${holder.fence}) is held by ${describeHolder(holder.owner, holder.details)}${duration}; ${countText(timeouts, 'timeout')}, ${waitingText(lock)}.`;
 }
 
-function contendedText({ keys }: LockContention): string {
-  if (keys.length === 0) return 'No instance has reported a wait in the last hour.';
+function contendedText({ keys }: LockContention): string[] {
+  if (keys.length === 0) return ['No instance has reported a wait in the last hour.'];
   const rows = keys.map(({ name, waits, timeouts, totalWaitMs, maxWaitMs }) => [
     name,
     `${waits}`,

@@ -4,7 +4,7 @@ import type { LockInfo } from '../../core/holders/lock-info.js';
 import { identityOf } from '../../core/lease/owner.js';
 import type { Locks } from '../../core/locks.js';
 import type { CommandCall } from '../command-line.js';
-import { oneLine, type CommandIo } from '../command-io.js';
+import type { CommandIo } from '../command-io.js';
 import { Interruption } from '../interruption.js';
 import { modeText, waitingText } from '../mode-text.js';
 import { withHints } from '../error-hints.js';
@@ -75,7 +75,7 @@ function printChanges(
 }
 
 function line(at: string, key: string, text: string): string {
-  return `${at.slice(11, 23)}  ${oneLine(key)}  ${text}`;
+  return `${at.slice(11, 23)}  ${key}  ${text}`;
 }
 
 function textOf(seen: LockSummary | undefined): string {

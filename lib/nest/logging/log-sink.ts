@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
 import { describeError } from '../../common/describe-error.js';
-import { printable } from '../../common/errors.js';
+import { oneLine, printable } from '../../common/errors.js';
 
 /** The output of the loggers in this folder. No method throws. */
 export interface LogSink {
@@ -11,18 +11,19 @@ export interface LogSink {
 }
 
 /**
- * Writes to Nest's logger, escaping the control characters that keys and errors may contain. The application's logger
- * may throw, which must not interrupt a renewal, a release or an election.
+ * Writes to Nest's logger. All lines of this package pass through here, which escapes the line breaks and control
+ * characters that names and errors may contain. The application's logger may throw, which must not interrupt a renewal,
+ * a release or an election.
  */
 export function nestLogSink(context: string): LogSink {
   const logger = new Logger(context);
   const write = (level: keyof LogSink, line: string, ...stack: string[]): void => {
     try {
-      logger[level](printable(line), ...stack.map(printable));
+      logger[level](oneLine(line), ...stack.map(indented));
     } catch (thrown) {
       if (level === 'debug') return;
       const { error } = describeError(thrown);
-      process.emitWarning(printable(`The application's logger threw (${error}) at: [${context}] ${line}`));
+      process.emitWarning(oneLine(`The application's logger threw (${error}) at: [${context}] ${line}`));
     }
   };
   return {
@@ -31,4 +32,9 @@ export function nestLogSink(context: string): LogSink {
     debug: (line) => write('debug', line),
     error: (line, stack) => write('error', line, ...(stack === undefined ? [] : [stack])),
   };
+}
+
+/** A stack repeats the error's message, whose further lines must not pass for log entries. */
+function indented(stack: string): string {
+  return printable(stack).replace(/\n(?! |Caused by: )/g, '\n  ');
 }

@@ -1,4 +1,5 @@
 /** Creates the missing tables and routines of a feature and verifies access to them. */
+import { joinedLines } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { migrationCommand } from './migration-command.js';
@@ -74,7 +75,7 @@ async function createIfMissing(link: SqlLink, { what, definition, probe }: Requi
     if (!link.creates) {
       // A routine is too long for a log line.
       const sql = definition.startsWith('CREATE TABLE')
-        ? `this: ${definition}`
+        ? `this: ${joinedLines(definition)}`
         : `the output of ${migrationCommand(link)}.`;
       throw new BackendError(`${error.message} If it is missing, run ${sql}`, 'denied', {
         cause: error,

@@ -1,4 +1,5 @@
 /** Stores job logs in PostgreSQL or MySQL. */
+import { joinedLines } from '../../../../common/errors.js';
 import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
 import { bindNamed, type NamedValues } from '../../../../storage/sql/statements.js';
 import { tableText } from '../../../../storage/sql/schema/feature-table.js';
@@ -70,7 +71,7 @@ export class SqlJobLogStore implements JobLogStore {
       if (this.isCreated || (this.link.creates && attempt < MAX_CREATE_ATTEMPTS)) continue;
       const why = serverMessageIn(refusal) ?? refusal.message;
       throw new BackendError(
-        `jobs run but are not recorded: ${why}. Pass { records: false } to LockModule, or run this SQL once: ${text}`,
+        `jobs run but are not recorded: ${why}. Pass { records: false } to LockModule, or run this SQL once: ${joinedLines(text)}`,
         'denied',
         { cause: refusal, serverMessage: serverMessageIn(refusal) },
       );
