@@ -122,6 +122,7 @@ describe('the console summary', () => {
     await queues.push('unread', 1);
     await queues.pushAll('slow', [{ data: 1 }, { data: 2 }]);
     await queues.take('slow');
+    await queues.pause('idle-7');
     await clock.advance(11_000);
     expect(await summary()).toMatchObject({ isCounting: true, queueTotals: { count: 122 } });
     for (let step = 0; step < 12; step++) {
@@ -139,6 +140,7 @@ describe('the console summary', () => {
       ['growing-queues', 1],
     ]);
     expect([now.isCounting, now.queueTotals?.delayed]).toEqual([undefined, 120]);
+    expect(now.queueTotals?.pausedCount).toBe(1);
     const page = await read<ListPage<QueueListRow>>('/queues');
     expect([page.count, ...page.rows.slice(0, 3).map(({ queue }) => queue)]).toEqual([
       122,

@@ -8,6 +8,7 @@ import { ConnectionStatus } from './components/connection-status.js';
 import { Navigation, titleOf } from './components/navigation.js';
 import { BadgesContext, ReplicaBadges } from './components/replica-badges.js';
 import { Text } from './components/text.js';
+import { escaped } from './escape-text.js';
 import { LatencyContext, LatencyHistory } from './latency-history.js';
 import { useRoute } from './route.js';
 import { StaleNotice } from './sections/stale-notice.js';
@@ -94,7 +95,7 @@ export function App(): JSX.Element {
   }, [feed]);
   useLayoutEffect(() => setDialog(undefined), [place]);
   useLayoutEffect(() => {
-    if (summary) document.title = titleOf(summary, route);
+    if (summary) document.title = escaped(titleOf(summary, route));
   }, [summary, route]);
 
   return (

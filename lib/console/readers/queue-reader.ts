@@ -60,7 +60,8 @@ export class QueueReader {
       totals.taken += latest.inFlight;
       totals.dead += latest.dead;
     }
-    return totals;
+    const pausedCount = [...this.histories.values()].filter(({ latest }) => latest.paused).length;
+    return { ...totals, ...(pausedCount > 0 && { pausedCount }) };
   }
 
   /** Scans for queue names. */

@@ -1,5 +1,7 @@
 export interface QueueTotals extends Pick<QueueRow, 'waiting' | 'delayed' | 'taken' | 'dead'> {
   readonly count: number;
+  /** The number of paused queues; undefined if none. */
+  readonly pausedCount?: number;
 }
 
 export type QueueCondition = 'no-consumer' | 'stuck' | 'growing' | 'dead' | 'paused';

@@ -124,9 +124,7 @@ describe('with two instances, the log, the CLI and the console', () => {
     for (const one of [page, colleague]) {
       const banner = one.getByRole('region', { name: '1 stuck lock' });
       await banner.getByText('3 waiters').waitFor();
-      expect(await banner.innerText()).toMatch(
-        /inventory:Zürich.*Checkout\.reserve.*shop-1.*renewed automatically/s,
-      );
+      expect(await banner.innerText()).toMatch(/inventory:Zürich.*Checkout\.reserve.*shop-1.*renews/s);
     }
     await go(page, '#locks');
     await page.getByRole('row', { name: /^inventory:Zürich/ }).waitFor();

@@ -337,7 +337,7 @@ export const degraded: Scene = {
     ).map(([kind, count, name]) => ({ kind, count, items: [{ name, count }], hasMore: false })),
   ],
   jobTotals: { count: 36, conditions: { failed: 2, missed: 1, running: 1, paused: 1, scheduled: 35 } },
-  queueTotals: { count: 3, waiting: 1_254_330, delayed: 100_018, taken: 4, dead: 37 },
+  queueTotals: { count: 3, waiting: 1_254_330, delayed: 100_018, taken: 4, dead: 37, pausedCount: 1 },
   instanceTotals: { alive: 3, lost: 1, versions: 2, names: [...WEB, GONE] },
   jobs: [invoices, failedReport, missedNightly, sweep, newsletter, stock, ...reports],
   leaders: [...(healthy.leaders ?? []), { group: 'exchange-rates', candidates: 2 }],

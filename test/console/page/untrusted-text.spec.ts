@@ -105,6 +105,17 @@ describe('untrusted text', () => {
     expect(await page.title()).toContain(HOSTILE);
   });
 
+  it('shows control characters, so that an override cannot reverse it', async () => {
+    const job = 'report:\u202Egpj.exe';
+    const { page, stub } = await visit({ ...healthy, jobs: [{ ...failedReport, job }] }, { at: '#jobs' });
+    stub.payload = '{"to":"\u202Emoc.elpmaxe"}';
+    await page.getByRole('link', { name: 'report:\\u202egpj.exe' }).click();
+    await page.getByText('{"to":"\\u202emoc.elpmaxe"}').waitFor();
+
+    expect(page.url()).toContain(encodeURIComponent(job));
+    expect(await page.content()).not.toContain('\u202E');
+  });
+
   it('is truncated when long, survives in a link, and expands on demand', async () => {
     const job = `Import ?a=1&b+c#%.${'x'.repeat(300)}.last`;
     const { page } = await visit({ ...healthy, jobs: [{ ...failedReport, job }] }, { at: '#jobs' });

@@ -231,6 +231,12 @@ describe('the queue list', () => {
   });
 });
 
+it('counts the paused queues in the overview, and links to them', async () => {
+  const { page } = await visit({ ...healthy, queueTotals: { ...healthy.queueTotals!, pausedCount: 2 } });
+  await page.getByRole('link', { name: '2 paused queues' }).click();
+  expect(page.url()).toContain('#queues?condition=paused');
+});
+
 describe('the lock list', () => {
   it('shows holders, hold times and waiters in order, and calls the waiters of an election standbys', async () => {
     const election = { ...locks[3]!, key: 'leader:prices', waiting: 2 };
@@ -241,9 +247,9 @@ describe('the lock list', () => {
 
     const text = await textOf(page, 'Locks', 'seat:002');
     expect(text).toMatch(
-      /seat:002 C shop-7d9f8-zz1cd:1 for \d+ s 9 waiters B shop-7d9f8-qm8vt:1 C shop-\S+ A shop-.* \+3 Release/,
+      /seat:002 C shop-7d9f8-zz1cd:1 for \d+ s Release… 9 waiters B shop-7d9f8-qm8vt:1 C shop-\S+ A shop-.* \+3/,
     );
-    expect(text).toMatch(/leader:prices C \S+ for \d+ s 2 on standby/);
+    expect(text).toMatch(/leader:prices C \S+ for \d+ s Release… 2 on standby/);
     expect(text).toContain('62 in use, 2 contended');
   });
 
@@ -257,9 +263,9 @@ describe('the lock list', () => {
     await page.getByText('Most contended').waitFor();
     const text = await textOf(page, 'Locks', 'inventory:42');
     expect(text).toMatch(
-      /account:17 deadlock TransferService.transfer A \S+ for \d+ s, renewed automatically waits for account:52/,
+      /account:17 deadlock TransferService.transfer A \S+ for \d+ s, renews waits for account:52/,
     );
-    expect(text).toMatch(/inventory:42 stuck CheckoutService.reserve .* trace 4bf92f\w+ 100 waiters/);
+    expect(text).toMatch(/inventory:42 stuck CheckoutService.reserve .* trace 4bf92f\w+ Release… 100 waiters/);
     expect(text.match(/expires in/g)).toHaveLength(1);
     expect(text).toContain('inventory:42 1,840 1,712 9.8 s 10 s');
     expect(await barriers(page)).toEqual([]);
@@ -292,6 +298,25 @@ describe('the lock list', () => {
     expect(await page.getByRole('button', { name: /^Release/ }).count()).toBe(1);
     await page.getByRole('searchbox').fill('nothing');
     await page.getByText('No locks match.').waitFor();
+  });
+
+  it('aligns the buttons of sole and shared holders, and fits a renewed holder into two lines', async () => {
+    const holder = {
+      ...blockedLocks[0]!.holders[0]!,
+      replica: 'checkout-api-7d9f8c6b5d-k2x4p:1',
+      waitsFor: [],
+    };
+    const { page } = await visit(healthy, {
+      at: '#locks',
+      viewport: { width: 1_200, height: 800 },
+      prepare: (stub) => (stub.locks = [{ ...locks[0]!, holders: [holder] }, locks[1]!]),
+    });
+    await page.getByText('2 of 4 permits').waitFor();
+    const buttons = await page.getByRole('button', { name: /^Release/ }).all();
+    const lefts = await Promise.all(buttons.map(async (button) => (await button.boundingBox())?.x));
+
+    expect(lefts).toEqual([lefts[0], lefts[0], lefts[0]]);
+    expect((await page.locator('.holder').first().boundingBox())?.height).toBeLessThan(55);
   });
 
   it('drops a released lock by itself', async () => {

@@ -1,5 +1,5 @@
 /** Counts and condition labels. */
-import type { JSX } from 'preact';
+import type { ComponentChildren, JSX } from 'preact';
 import type { QueueTotals } from '../../state.js';
 import { number } from '../format.js';
 import type { ConditionLabel, Tone } from '../labels.js';
@@ -27,13 +27,19 @@ export function Figure({ value, of, tone = 'neutral', href }: FigureProps): JSX.
   );
 }
 
-export function MessageCounts({ waiting, taken, delayed, dead }: Omit<QueueTotals, 'count'>): JSX.Element {
+interface MessageCountsProps extends Omit<QueueTotals, 'count'> {
+  /** Further figures. */
+  readonly children?: ComponentChildren;
+}
+
+export function MessageCounts({ waiting, taken, delayed, dead, children }: MessageCountsProps): JSX.Element {
   return (
     <span class="measures">
       <Figure value={waiting} of="waiting" />
       <Figure value={taken} of="in flight" />
       <Figure value={delayed} of="delayed" />
       <Figure value={dead} of="dead" tone="bad" />
+      {children}
     </span>
   );
 }

@@ -18,7 +18,7 @@ function Timing({ sinceMs, expiresMs, renews }: HolderRow): JSX.Element {
   return (
     <small>
       for <Since atMs={sinceMs} />
-      {renews === true && ', renewed automatically'}
+      {renews === true && ', renews'}
       {renews === false && <>, {expiry}</>}
     </small>
   );

@@ -42,7 +42,6 @@ function WaitQueue({ row }: { readonly row: LockRow }): JSX.Element {
 
 function Lock({ row }: { readonly row: LockRow }): JSX.Element {
   const { key, name = key, mode, holders, problem } = row;
-  const [first] = holders;
   const isShared = holders.length > 1;
   return (
     <li>
@@ -58,15 +57,12 @@ function Lock({ row }: { readonly row: LockRow }): JSX.Element {
         {holders.map((holder) => (
           <li key={holder.fence}>
             <Holder holder={holder} />
-            {isShared && <ReleaseButton lockKey={key} name={name} holder={holder} isShared />}
+            <ReleaseButton lockKey={key} name={name} holder={holder} isShared={isShared} />
           </li>
         ))}
         {holders.length === 0 && <li class="quiet">free</li>}
       </ul>
       <WaitQueue row={row} />
-      <span class="steps">
-        {first && !isShared && <ReleaseButton lockKey={key} name={name} holder={first} />}
-      </span>
     </li>
   );
 }

@@ -5,7 +5,7 @@ import { CountAge } from '../components/clock.js';
 import { Figure, MessageCounts } from '../components/figures.js';
 import { Section } from '../components/section.js';
 import { count } from '../format.js';
-import { JOB_LABELS } from '../labels.js';
+import { JOB_LABELS, QUEUE_LABELS } from '../labels.js';
 import { listLink } from '../route.js';
 import { Alerts } from '../sections/alerts.js';
 import { Servers } from '../sections/servers.js';
@@ -60,7 +60,16 @@ export function Overview({ summary }: ViewProps): JSX.Element {
           href={listLink('queues')}
           summary={count(queueTotals.count, 'queue')}
         >
-          <MessageCounts {...queueTotals} />
+          <MessageCounts {...queueTotals}>
+            {queueTotals.pausedCount !== undefined && (
+              <Figure
+                value={queueTotals.pausedCount}
+                of={queueTotals.pausedCount === 1 ? 'paused queue' : 'paused queues'}
+                tone={QUEUE_LABELS.paused.tone}
+                href={listLink('queues', { condition: 'paused' })}
+              />
+            )}
+          </MessageCounts>
         </Section>
       )}
       <Section
