@@ -1,7 +1,11 @@
-# Prometheus alert rules for nestjs-interlock. Add this file to `rule_files`, and adjust the thresholds.
+# Alert rules for nestjs-interlock, for Prometheus 2.42 or later. Add this file to `rule_files`, and adjust the thresholds.
 #
 # `job` is Prometheus's own label, and tells applications apart. Metrics in seconds have the suffix `_seconds` if they
-# arrive through OTLP. `or … unless … offset` covers an event before a process was first scraped.
+# arrive through OTLP.
+#
+# `increase` sees only the events between two samples of its window. `or max_over_time … unless … offset` adds those
+# before the first scrape of a process, and those during a gap of up to an hour. `keep_firing_for` keeps a failed scrape
+# or a restart from resolving an alert and firing it again.
 #
 # Each `runbook_url` is relative to the package's folder. Put the address of your copy of its docs in front.
 groups:
@@ -10,17 +14,23 @@ groups:
       - alert: LockServerDown
         expr: min by (job, interlock_name, interlock_node) (interlock_node_up) == 0
         for: 1m
+        keep_firing_for: 3m
         labels:
           severity: critical
         annotations:
           summary: 'The lock server {{ $labels.interlock_node }} is down for at least one instance.'
           runbook_url: 'docs/operations/troubleshooting.md#lockserverdown'
 
+      # One failure satisfies the expression for 90 s, so `for` is that much longer than a minute.
       - alert: LocksUnavailable
         expr: >-
-          sum by (job, interlock_name, interlock_pattern)
-          (rate(interlock_acquisitions_total{interlock_outcome=~"denied|unknown"}[5m])) > 0
-        for: 1m
+          sum by (job, interlock_name, interlock_pattern) (
+            increase(interlock_acquisitions_total{interlock_outcome=~"denied|unknown"}[90s]) > 0
+            or max_over_time(interlock_acquisitions_total{interlock_outcome=~"denied|unknown"}[90s]) > 0
+            unless max_over_time(interlock_acquisitions_total[90s]) == last_over_time(interlock_acquisitions_total[60m] offset 90s)
+          )
+        for: 150s
+        keep_firing_for: 3m
         labels:
           severity: critical
         annotations:
@@ -31,7 +41,8 @@ groups:
         expr: >-
           sum by (job, interlock_name, interlock_pattern) (
             increase(interlock_losses_total{interlock_reason!="shutdown"}[5m]) > 0
-            or interlock_losses_total{interlock_reason!="shutdown"} > 0 unless interlock_losses_total offset 5m
+            or max_over_time(interlock_losses_total{interlock_reason!="shutdown"}[5m]) > 0
+            unless max_over_time(interlock_losses_total[5m]) == last_over_time(interlock_losses_total[60m] offset 5m)
           )
         labels:
           severity: critical
@@ -45,6 +56,7 @@ groups:
           max by (job, interlock_name, interlock_pattern)
           ({__name__=~"interlock_contended_hold_age(_seconds)?"}) > 60
         for: 1m
+        keep_firing_for: 3m
         labels:
           severity: warning
         annotations:
@@ -54,23 +66,38 @@ groups:
       - alert: LockContention
         expr: sum by (job, interlock_name, interlock_pattern) (interlock_waiting) > 100
         for: 5m
+        keep_firing_for: 3m
         labels:
           severity: warning
         annotations:
           summary: 'Over 100 callers wait for {{ $labels.interlock_pattern }}.'
           runbook_url: 'docs/operations/troubleshooting.md#lockcontention'
 
+      # One stall delays the renewals of all held locks, so this counts the scrapes that saw late ones.
       - alert: EventLoopBlocked
-        expr: sum by (job, instance) (increase(interlock_renewals_late_total[10m])) > 1
+        expr: >-
+          count_over_time(
+            sum by (job, instance) (
+              last_over_time(interlock_renewals_late_total[5m]) > 0
+              unless last_over_time(interlock_renewals_late_total[5m])
+              == last_over_time(interlock_renewals_late_total[60m] offset 15s)
+            )[10m:15s]
+          ) > 1
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} renews its locks late, and may lose them.'
           runbook_url: 'docs/operations/troubleshooting.md#eventloopblocked'
 
+      # A leader that cannot be scraped is presumed to lead for three more minutes.
       - alert: NoLeader
-        expr: max by (job, interlock_name, interlock_group) (interlock_leader) == 0
+        expr: >-
+          max by (job, interlock_name, interlock_group) (
+            interlock_leader
+            or last_over_time(interlock_leader[3m]) == 1 and on (job, instance) up == 0
+          ) == 0
         for: 1m
+        keep_firing_for: 3m
         labels:
           severity: critical
         annotations:
@@ -81,8 +108,8 @@ groups:
         expr: >-
           sum by (job, interlock_name, interlock_job) (
             increase(interlock_job_failures_total{interlock_outcome=~"failed|died"}[15m]) > 0
-            or interlock_job_failures_total{interlock_outcome=~"failed|died"} > 0
-            unless interlock_job_failures_total offset 15m
+            or max_over_time(interlock_job_failures_total{interlock_outcome=~"failed|died"}[15m]) > 0
+            unless max_over_time(interlock_job_failures_total[15m]) == last_over_time(interlock_job_failures_total[60m] offset 15m)
           )
         labels:
           severity: warning
@@ -94,8 +121,8 @@ groups:
         expr: >-
           sum by (job, interlock_name, interlock_job) (
             increase(interlock_job_failures_total{interlock_outcome="skipped"}[15m]) > 0
-            or interlock_job_failures_total{interlock_outcome="skipped"} > 0
-            unless interlock_job_failures_total offset 15m
+            or max_over_time(interlock_job_failures_total{interlock_outcome="skipped"}[15m]) > 0
+            unless max_over_time(interlock_job_failures_total[15m]) == last_over_time(interlock_job_failures_total[60m] offset 15m)
           )
         labels:
           severity: warning
@@ -107,8 +134,8 @@ groups:
         expr: >-
           sum by (job, interlock_name, interlock_job, interlock_outcome) (
             increase(interlock_job_failures_total{interlock_outcome=~"missed|timed-out"}[15m]) > 0
-            or interlock_job_failures_total{interlock_outcome=~"missed|timed-out"} > 0
-            unless interlock_job_failures_total offset 15m
+            or max_over_time(interlock_job_failures_total{interlock_outcome=~"missed|timed-out"}[15m]) > 0
+            unless max_over_time(interlock_job_failures_total[15m]) == last_over_time(interlock_job_failures_total[60m] offset 15m)
           )
         labels:
           severity: warning
@@ -119,6 +146,7 @@ groups:
       - alert: DeadLetters
         expr: max by (job, interlock_name, interlock_queue) (interlock_queue_depth{interlock_state="dead"}) > 0
         for: 1m
+        keep_firing_for: 3m
         labels:
           severity: warning
         annotations:
@@ -130,6 +158,7 @@ groups:
           max by (job, interlock_name, interlock_queue)
           ({__name__=~"interlock_queue_oldest_age(_seconds)?"}) > 300
         for: 5m
+        keep_firing_for: 3m
         labels:
           severity: warning
         annotations:

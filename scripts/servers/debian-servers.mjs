@@ -16,6 +16,9 @@ const FOLDER = join(root, '.tmp', 'servers');
 /** Where the launchers are. */
 export const LAUNCHERS = join(FOLDER, 'bin');
 
+/** It needs no launcher, because it links only the C library. */
+export const PROMTOOL = join(FOLDER, 'root', 'usr', 'bin', 'promtool');
+
 /** Where the classes of programs in Java are. */
 export const JARS = join(FOLDER, 'root', 'usr', 'share', 'java');
 

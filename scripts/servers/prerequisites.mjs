@@ -76,10 +76,10 @@ const PREREQUISITES = {
     advice: 'Install Spin (Debian, Ubuntu: apt-get install spin; macOS: brew install spin).',
   },
   prometheus: {
-    find: () => servers.findProgram('prometheus'),
+    find: () => servers.findProgram('prometheus') && servers.findPromtool(),
     debian: ['prometheus'],
     advice:
-      'Install Prometheus (Debian, Ubuntu: apt-get install prometheus; macOS: brew install prometheus).',
+      'Install Prometheus 2.42 or newer, with promtool (Debian, Ubuntu: apt-get install prometheus; macOS: brew install prometheus).',
   },
   curator: {
     find: servers.findCurator,

@@ -2,7 +2,7 @@
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { findCondaServer, mysqlIn } from './conda-servers.mjs';
-import { JARS, LAUNCHERS } from './debian-servers.mjs';
+import { JARS, LAUNCHERS, PROMTOOL } from './debian-servers.mjs';
 
 const USUAL_FOLDERS = [
   '/usr/bin',
@@ -55,6 +55,10 @@ export function findProgram(name) {
   return searched()
     .map((folder) => join(folder, name))
     .find(isProgram);
+}
+
+export function findPromtool() {
+  return findProgram('promtool') ?? [PROMTOOL].find(isProgram);
 }
 
 /**

@@ -110,7 +110,7 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/zookeeper-server/, 'zookeeper'],
   [/^test\/support\/servers\/etcd-server/, 'etcd'],
   [/^test\/support\/servers\/mongodb-server/, 'mongodb'],
-  [/^test\/support\/servers\/prometheus-server/, 'prometheus'],
+  [/^test\/support\/servers\/prom(etheus-server|tool)/, 'prometheus'],
   [/^test\/support\/servers\/rabbitmq-server/, 'rabbitmq'],
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],

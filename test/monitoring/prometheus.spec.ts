@@ -149,15 +149,19 @@ it('fires and resolves every alert, and has data for every panel', async () => {
 
   const endTroubles = await stageLastingTroubles(shop);
   await server.kill();
+  const calls = setInterval(
+    () => void billing.locks.tryAcquire('invoice', { pattern: 'invoice' }).catch(() => undefined),
+    POLL_MS,
+  );
   let fired: string[] = [];
   try {
     await until(async () => {
-      await billing.locks.tryAcquire('invoice', { pattern: 'invoice' }).catch(() => undefined);
       await stageEvents(shop);
       fired = await alertsIn('max_over_time(ALERTS{alertstate="firing"}[1h])');
       return fired.length === ALERTS.length;
     }, 'every alert has fired');
   } finally {
+    clearInterval(calls);
     await endTroubles();
     expect(fired).toEqual(ALERTS);
   }

@@ -265,7 +265,9 @@ describe('the lock list', () => {
     expect(text).toMatch(
       /account:17 deadlock TransferService.transfer A \S+ for \d+ s, renews waits for account:52/,
     );
-    expect(text).toMatch(/inventory:42 stuck CheckoutService.reserve .* trace 4bf92f\w+ Release… 100 waiters/);
+    expect(text).toMatch(
+      /inventory:42 stuck CheckoutService.reserve .* trace 4bf92f\w+ Release… 100 waiters/,
+    );
     expect(text.match(/expires in/g)).toHaveLength(1);
     expect(text).toContain('inventory:42 1,840 1,712 9.8 s 10 s');
     expect(await barriers(page)).toEqual([]);

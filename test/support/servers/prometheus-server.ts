@@ -20,7 +20,10 @@ interface QueryResponse {
 /** Scales the durations and age thresholds of alert rules, so that a minute takes that many seconds. */
 export function withShorterMinutes(rules: string, seconds: number): string {
   return rules
-    .replace(/(\d+)m\b/g, (_, minutes: string) => `${Number(minutes) * seconds}s`)
+    .replace(/\b(\d+)([ms])\b/g, (_, count: string, unit: string) => {
+      const minutes = Number(count) / (unit === 's' ? 60 : 1);
+      return `${Math.round(minutes * seconds * 1_000)}ms`;
+    })
     .replace(/(?<=_age.*> )\d+/g, (age) => `${(Number(age) / 60) * seconds}`);
 }
 
