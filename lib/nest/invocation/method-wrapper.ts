@@ -21,10 +21,13 @@ export function wrapMethod(method: Method, around: Around): Method {
   return wrapper;
 }
 
-/** The wrapper keeps the method's name, length and metadata, so decorator order does not matter. */
+/** The wrapper keeps the method's name, length, metadata and source text, so decorator order does not matter. */
 export function wrapTransparently(method: Method, around: Around): Method {
   const wrapper: Method = new Proxy(method, {
     apply: (_target, self: object, args: unknown[]) => around(self, args),
+    // Other decorators read parameter names from the source, which a Proxy hides.
+    get: (target, key, receiver): unknown =>
+      key === 'toString' ? () => target.toString() : Reflect.get(target, key, receiver),
   });
   // metadata is keyed by identity, which a proxy does not share
   for (const key of Reflect.getOwnMetadataKeys(method) as unknown[]) {
