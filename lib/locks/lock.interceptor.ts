@@ -1,7 +1,8 @@
 /** An interceptor that holds a lock, keyed by the request, while a handler runs. */
 import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { applyOnBusy, outageHandlerOf, splitOptions, type LockedOptions } from './invocation/guarded-call.js';
+import { applyFallback } from './invocation/fallback.js';
+import { outageHandlerOf, splitOptions, type LockedOptions } from './invocation/guarded-call.js';
 import { createInterceptor, interceptorLabel, type RequestKey } from './invocation/interceptor-factory.js';
 import { runtimeOf } from './runtime-of.js';
 
@@ -47,7 +48,7 @@ export abstract class LockInterceptor implements NestInterceptor {
         atMostMs,
         skips: onBusy === 'skip',
         hasOnBusy: onBusy !== undefined,
-        whenBusy: (error) => applyOnBusy(onBusy ?? 'throw', error, context.getArgs()),
+        whenBusy: (error) => applyFallback(onBusy ?? 'throw', { error, args: context.getArgs() }),
         outage: onUnavailable && outageHandlerOf(onUnavailable, context.getArgs()),
       }),
     });

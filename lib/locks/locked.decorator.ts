@@ -1,21 +1,21 @@
 /** `@Locked`: runs a method while holding a lock. */
-import { defer } from 'rxjs';
 import { currentLease } from '../core/context/context.js';
 import type { GuardOptions } from '../core/input/options.js';
 import {
-  applyOnBusy,
   outageHandlerOf,
   splitOptions,
   type GuardedCall,
   type LockedOptions,
 } from './invocation/guarded-call.js';
+import { applyFallback } from './invocation/fallback.js';
 import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
-import { runWithDeferredRelease } from './invocation/deferred-release.js';
+import { callGuarded } from './call-guarded.js';
+import type { ServiceRuntime } from './service-runtime.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
-import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
+import { returnsObservable } from '../nest/invocation/late-observable.js';
 import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { scheduleOfMethod, type ScheduledCall } from '../nest/internals/schedule.js';
+import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { currentHandlerCall } from '../nest/requests/handler-call.js';
 import { HandlerResponse } from '../nest/requests/handler-response.js';
 import { injectLockService, serviceOf } from '../nest/tokens/service-property.js';
@@ -122,12 +122,17 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
         body,
         request: currentHandlerCall(site, property),
         response: () => HandlerResponse.ofMethod(target, property, args),
-        whenBusy: (error) => applyOnBusy(busy, error, args, self),
+        whenBusy: (error) => applyFallback(busy, { error, args }, self),
         outage: outageHandlerOf(onUnavailable, args, self),
       };
-      if (observable) return defer(() => runtimeOf(injectedLocks(self, locks, site)).calls.observe(call));
-      const result = run(self, locks, call, schedule && { site, self, guard: wrapper, schedule });
-      return observable === undefined ? lateObservable(result) : result;
+      const runtime = (): ServiceRuntime => runtimeOf(injectedLocks(self, locks, site));
+      return callGuarded(
+        runtime,
+        call,
+        observable,
+        args,
+        schedule && { site, self, guard: wrapper, schedule },
+      );
     });
     Object.assign(descriptor, { value: wrapper });
   };
@@ -142,14 +147,4 @@ function withJobWait(lock: GuardOptions, isClaimed: boolean): GuardOptions {
 
 export function describeKey(key: unknown): string {
   return typeof key === 'function' ? 'a function of the arguments' : [key].flat().join(', ');
-}
-
-/** Async, so that a missing lock service causes a rejection instead of a synchronous throw. */
-async function run(
-  self: object,
-  name: string | undefined,
-  call: GuardedCall,
-  scheduled: ScheduledCall | undefined,
-): Promise<unknown> {
-  return runWithDeferredRelease(runtimeOf(injectedLocks(self, name, call.site)), call, scheduled);
 }

@@ -6,7 +6,6 @@ import {
   describeFailures,
   EVERYWHERE,
   failure,
-  NO_VALUE,
 } from '../locks/once/transport-table.js';
 import type { Carrier } from '../locks/once/transports.js';
 import { closeLater } from '../support/apps/http-app.js';
@@ -31,8 +30,7 @@ function mutation(type: string): Carrier {
   };
 }
 
-describeFailures(mutation('String'), [...EVERYWHERE, NO_VALUE]);
-describeFailures(mutation('String!'), [{ name: 'returns null', run: (fails) => (fails ? null : 'done') }]);
+describeFailures(mutation('String'), EVERYWHERE);
 describeFailures(mutation('[String]'), [
   { name: 'lists an Error', run: (fails) => [fails ? failure : 'done'] },
 ]);

@@ -1,10 +1,17 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, Post } from '@nestjs/common';
-import { currentLease, Locked } from 'nestjs-interlock';
-import { defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
+import { currentLease, Locked, OncePerKey } from 'nestjs-interlock';
+import { connectable, defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
 import { Gate } from '../support/gate.js';
 import { guardedApp, turns } from '../support/apps/guarded-app.js';
+
+/** Starts at once and does not replay, like `ClientProxy.emit()`. */
+function emit(source: Observable<string>): Observable<string> {
+  const result = connectable(source, { connector: () => new Subject(), resetOnDisconnect: false });
+  result.connect();
+  return result;
+}
 
 /** These methods declare no return type. */
 @Injectable()
@@ -30,6 +37,20 @@ class Shop {
     this.calls.push(currentLease()?.key ?? 'unlocked');
     await this.before;
     return this.source;
+  }
+
+  @Locked('k', { atMost: '1s' })
+  async limited() {
+    this.calls.push('limited');
+    await this.before;
+    return this.source;
+  }
+
+  @OncePerKey('k', { within: '1h' })
+  @Locked('k')
+  async announce() {
+    this.calls.push('announced');
+    return emit(this.source);
   }
 
   @Locked('k')
@@ -156,6 +177,50 @@ describe('an undeclared Observable', () => {
     gate.open();
     expect(await lastValueFrom(await stream)).toBe('held: true');
     expect(shop.calls).toEqual(['k', 'k']);
+  });
+
+  it('does not repeat a call that has exceeded its atMost', async () => {
+    const { app, clock } = await guardedApp({ providers: [Shop] });
+    const shop = app.get(Shop);
+    const gate = new Gate();
+    shop.before = gate.opened;
+    const stream = made(shop.limited());
+    await turns();
+    await clock.advance(1_000);
+    gate.open();
+    expect([await lastValueFrom(await stream), shop.calls]).toEqual(['sold', ['limited']]);
+  });
+
+  it.each([
+    ['complete', 'done'],
+    ['error', undefined],
+  ] as const)('follows a connectable one without a subscriber, and takes %s as %s', async (end, state) => {
+    const { app, clock, locks } = await guardedApp({ providers: [Shop] });
+    const shop = app.get(Shop);
+    const broker = (shop.source = new Subject<string>());
+    await shop.announce();
+    await clock.advance(5_000);
+    expect(locks.gauges.held).toBe(2);
+    broker[end](new Error('planned'));
+    await clock.settle();
+    expect([locks.gauges.held, (await locks.inspectOnce('k'))?.state]).toEqual([0, state]);
+    await locks.clearOnce('k');
+  });
+
+  it('gives a late subscriber the value of a connectable one, and never repeats its call', async () => {
+    const { app, clock, locks } = await guardedApp({ providers: [Shop] });
+    const shop = app.get(Shop);
+    const broker = (shop.source = new Subject<string>());
+    const result = await shop.announce();
+    broker.next('sent');
+    broker.complete();
+    await clock.advance(5_000);
+    expect(await lastValueFrom(result)).toBe('sent');
+    expect([await lastValueFrom(result, { defaultValue: 'nothing' }), shop.calls]).toEqual([
+      'nothing',
+      ['announced'],
+    ]);
+    await locks.clearOnce('k');
   });
 
   it('stops waiting for a subscriber when its lock is lost', async () => {

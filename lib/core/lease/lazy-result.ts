@@ -7,6 +7,13 @@ export function needsSubscriber(result: unknown): result is Observable<unknown> 
   return isObservable(result) && typeof Reflect.get(result, 'connect') !== 'function';
 }
 
+/** Whether an Observable is connectable, or was piped from one that is. RxJS 7 links each operator to its `source`. */
+export function hasConnectableSource(result: unknown): boolean {
+  return (
+    isObservable(result) && (!needsSubscriber(result) || hasConnectableSource(Reflect.get(result, 'source')))
+  );
+}
+
 /** Whether a result is a stream that still has to be read. A duplex connection does not count. */
 export function needsReader(result: unknown): result is Readable {
   if (!(result instanceof Readable) || !result.readable) return false;

@@ -1,8 +1,6 @@
 /** The value that work has returned, or the last one of its Observable. */
 export interface WorkResult {
   readonly value: unknown;
-  /** Whether it was an Observable that completed without a value. */
-  readonly isEmpty: boolean;
 }
 
 /**

@@ -2,11 +2,10 @@
 import type { Timer } from '../../common/clock.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import type { Lease } from '../../core/lease/lease.js';
-import { abandonedCall } from '../../nest/requests/abandoned-call.js';
+import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
-import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { GuardedCall } from './guarded-call.js';
+import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
 
 /** The leases under which the Observable of a once-per-key handler runs, including that handler's own. */
@@ -14,60 +13,58 @@ const aroundOnceHandlers = new WeakSet<Lease>();
 
 /**
  * Unsubscribing does not stop remote work, such as that of `ClientProxy.send()`; it only hides its end. Work that leads
- * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client.
+ * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client. Neither is a failure.
  */
 export class AbandonedWork {
-  isOverdue = false;
-  private request: HandlerCall | undefined;
+  /** Set when the subscriber has left because of its request, rather than by its own choice. */
+  request: HandlerCall | undefined;
+  private isOverdue = false;
   private timer: Timer | undefined;
-  private values = 0;
   /** Empty unless the work is that of a once-per-key handler. */
   private readonly scopes: readonly Scope[];
   private releaseInterceptors: (() => void) | undefined;
 
   /** Call in the async context of the lease. */
-  constructor(
-    private readonly context: Pick<RuntimeContext, 'clock' | 'log'>,
-    private readonly lease: Lease,
-    private readonly call: GuardedCall,
-  ) {
-    this.scopes = call.once && call.request ? enclosingScopes() : [];
+  constructor(private readonly running: RunningCall) {
+    this.scopes = running.call.once && running.call.request ? enclosingScopes() : [];
     for (const scope of this.scopes) aroundOnceHandlers.add(scope.lease);
   }
 
-  get isAwaited(): boolean {
-    return this.request !== undefined && !this.isOverdue && !isStream(this.request, this.values > 1);
+  /** @param values how many the source has emitted */
+  isAwaited(values: number): boolean {
+    const { request, timer, isOverdue } = this;
+    return request !== undefined && timer !== undefined && !isOverdue && !isStream(request, values > 1);
   }
 
-  onValue(): void {
-    this.values++;
-  }
-
-  /** Call synchronously, while the subscriber leaves. */
-  onUnsubscribe(onOverdue: () => void): void {
-    const { call, context } = this;
+  /** Call synchronously, while the subscriber leaves. `onOverdue` is repeated until {@link onEnd}. */
+  onUnsubscribe(values: number, onOverdue: () => void): void {
+    const { call, context, lease } = this.running;
     // The outcome of a once-per-key handler also counts after a timeout, so its other guards keep their locks too.
-    const request = abandonedCall() ?? (aroundOnceHandlers.has(this.lease) ? call.request : undefined);
-    if (!request || isStream(request, this.values > 0)) return;
-    this.request = request;
+    this.request = abandonment.call ?? (aroundOnceHandlers.has(lease) ? call.request : undefined);
+    if (!this.request || abandonment.isFinal || isStream(this.request, values > 0)) return;
     this.retainInterceptors();
     const giveUp = (): void => {
       this.isOverdue = true;
+      this.timer = context.clock.setTimer(giveUp, this.limitMs, true);
       onOverdue();
     };
     this.timer = context.clock.setTimer(giveUp, this.limitMs, true);
   }
 
-  /** @param isCutShort whether the source was unsubscribed before it had ended */
-  onEnd(isCutShort: boolean): void {
-    const { site, once } = this.call;
+  /** Unsubscribes from the source before it has ended. */
+  cut(unsubscribe: () => void): void {
+    const { site, once, atMostMs } = this.running.call;
+    abandon({ call: this.request, isFinal: true }, unsubscribe);
+    // Only HTTP proves that a source without values is not a quiet stream. `atMost` has its own warning.
+    if (!this.isOverdue || atMostMs !== undefined || (!once && this.request?.type !== 'http')) return;
+    this.running.context.log.warn(
+      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is ${once ? 'done' : 'free'}. Its outcome is unknown, and remote work may continue; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
+    );
+  }
+
+  onEnd(): void {
     this.timer?.clear();
     this.releaseInterceptors?.();
-    // Only HTTP proves that a source without values is not a quiet stream.
-    if (!isCutShort || !this.isOverdue || (!once && this.request?.type !== 'http')) return;
-    this.context.log.warn(
-      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is free. Remote work may continue beside the next call; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
-    );
   }
 
   /** A lock interceptor outside a timeout sees only the timeout's error, and would release its lock. */
@@ -82,11 +79,11 @@ export class AbandonedWork {
   }
 
   private get limitMs(): number {
-    return this.call.atMostMs ?? ttlOf(this.lease);
+    return this.running.call.atMostMs ?? ttlOf(this.running.lease);
   }
 }
 
-/** An ordinary HTTP route responds with the last value. Gateways and microservices send each one. */
+/** An ordinary HTTP route responds with the last value. A gateway declares nothing, and sends each value. */
 function isStream(request: HandlerCall, continuesAfterValue: boolean): boolean {
   if (isStreamingCall(request)) return true;
   const response = rawResponseOf(request);

@@ -2,18 +2,9 @@
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
 import { currentScope, runAsSubscriber } from '../../core/context/context.js';
-import type { Lease } from '../../core/lease/lease.js';
-import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { AbandonedWork } from './abandoned-work.js';
-import type { GuardedCall } from './guarded-call.js';
+import type { RunningCall } from './guarded-call.js';
 import { awaitStreamRead } from './returned-stream.js';
-
-/** A call that holds its lock. */
-export interface RunningCall {
-  readonly context: Pick<RuntimeContext, 'clock' | 'log'>;
-  readonly lease: Lease;
-  readonly call: GuardedCall;
-}
 
 /**
  * Resolves when the source has completed or been unsubscribed, and the Promises that it emitted have settled: a
@@ -31,12 +22,11 @@ export function forwardObservable(
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const ended = new Subject<void>();
-    const abandoned = running && new AbandonedWork(running.context, running.lease, running.call);
+    const abandoned = running && new AbandonedWork(running);
     const scope = running && currentScope();
     const observer = scope?.lease.observer;
     let hasEnded = false;
-    let isCutShort = false;
-    let isEmpty = true;
+    let values = 0;
     let last: unknown;
     const unsettled = new Set<Promise<unknown>>();
     const watch = (work: Promise<unknown>): void => {
@@ -52,34 +42,33 @@ export function forwardObservable(
     };
     const afterWork = (finish: () => void): void => {
       hasEnded = true;
-      abandoned?.onEnd(isCutShort);
+      abandoned?.onEnd();
       if (unsettled.size === 0) finish();
       else Promise.all(unsettled).then(finish).catch(reject);
     };
     const cutShort = (): void => {
       if (hasEnded) return;
-      isCutShort = true;
+      if (abandoned?.request) return abandoned.cut(() => ended.next());
       observer?.onIncomplete();
       ended.next();
     };
     const end = (): void => {
-      if (!unsubscribed.aborted || abandoned?.isAwaited) return;
-      const isGivenUp = abandoned?.isOverdue && scope?.handler?.returnedObservable;
-      if (untilFirstValue && isEmpty && !isGivenUp) return;
+      if (!unsubscribed.aborted || abandoned?.isAwaited(values)) return;
+      const isGivenUp = abandoned?.request && scope?.handler?.returnedObservable;
+      if (untilFirstValue && values === 0 && !isGivenUp) return;
       // `firstValueFrom` leaves just before a source with one value completes
       if (observer) void Promise.resolve().then(cutShort);
       else cutShort();
     };
     unsubscribed.addEventListener('abort', () => {
       if (hasEnded) return;
-      abandoned?.onUnsubscribe(end);
+      abandoned?.onUnsubscribe(values, end);
       end();
     });
     // `takeUntil`, because the subscriber may leave on a synchronous value, before a Subscription exists
     source.pipe(takeUntil(ended)).subscribe({
       next: (value) => {
-        isEmpty = false;
-        abandoned?.onValue();
+        values++;
         last = value;
         if (isPromise(value)) watch(value);
         runAsSubscriber(scope, () => subscriber.next(value));
@@ -88,8 +77,8 @@ export function forwardObservable(
       error: (error: Error) => afterWork(() => reject(error)),
       complete: () =>
         afterWork(() => {
-          observer?.onResult?.({ value: last, isEmpty });
-          const read = running && awaitStreamRead(last, running.context, running.lease, running.call);
+          observer?.onResult?.({ value: last });
+          const read = running && awaitStreamRead(last, running);
           // the stream's reader starts only after completion
           if (read) runAsSubscriber(scope, () => subscriber.complete());
           resolve(read);

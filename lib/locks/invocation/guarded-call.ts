@@ -19,6 +19,7 @@ import {
   type GuardOptions,
 } from '../../core/input/options.js';
 import { AT_MOST } from '../../runtime/at-most.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobTracker } from '../../nest/invocation/job-tracker.js';
 import type { HandlerCall } from '../../nest/requests/handler-call.js';
 import type { HandlerResponse } from '../../nest/requests/handler-response.js';
@@ -92,6 +93,13 @@ export interface GuardedCall {
   readonly disconnected?: AbortSignal | undefined;
 }
 
+/** A call that holds its lock. */
+export interface RunningCall {
+  readonly context: Pick<RuntimeContext, 'clock' | 'log'>;
+  readonly lease: Lease;
+  readonly call: GuardedCall;
+}
+
 /** Answers a call during an outage of the lock server. */
 export interface OutageHandler {
   readonly skips: boolean;
@@ -163,15 +171,6 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
 function patternOf(key: unknown, site: string): string {
   const texts = [key].flat().filter((part) => typeof part === 'string');
   return texts.join(', ').slice(0, MAX_PATTERN_LENGTH) || site;
-}
-
-export function applyOnBusy(
-  onBusy: OnBusy,
-  error: LockTimeoutError,
-  args: readonly unknown[],
-  self?: unknown,
-): unknown {
-  return applyFallback(onBusy, { error, args }, self);
 }
 
 export function outageHandlerOf(

@@ -21,9 +21,9 @@ import type { RuntimeOwner } from '../service-runtime.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.js';
 import { isObserved } from '../../nest/internals/handler-hook.js';
-import { isSseHandler } from '../../nest/internals/handler-metadata.js';
+import { replayMissedMessages } from '../../nest/internals/grpc.js';
 import { disconnectSignal } from '../../nest/requests/client-disconnect.js';
-import { handlerCallOf } from '../../nest/requests/handler-call.js';
+import { handlerCallOf, isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { requestFields } from '../../nest/requests/request-fields.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
@@ -84,9 +84,12 @@ export function createInterceptor(
         request,
         response: () => HandlerResponse.ofCall(request),
         disconnected: disconnectSignal(request),
-        body: () => next.handle().pipe(mergeMap(spanningInnerWork)),
+        body: () => {
+          replayMissedMessages(request.args[0]);
+          return next.handle().pipe(mergeMap(spanningInnerWork));
+        },
       };
-      return runnerOf(this.service).observe(call, !isStream(context));
+      return runnerOf(this.service).observe(call, !isCancellable(request));
     }
 
     private warnOnce(message: string): void {
@@ -140,11 +143,10 @@ function spanningInnerWork(value: unknown): Observable<unknown> {
 }
 
 /** Whether unsubscribing stops the handler: true for an Observable, false for a Promise. */
-function isStream(context: ExecutionContext): boolean {
-  const handler = context.getHandler();
-  const prototype = context.getClass().prototype as object;
+function isCancellable(call: HandlerCall): boolean {
   return (
-    Reflect.getMetadata('design:returntype', prototype, handler.name) === Observable || isSseHandler(handler)
+    Reflect.getMetadata('design:returntype', call.prototype, call.property) === Observable ||
+    isStreamingCall(call)
   );
 }
 

@@ -110,6 +110,7 @@ export class LockedCallRunner {
         if (subscriber.closed) return observer?.onIncomplete();
         const running = new Set<Promise<unknown>>();
         const scope = currentScope();
+        let isAbandoned = false;
         if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
         try {
           // Nest subscribes outside the handler's async context, in which a further decorator finds the request.
@@ -117,6 +118,7 @@ export class LockedCallRunner {
           const source = await (request ? runAsHandler(request, () => call.body(lease)) : call.body(lease));
           if (unsubscribed.signal.aborted) observer?.onIncomplete();
           await relay(source, lease);
+          isAbandoned = unsubscribed.signal.aborted;
           if (running.size > 0) subscriber.complete();
         } catch (error) {
           if (running.size === 0) throw error;
@@ -125,7 +127,8 @@ export class LockedCallRunner {
         // An inner interceptor has answered early. The response goes out, and the handler keeps the lock.
         if (running.size === 0) return;
         for (const late of await Promise.allSettled(running))
-          if (late.status === 'fulfilled' && needsSubscriber(late.value)) observer?.onIncomplete();
+          if (late.status === 'fulfilled' && needsSubscriber(late.value) && !isAbandoned)
+            observer?.onIncomplete();
       };
       // emits undefined too, because Nest treats an empty Observable as an error
       const answers = mapAnswers(call, async (answer) => relay(await answer));

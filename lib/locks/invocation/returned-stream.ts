@@ -4,6 +4,7 @@ import { StreamableFile } from '@nestjs/common';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Timer } from '../../common/clock.js';
 import { LockError, quote } from '../../common/errors.js';
+import { detached } from '../../core/context/scope-storage.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
 import {
   abortWebStream,
@@ -13,30 +14,26 @@ import {
   isProducing,
   isTransform,
 } from '../../nest/internals/node-stream.js';
-import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { GuardedCall } from './guarded-call.js';
+import { returnedFiles } from '../../nest/requests/abandoned-call.js';
+import type { RunningCall } from './guarded-call.js';
 
 /** How long a stream without a reader keeps its lock, and the interval between checks of its reader. */
 const UNREAD_MS = 1_000;
 
+/** The errors with which Node.js closes a stream whose reader has stopped. */
+const CLOSED_BY_READER: ReadonlySet<unknown> = new Set(['ERR_STREAM_PREMATURE_CLOSE', 'ABORT_ERR']);
+
 type Stream = Readable | ReadableStream;
-type Context = Pick<RuntimeContext, 'clock' | 'log'>;
 
 /**
  * Returns undefined unless the result is an unfinished stream. Otherwise resolves when the lock can be released: the
  * stream has closed, failed or has no reader, or the lock is lost.
  */
-export function awaitStreamRead(
-  result: unknown,
-  context: Context,
-  lease: Lease,
-  call: GuardedCall,
-): Promise<void> | undefined {
+export function awaitStreamRead(result: unknown, running: RunningCall): Promise<void> | undefined {
   const stream = streamIn(result);
   if (!stream) return undefined;
-  const isFile = result instanceof StreamableFile;
   return new Promise((resolve) => {
-    new StreamWatcher(stream, isFile, context, lease, call, resolve).start();
+    new StreamWatcher(stream, result instanceof StreamableFile, running, resolve).start();
   });
 }
 
@@ -53,25 +50,25 @@ class StreamWatcher {
   private progressMs: number;
   private buffered = 0;
   private isStopped = false;
+  private isStalled = false;
 
   constructor(
     private readonly stream: Stream,
     private readonly isFile: boolean,
-    private readonly context: Context,
-    private readonly lease: Lease,
-    private readonly call: GuardedCall,
+    private readonly running: RunningCall,
     private readonly onEnd: () => void,
   ) {
-    this.lossSignals = lossSignalsOf(lease);
-    this.progressMs = context.clock.now();
+    this.lossSignals = lossSignalsOf(running.lease);
+    this.progressMs = running.context.clock.now();
   }
 
   start(): void {
-    const { stream, lease } = this;
-    bindProducer(stream, () => (this.progressMs = this.context.clock.now()));
+    const { stream } = this;
+    const { context, lease } = this.running;
+    bindProducer(stream, () => (this.progressMs = context.clock.now()));
     // `error: false` leaves unhandled errors unhandled; Node accepts web streams too, although its types do not
     this.removeListeners = finished(stream as Readable, { error: false, writable: false }, (error) =>
-      this.end(!error),
+      this.end(!error || ((this.isStalled || CLOSED_BY_READER.has(error.code)) && this.isReply)),
     );
     this.watch();
     for (const signal of [...this.lossSignals, lease.signal]) onceAborted(signal, this.onAbort);
@@ -79,25 +76,31 @@ class StreamWatcher {
     if (!lease.held) this.onAbort();
   }
 
+  /** Whether a client reads the stream. Its reply may be cut off without making the work fail. */
+  private get isReply(): boolean {
+    return this.running.call.request !== undefined || returnedFiles.has(this.stream);
+  }
+
   private watch(): void {
     const check = (): void => {
-      if (!hasReader(this.stream)) return this.end();
+      if (!hasReader(this.stream)) return this.end(this.isReply);
       this.watch();
       this.checkReader();
     };
-    this.timer = this.context.clock.setTimer(check, UNREAD_MS, true);
+    this.timer = this.running.context.clock.setTimer(check, UNREAD_MS, true);
   }
 
   private readonly onAbort = (): void => {
     const lost = this.lossSignals.find(({ aborted }) => aborted);
     if (!lost) return this.checkReader();
-    if (this.call.options.onLost === 'throw' && !('locked' in this.stream))
+    if (this.running.call.options.onLost === 'throw' && !('locked' in this.stream))
       this.destroy(this.stream, lost.reason as Error);
     this.end();
   };
 
   private checkReader(): void {
-    const { stream, lease, call, context } = this;
+    const { stream } = this;
+    const { lease, call, context } = this.running;
     const nowMs = context.clock.now();
     const isWaiting = awaitsReader(stream);
     const buffered = 'locked' in stream ? 0 : stream.readableLength;
@@ -111,6 +114,7 @@ class StreamWatcher {
     if (call.atMostMs !== undefined || stalledMs < Math.max(UNREAD_MS, ttlOf(lease))) return;
     const message = `The stream returned by ${call.site} has not been read for ${Math.round(stalledMs)} ms, so it was closed to release ${quote(lease.key)}. Set atMost to allow longer pauses.`;
     context.log.warn(message);
+    this.isStalled = true;
     this.fail(new LockError(message, { key: lease.key }));
   }
 
@@ -118,7 +122,7 @@ class StreamWatcher {
   private fail(reason: Error): void {
     const { stream } = this;
     if (!('locked' in stream)) return this.destroy(stream, reason);
-    this.stop(false);
+    this.stop(this.isStalled && this.isReply);
     void abortWebStream(stream, reason).then(this.onEnd);
   }
 
@@ -126,12 +130,13 @@ class StreamWatcher {
   private destroy(stream: Readable, reason: Error): void {
     // Some versions of Nest end the response instead, which makes a truncated file look complete.
     const responses = this.isFile ? destinationsOf(stream) : [];
-    for (const response of responses) if (Reflect.get(response, 'headersSent') === true) response.destroy();
+    for (const response of responses)
+      if (Reflect.get(response, 'headersSent') === true) detached(() => response.destroy());
     stream.once('error', () => undefined);
     stream.destroy(reason);
   }
 
-  /** @param isComplete whether the stream has produced all its data */
+  /** @param isComplete whether the work has succeeded */
   private end(isComplete = false): void {
     // Node cannot remove the listener of a web stream
     if (this.isStopped) return;
@@ -140,10 +145,11 @@ class StreamWatcher {
   }
 
   private stop(isComplete: boolean): void {
-    if (!isComplete && this.lease instanceof HeldLease) this.lease.observer?.onIncomplete();
+    const { lease } = this.running;
+    if (!isComplete && lease instanceof HeldLease) lease.observer?.onIncomplete();
     this.isStopped = true;
     this.timer?.clear();
-    for (const signal of [...this.lossSignals, this.lease.signal]) forgetAbort(signal, this.onAbort);
+    for (const signal of [...this.lossSignals, lease.signal]) forgetAbort(signal, this.onAbort);
     this.removeListeners?.();
   }
 }

@@ -17,7 +17,7 @@ import { OnceGate } from './once-gate.js';
 
 const WHY_UNMARKED = {
   interrupted: 'it returned after its signal had aborted',
-  unanswered: 'it returned, but did not finish its response or acknowledge its message within ttl',
+  unanswered: 'it returned, but did not acknowledge its message within ttl',
   unknown: 'the commit of its transaction was not confirmed',
   'rolled-back': 'the database rolled its transaction back after an error that was caught',
 } as const;
@@ -90,7 +90,8 @@ export class OnceCallRunner extends LockedCallRunner {
   private checkResult({ site, request, response }: GuardedCall, attempt: OnceAttempt): void {
     const { result } = attempt;
     // A handler that is called directly, as in a unit test, has only its `@Res()` argument.
-    if (request ? result && isErrorResult(request, result) : response?.()?.hasFailed) attempt.onIncomplete();
+    if (request ? result && isErrorResult(request, result.value) : response?.()?.hasFailed)
+      attempt.onIncomplete();
     if (request && result && !attempt.hasFailed) this.emptyAnswers.onResult(site, request, result.value);
   }
 

@@ -1,17 +1,15 @@
 /** `@OncePerKey`: runs a method once per key and period. */
-import { defer } from 'rxjs';
-import { rejecting } from '../../core/acquire/acquire-failure.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
 import { recordGuard } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { guardedMethod } from '../../nest/invocation/guarded-method.js';
 import { invoke } from '../../nest/invocation/invoke.js';
-import { lateObservable, returnsObservable } from '../../nest/invocation/late-observable.js';
+import { returnsObservable } from '../../nest/invocation/late-observable.js';
 import { wrapMethod } from '../../nest/invocation/method-wrapper.js';
 import { currentHandlerCall } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { injectLockService } from '../../nest/tokens/service-property.js';
-import { runWithDeferredRelease } from '../invocation/deferred-release.js';
+import { callGuarded } from '../call-guarded.js';
 import type { GuardedCall } from '../invocation/guarded-call.js';
 import { describeKey, type KeyedDecorator } from '../locked.decorator.js';
 import { keyOfClass, keysOf, methodKeys, type KeySource } from '../method-key.js';
@@ -81,9 +79,7 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
       };
       const runtime = (): ReturnType<typeof onceRuntimeOf> =>
         onceRuntimeOf(injectedLocks(self, locks, site), policy);
-      if (observable) return defer(() => runtime().calls.observe(call));
-      const result = rejecting(() => runWithDeferredRelease(runtime(), call, undefined));
-      return observable === undefined ? lateObservable(result) : result;
+      return callGuarded(runtime, call, observable, args);
     });
     Object.assign(descriptor, { value: wrapper });
   };

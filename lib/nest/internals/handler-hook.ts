@@ -25,6 +25,8 @@ type Hosts = WeakMap<object, boolean>;
 /** Which requests get a scope. `reachable`: those whose class can reach `holdUntil: 'request'`. */
 export type ScopedRequests = 'all' | 'reachable' | 'none';
 
+type Handler = () => Promise<unknown>;
+
 /** Nest's InterceptorsConsumer, through which every transport runs the interceptors, pipes and handler of a request. */
 interface Consumer {
   [HOSTS]?: Hosts;
@@ -35,7 +37,7 @@ interface Consumer {
     args: unknown[],
     instance: object,
     method: { readonly name: string },
-    next: () => Promise<unknown>,
+    next: Handler,
     ...rest: unknown[]
   ) => Promise<unknown>;
 }
@@ -150,15 +152,36 @@ function patch(consumer: Consumer): Hosts {
     const isScoped =
       (hosts.get(instance) ?? hosts.get(prototype)) ||
       (tracksManualTransactions() && lockUsers.has(prototype));
-    const result = isScoped
-      ? new ScopedRequest(interceptors ?? []).run(handler, (chain, scoped) => {
-          if (type === 'http') adoptCarriedTransactions(args);
-          return intercept.call(this, chain, args, instance, method, scoped, ...rest);
-        })
-      : // A transport may start the handlers of several messages from one async context.
-        confine(() => intercept.call(this, interceptors, args, instance, method, handler, ...rest));
-    const isLockFree = !isScoped && analysed.has(prototype) && !lockUsers.has(prototype);
-    return isLockFree ? result : result.then((value) => reportAbandonment(call, value));
+    const request = isScoped ? new ScopedRequest(interceptors ?? []) : undefined;
+    const execute = (chain: typeof interceptors, last: Handler): Promise<unknown> =>
+      intercept.call(this, chain, args, instance, method, last, ...rest);
+    // A transport may start the handlers of several messages from one async context.
+    if (!request && analysed.has(prototype) && !lockUsers.has(prototype))
+      return confine(() => execute(interceptors, handler));
+    const report = (value: unknown): unknown => reportAbandonment(call, value);
+    const onResult = request ? (value: unknown) => request.finish(value, report) : report;
+    const onError = request && ((error: unknown) => request.fail(error));
+    const follow: typeof execute = (chain, last) => {
+      if (request && type === 'http') adoptCarriedTransactions(args);
+      // With interceptors, the handler starts only when Nest subscribes to this result.
+      if (chain?.length) return execute(chain, last).then(onResult, onError);
+      return execute(chain, () => thenInSameTick(last(), onResult, onError));
+    };
+    return request ? request.start(handler, follow) : confine(() => follow(interceptors, handler));
   };
   return hosts;
+}
+
+/**
+ * Like `promise.then(onResult, onError)`, but an async function that returns it settles in the same microtask as if it
+ * had returned the Promise. Nest would otherwise subscribe too late to a hot Observable, such as that of `emit()`.
+ */
+function thenInSameTick(
+  promise: Promise<unknown>,
+  onResult: (value: unknown) => unknown,
+  onError: ((error: unknown) => Promise<never>) | undefined,
+): Promise<unknown> {
+  const then = (resolve: (value: unknown) => void, reject: (error: unknown) => void): Promise<void> =>
+    promise.then((value) => resolve(onResult(value)), onError).catch(reject);
+  return { then } as Promise<unknown>;
 }

@@ -2,6 +2,7 @@
 import { finished } from 'node:stream/promises';
 import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';
 import { needsReader, needsSubscriber } from '../../core/lease/lazy-result.js';
+import { replayMissedMessages } from '../internals/grpc.js';
 import { runAsBoundary } from './boundary.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
@@ -29,6 +30,7 @@ const warned = new WeakSet<Method>();
  */
 export function invoke(how: Invocation, method: Method, self: object, args: readonly unknown[]): unknown {
   const call = (): unknown => Reflect.apply(method, self, args);
+  replayMissedMessages(args[0]);
   if (how.lazy === 'subscribe') return call();
   return how.lazy === 'hold' ? settle(how, method, call) : runAsBoundary(() => settle(how, method, call));
 }

@@ -1,42 +1,51 @@
-/** Tells a transport's unsubscription, after its client has left, from that of any other subscriber. */
+/** Tells a transport that drops a result, because its client has left, from any other subscriber or reader. */
+import { StreamableFile } from '@nestjs/common';
 import { Observable, takeWhile } from 'rxjs';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { HandlerCall } from './handler-call.js';
 
-const SHARED = Symbol.for('nestjs-interlock.abandoned-call');
-const shared = globalThis as { [SHARED]?: { call?: HandlerCall | undefined } };
-const current = (shared[SHARED] ??= {});
-
-/** The call from whose result the transport is unsubscribing right now. RxJS tears a chain down synchronously. */
-export function abandonedCall(): HandlerCall | undefined {
-  return current.call;
+export interface Abandonment {
+  call?: HandlerCall | undefined;
+  /** Whether a guard has already waited for the work, so that the guards inside it do not wait again. */
+  isFinal?: boolean | undefined;
 }
 
-/** Passes the result of a handler and its interceptors through, and sets {@link abandonedCall} for its teardown. */
+const SHARED = Symbol.for('nestjs-interlock.abandoned-call');
+const shared = globalThis as { [SHARED]?: Abandonment };
+/** The call whose result is being unsubscribed right now. RxJS tears a chain down synchronously. */
+export const abandonment: Readonly<Abandonment> = (shared[SHARED] ??= {});
+
+/** The streams of the `StreamableFile`s that handlers have returned. */
+export const returnedFiles = new WeakSet<object>();
+
+/** Sets {@link abandonment} for the duration of `unsubscribe`. */
+export function abandon({ call, isFinal }: Abandonment, unsubscribe: () => void): void {
+  const outer = { call: abandonment.call, isFinal: abandonment.isFinal };
+  Object.assign(abandonment, { call, isFinal });
+  try {
+    unsubscribe();
+  } finally {
+    Object.assign(abandonment, outer);
+  }
+}
+
+/** Passes the result of a handler and its interceptors through, and reports if the transport drops it. */
 export function reportAbandonment(call: HandlerCall, result: unknown): unknown {
+  if (result instanceof StreamableFile) returnedFiles.add(Object(result.getStream()) as object);
   if (!needsSubscriber(result)) return result;
   return new Observable((subscriber) => {
-    let hasEnded = false;
+    let unfinished: HandlerCall | undefined = call;
+    const end = (notify: () => void): void => {
+      unfinished = undefined;
+      notify();
+    };
     // `takeWhile` lets the subscriber stop a synchronous source.
     const subscription = result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
-      next: (value) => subscriber.next(value),
-      error: (error: unknown) => {
-        hasEnded = true;
-        subscriber.error(error);
-      },
-      complete: () => {
-        hasEnded = true;
-        subscriber.complete();
-      },
+      next: (value) =>
+        subscriber.next(value instanceof StreamableFile ? reportAbandonment(call, value) : value),
+      error: (error: unknown) => end(() => subscriber.error(error)),
+      complete: () => end(() => subscriber.complete()),
     });
-    return () => {
-      const outer = current.call;
-      current.call = hasEnded ? undefined : call;
-      try {
-        subscription.unsubscribe();
-      } finally {
-        current.call = outer;
-      }
-    };
+    return () => abandon({ call: unfinished }, () => subscription.unsubscribe());
   });
 }

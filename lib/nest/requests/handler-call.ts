@@ -1,8 +1,8 @@
 /** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
 import type { ExecutionContext } from '@nestjs/common';
 import { sharedStorage } from '../../common/async-storage.js';
-import { classOf, hasMethods } from '../../common/reflection.js';
 import { inheritedLabels } from '../discovery/method-label.js';
+import { hasResponseStream } from '../internals/grpc.js';
 import { isSseHandler } from '../internals/handler-metadata.js';
 
 /** A transport's call of a handler. Shared between loaded copies of this package. */
@@ -20,11 +20,6 @@ const storage = sharedStorage<HandlerCall>('handler-call');
 
 export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
   return storage.run(call, handler);
-}
-
-/** The call whose handler has started the running code, directly or through other methods. */
-export function enclosingHandlerCall(): HandlerCall | undefined {
-  return storage.getStore();
 }
 
 /** Returns the current call only if the method with this label is its handler, not for a method that the handler calls. */
@@ -47,5 +42,5 @@ export function handlerCallOf(context: ExecutionContext): HandlerCall {
 
 /** Whether the handler serves server-sent events or a gRPC response stream. */
 export function isStreamingCall({ type, method, args }: HandlerCall): boolean {
-  return type === 'rpc' ? hasMethods(classOf(args[2]), 'write') : isSseHandler(method);
+  return type === 'rpc' ? hasResponseStream(args[2] ?? args[0]) : isSseHandler(method);
 }

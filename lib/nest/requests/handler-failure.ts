@@ -1,13 +1,11 @@
 /** Recognizes the ways in which a handler fails without throwing. */
 import { isNativeError } from 'node:util/types';
-import { isNonNullField } from '../internals/graphql.js';
 import { sendsOwnResponse } from '../internals/handler-metadata.js';
-import { isStreamingCall, type HandlerCall } from './handler-call.js';
+import type { HandlerCall } from './handler-call.js';
 import { FIRST_ERROR_STATUS, rawResponseOf } from './handler-response.js';
 import { HttpReplyWatcher } from './http-reply-watcher.js';
 import { rabbitMqDeliveryOf } from './rabbitmq-delivery.js';
 import type { ReplyTerms, ReplyWatcher } from './reply-watcher.js';
-import type { WorkResult } from '../../core/lease/work-observer.js';
 
 /** Call before the handler starts. Returns undefined if the transport takes only the handler's result. */
 export function watchReply(call: HandlerCall, terms: ReplyTerms): ReplyWatcher | undefined {
@@ -16,18 +14,11 @@ export function watchReply(call: HandlerCall, terms: ReplyTerms): ReplyWatcher |
   return new HttpReplyWatcher(response, sendsOwnResponse(call.prototype.constructor, call.property), terms);
 }
 
-/** Whether the client receives this result as an error. */
-export function isErrorResult(call: HandlerCall, { value, isEmpty }: WorkResult): boolean {
-  if (isError(value)) return true;
-  if (call.type === 'graphql') {
-    if (value === undefined || value === null) return isEmpty || isNonNullField(call.args);
-    return Array.isArray(value) && value.some(isError);
-  }
-  if (call.type !== 'http') return false;
-  // Nest answers an Observable without a value with a 500, unless the response has begun.
-  if (isEmpty) return !isStreamingCall(call) && !rawResponseOf(call)?.headersSent;
-  const isWebResponse = Object.prototype.toString.call(value) === '[object Response]';
-  return isWebResponse && (value as Response).status >= FIRST_ERROR_STATUS;
+/** Whether the handler has answered with an error by returning one. A missing result is no failure. */
+export function isErrorResult({ type }: HandlerCall, value: unknown): boolean {
+  if (type === 'graphql' && Array.isArray(value)) return value.some(isError);
+  const isWebResponse = type === 'http' && Object.prototype.toString.call(value) === '[object Response]';
+  return isWebResponse ? (value as Response).status >= FIRST_ERROR_STATUS : isError(value);
 }
 
 function isError(value: unknown): boolean {

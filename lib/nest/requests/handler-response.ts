@@ -13,7 +13,12 @@ export function rawResponseOf({ type, args }: HandlerCall): ServerResponse | und
   return typeof response?.once === 'function' ? response : undefined;
 }
 
-/** What a response of Express and a reply of Fastify have in common. */
+/** Whether nothing more can be sent. The socket knows first, and HTTP/2 has that state on its stream. */
+export function isClosed(response: ServerResponse & { readonly stream?: { destroyed: boolean } }): boolean {
+  return response.destroyed || (response.stream ?? response.socket)?.destroyed === true;
+}
+
+/** The members that a response of Express and a reply of Fastify have in common. */
 interface PlatformResponse {
   readonly statusCode: number;
   readonly headersSent?: boolean;

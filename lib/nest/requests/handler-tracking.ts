@@ -1,8 +1,8 @@
-import { defer, tap } from 'rxjs';
-import { needsSubscriber } from '../../core/lease/lazy-result.js';
+import { defer, isObservable, tap } from 'rxjs';
 import type { WorkObserver } from '../../core/lease/work-observer.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
+import { abandonment } from './abandoned-call.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -24,7 +24,7 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
     if (!handler) continue;
     const done = (value: unknown): void => {
       handler.running.delete(result);
-      handler.returnedObservable = needsSubscriber(value);
+      handler.returnedObservable = isObservable(value);
     };
     handler.started = true;
     handler.running.add(result);
@@ -37,12 +37,11 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
 
 /** An inner interceptor may replace the error of the handler's Observable, or cancel it and answer by itself. */
 function reportFailure(result: unknown, observers: readonly WorkObserver[]): unknown {
-  if (!needsSubscriber(result)) return result;
+  if (!isObservable(result)) return result;
   const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
   return defer(() => {
     let hasValue = false;
-    return result.pipe(
-      tap({ next: () => (hasValue = true), error: fail, unsubscribe: () => hasValue || fail() }),
-    );
+    const unsubscribe = (): unknown => hasValue || abandonment.call || fail();
+    return result.pipe(tap({ next: () => (hasValue = true), error: fail, unsubscribe }));
   });
 }

@@ -2,20 +2,22 @@
 import type { ServerResponse } from 'node:http';
 import { isGeneratorObject } from 'node:util/types';
 import { watchCalls } from '../invocation/method-wrapper.js';
-import { FIRST_ERROR_STATUS } from './handler-response.js';
-import {
-  unlessHandlerEndsNow,
-  type ReplyFailure,
-  type ReplyTerms,
-  type ReplyWatcher,
-} from './reply-watcher.js';
+import { FIRST_ERROR_STATUS, isClosed } from './handler-response.js';
+import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 
-/** Create it before the handler starts. It wraps methods, because a response without a client emits no more events. */
+/**
+ * An error is a status of 400 or more, or a response that the handler destroys. A reply that has begun and loses its
+ * client keeps the status with which it began.
+ *
+ * Create it before the handler starts. It wraps methods, because a response without a client emits no more events.
+ */
 export class HttpReplyWatcher implements ReplyWatcher {
-  private isEnded: boolean;
-  private isDestroyed = false;
+  private state: 'open' | 'ended' | 'destroyed' | 'cut-off' = 'open';
+  /** Set when the reply begins. */
+  private firstStatus: number | undefined;
   /** The status that other code has sent in place of the handler. */
   private foreignStatus: number | undefined;
+  /** Set while the verdict is awaited. */
   private onChange: (() => void) | undefined;
 
   /** @param isSentByHandler whether Nest leaves the response to the handler, which may then send it from a callback */
@@ -24,57 +26,55 @@ export class HttpReplyWatcher implements ReplyWatcher {
     private readonly isSentByHandler: boolean,
     private readonly terms: ReplyTerms,
   ) {
-    this.isEnded = response.writableEnded;
-    if (this.isEnded && !isSentByHandler) this.foreignStatus = response.statusCode;
+    if (response.writableEnded) this.state = 'ended';
+    if (response.writableEnded && !isSentByHandler) this.foreignStatus = response.statusCode;
     const isHandlers = (): boolean => isSentByHandler || this.onChange !== undefined || terms.isInHandler();
-    watchCalls(response, 'after', 'end', () => {
+    const begin = (): void => {
+      this.firstStatus ??= response.statusCode;
+      this.update('open');
+    };
+    for (const name of ['writeHead', 'write', 'sendFile']) watchCalls(response, 'after', name, begin);
+    response.once('pipe', begin);
+    response.once('close', () => this.update('open'));
+    watchCalls(response, 'before', 'destroy', () => this.update(isHandlers() ? 'destroyed' : 'ended'));
+    watchCalls(response, 'before', 'end', () => {
       const { statusCode } = response;
-      if (!this.isEnded && !isHandlers()) unlessHandlerEndsNow(() => (this.foreignStatus = statusCode));
-      this.isEnded = true;
-      this.onChange?.();
-    });
-    watchCalls(response, 'after', 'destroy', () => {
-      // The response of Fastify's `inject()` destroys itself inside `end()`.
-      this.isDestroyed ||= !this.isEnded && !response.writableEnded && isHandlers();
-      this.onChange?.();
+      if (this.state === 'open' && !isHandlers())
+        unlessHandlerEndsNow(() => (this.foreignStatus = statusCode));
+      this.update('ended');
     });
   }
 
   failure(result: unknown): ReturnType<ReplyWatcher['failure']> {
+    const { response, isSentByHandler } = this;
     // A generator runs only while Nest sends it.
-    const isDue = (this.isSentByHandler || isGeneratorObject(result)) && !this.isEnded && !this.isDestroyed;
-    return isDue ? this.failureAtEnd() : this.currentFailure;
-  }
-
-  private get currentFailure(): ReplyFailure | undefined {
-    const { statusCode } = this.response;
-    const isError = statusCode >= FIRST_ERROR_STATUS && statusCode !== this.foreignStatus;
-    return isError || this.isDestroyed ? 'failed' : undefined;
-  }
-
-  private failureAtEnd(): Promise<ReplyFailure | undefined> {
-    const { response } = this;
+    if (this.state !== 'open' || !(isSentByHandler || isGeneratorObject(result))) return this.verdict;
     return new Promise((resolve) => {
       let limit: { clear(): void } | undefined;
-      const end = (failure: ReplyFailure | undefined): void => {
-        limit?.clear();
-        response.off('close', onClose);
-        resolve(failure);
+      this.onChange = (): void => {
+        const end = (): void => resolve(this.verdict);
+        if (this.state !== 'open') {
+          limit?.clear();
+          end();
+        } else if (isClosed(response)) {
+          // Work in a callback continues without its client, and may still answer with an error.
+          if (isSentByHandler) limit ??= this.terms.startLimit(end);
+          else end();
+        }
       };
-      const onClose = (): void => {
-        if (response.writableEnded) end(this.currentFailure);
-        // A stream ends with its client. Other work continues, and still tries to respond.
-        else if (response.headersSent || !this.isSentByHandler) end('failed');
-        else limit = this.terms.startLimit(() => end('unanswered'));
-      };
-      this.onChange = () => end(this.currentFailure);
-      if (isClosed(response)) onClose();
-      else response.once('close', onClose);
+      this.onChange();
     });
   }
-}
 
-/** The response of HTTP/2 has that state on its stream. */
-function isClosed(response: ServerResponse & { readonly stream?: { readonly destroyed: boolean } }): boolean {
-  return response.destroyed || response.stream?.destroyed === true;
+  private get verdict(): 'failed' | undefined {
+    const status = (this.state === 'cut-off' && this.firstStatus) || this.response.statusCode;
+    const isError = status >= FIRST_ERROR_STATUS && status !== this.foreignStatus;
+    return isError || this.state === 'destroyed' ? 'failed' : undefined;
+  }
+
+  private update(state: HttpReplyWatcher['state']): void {
+    if (this.state !== 'open') return;
+    this.state = this.firstStatus !== undefined && isClosed(this.response) ? 'cut-off' : state;
+    this.onChange?.();
+  }
 }

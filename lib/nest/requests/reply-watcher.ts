@@ -1,6 +1,6 @@
 import { nextTick } from '../../common/native-scheduling.js';
 
-/** `unanswered`: the handler did not reply within the time limit, so its outcome is unknown. */
+/** `unanswered`: a broker got no acknowledgement within the time limit, and will deliver the message again. */
 export type ReplyFailure = 'failed' | 'unanswered';
 
 /** Observes the reply that a handler gives through its transport, instead of by returning or throwing. */

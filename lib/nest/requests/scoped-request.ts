@@ -1,7 +1,7 @@
 /** Ties the lifetime of a request scope to the request's handler and interceptors. */
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
-import { finalize, isObservable, Observable, Subscription, tap } from 'rxjs';
+import { isObservable, Observable, Subscription, takeWhile } from 'rxjs';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { respondAfterRelease } from './delayed-response.js';
@@ -27,22 +27,25 @@ export class ScopedRequest {
 
   constructor(private readonly interceptors: readonly NestInterceptor[]) {}
 
-  /** Resolves with an Observable only if `execute` does. */
-  async run(
-    handler: Handler,
-    execute: (interceptors: readonly NestInterceptor[], handler: Handler) => Promise<unknown>,
-  ): Promise<unknown> {
-    const { scope } = this;
+  /** Runs the interceptors and the handler in the scope. Pass their outcome to {@link finish} or {@link fail}. */
+  start<T>(handler: Handler, execute: (interceptors: readonly NestInterceptor[], handler: Handler) => T): T {
     const chain = this.interceptors.map((interceptor, index) => this.track(interceptor, index));
-    try {
-      const result = await scope.enter(() =>
-        execute(chain, chain.length > 0 ? () => this.callHandler(handler) : handler),
-      );
-      return needsSubscriber(result) ? this.extendOver(result) : result;
-    } finally {
-      const releasing = scope.end();
-      if (releasing) await releasing;
-    }
+    return this.scope.enter(() =>
+      execute(chain, chain.length > 0 ? () => this.callHandler(handler) : handler),
+    );
+  }
+
+  /** Returns the result for Nest, as a Promise only if it has to wait for the release of locks. */
+  finish(result: unknown, wrap: (result: unknown) => unknown): unknown {
+    // A connectable Observable would emit during the release, before Nest has subscribed.
+    const isFollowed = isObservable(result) && (needsSubscriber(result) || this.scope.holdsLocks);
+    const value = wrap(isFollowed ? this.extendOver(result) : result);
+    return this.scope.end()?.then(() => value) ?? value;
+  }
+
+  async fail(error: unknown): Promise<never> {
+    await this.scope.end();
+    throw error;
   }
 
   private extendOver(result: Observable<unknown>): Observable<unknown> {
@@ -56,14 +59,9 @@ export class ScopedRequest {
         end = scope.extend();
         void scope.end();
       }
-      const source =
-        this.interceptors.length > 0
-          ? this.observe(result, 0)
-          : result.pipe(
-              tap((value) => this.extendOverPromise(value)),
-              finalize(this.scope.extend()),
-            );
-      this.scope.enter(() => source.pipe(respondAfterRelease(this.scope)).subscribe(subscriber));
+      this.scope.enter(() =>
+        this.observe(result, 0).pipe(respondAfterRelease(this.scope)).subscribe(subscriber),
+      );
       end();
     });
   }
@@ -123,7 +121,8 @@ export class ScopedRequest {
       };
       stage.subscriptions++;
       subscription.add(
-        source.subscribe({
+        // `takeWhile` lets the subscriber stop a synchronous source.
+        source.pipe(takeWhile(() => !isFinished)).subscribe({
           next: (value) => {
             hasResult = true;
             this.extendOverPromise(value);

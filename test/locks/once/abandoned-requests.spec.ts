@@ -1,8 +1,9 @@
 /** Work that continues after its client has left. A Subject stands for a remote service, which no unsubscription stops. */
 import type { ServerResponse } from 'node:http';
+import { Readable } from 'node:stream';
 import { describe, expect, test } from '@jest/globals';
-import { Res, Sse, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { of, Subject, takeUntil, type Observable } from 'rxjs';
+import { Res, Sse, StreamableFile, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { NEVER, of, Subject, takeUntil, type Observable } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';
 import { Gate, until } from '../../support/gate.js';
@@ -28,6 +29,21 @@ const SSE: Carrier = {
   decorator: Sse(),
   connect: (module) => httpClient(module.createNestApplication({ logger: false }), 'GET'),
 };
+
+/** Its client receives the headers, and reads nothing. */
+const STALLED: Carrier = {
+  ...EXPRESS,
+  connect: (module) =>
+    httpClient(module.createNestApplication({ logger: false, forceCloseConnections: true }), 'POST', false),
+};
+
+function endlessFile(): Readable {
+  return new Readable({
+    read() {
+      this.push(Buffer.alloc(2 ** 16));
+    },
+  });
+}
 
 type App = Awaited<ReturnType<typeof serveHandler>>;
 
@@ -89,7 +105,7 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
           expect([remote.observed, app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([
             false,
             0,
-            'free',
+            success,
           ]);
           expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
         },
@@ -106,7 +122,19 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
       await leave(app);
       for (let sent = 0; sent < after; sent++) events.next('tick');
       await until(() => !events.observed && app.locks.gauges.held === 0);
-      expect([await outcomeOf(app.locks), log.warn]).toEqual(['free', []]);
+      expect([await outcomeOf(app.locks), log.warn]).toEqual([success, []]);
+    });
+
+    test('a silent Observable that a handler returns after the time limit does not hold the key for ever', async () => {
+      const gate = new Gate<unknown>();
+      const app = await begin(GATEWAY, { run: () => gate.opened }, [guard]);
+      await leave(app);
+      await app.clock.advance(TTL_MS + 1);
+      expect(app.locks.gauges.held).toBe(1);
+      gate.open(NEVER);
+      await app.clock.settle();
+      await app.clock.advance(TTL_MS + 1_000);
+      expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, success]);
     });
   },
 );
@@ -158,21 +186,77 @@ describe.each(GUARDS)('the once-per-key $kind', ({ guard }) => {
       expect([await outcomeOf(app.locks), log.warn]).toEqual([outcome, []]);
     });
 
-    test('frees the key one TTL after a disconnect if no response follows', async () => {
+    test('is done one TTL after a disconnect if no response follows', async () => {
       const { app } = await beginCallback();
       await leave(app);
       await app.clock.advance(TTL_MS);
-      expect(await outcomeOf(app.locks)).toBe('free');
-      expect(log.warn).toEqual([expect.stringMatching(/not recorded as done.*did not finish its response/)]);
+      expect([await outcomeOf(app.locks), log.warn]).toEqual(['done', []]);
     });
 
-    test('frees the key of a stream with its client', async () => {
+    test('frees the key if it destroys its response after a disconnect', async () => {
       const { app, reply } = await beginCallback();
-      (reply.raw ?? reply).write('tick');
       await leave(app);
+      (reply.raw ?? reply).destroy();
       expect(await outcomeOf(app.locks)).toBe('free');
     });
   });
+
+  test('is done if its client stops reading its file', async () => {
+    const app = await serveHandler(STALLED, { run: () => new StreamableFile(endlessFile()) }, [guard(hour)]);
+    await app.client.send();
+    await until(async () => (await app.clock.advance(TTL_MS), app.locks.gauges.held === 0));
+    expect([await outcomeOf(app.locks), log.warn]).toEqual([
+      'done',
+      [expect.stringMatching(/has not been read for/)],
+    ]);
+  });
+});
+
+// Older versions stay subscribed by themselves.
+if (NEST_MAJOR >= 12) {
+  test.each([
+    [{ atMost: '5s' }, 5_000],
+    [{ ttl: '2s' }, 2_000],
+  ] as const)('with %j, a long poll blocks its reconnection for %d ms', async (options, limitMs) => {
+    const app = await begin(EXPRESS, { isObservable: true, run: () => NEVER }, [Locked('k', options)]);
+    await leave(app);
+    await app.clock.advance(limitMs - 1);
+    expect(app.locks.gauges.held).toBe(1);
+    await app.clock.advance(1);
+    expect(app.locks.gauges.held).toBe(0);
+  });
+
+  test('the guards of one handler wait for one time limit together', async () => {
+    const app = await begin(EXPRESS, { isObservable: true, run: () => NEVER }, [
+      OncePerKey('k', hour),
+      Locked('cart'),
+    ]);
+    await leave(app);
+    await app.clock.advance(TTL_MS);
+    expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, 'done']);
+  });
+}
+
+test("a service's file that a handler returns is done without its client", async () => {
+  class Tickets {
+    @OncePerKey('k', hour)
+    async buy(): Promise<Readable> {
+      return endlessFile();
+    }
+  }
+  const tickets = new Tickets();
+  const app = await serveHandler(
+    STALLED,
+    { run: async () => new StreamableFile(await tickets.buy()) },
+    [],
+    {},
+  );
+  provideLocks(tickets, app.locks);
+  await app.client.send();
+  await leave(app);
+  // Older versions leave the stream open, without a reader.
+  await app.clock.advance(1_000);
+  expect(await outcomeOf(app.locks)).toBe('done');
 });
 
 test("a service's Observable that a handler returns outlasts the client", async () => {

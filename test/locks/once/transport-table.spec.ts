@@ -2,14 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import { createParamDecorator, Next, Req, Res, StreamableFile } from '@nestjs/common';
-import {
-  describeEmptyAnswers,
-  describeFailures,
-  EVERYWHERE,
-  failure,
-  NO_VALUE,
-  type Way,
-} from './transport-table.js';
+import { describeEmptyAnswers, describeFailures, EVERYWHERE, failure, type Way } from './transport-table.js';
 import { EVENT, EXPRESS, GATEWAY, HTTP, MESSAGE } from './transports.js';
 
 declare const NEST_MAJOR: number;
@@ -36,7 +29,6 @@ async function* chunks(fails: boolean): AsyncGenerator<string> {
 }
 
 const ON_HTTP: readonly Way[] = [
-  NO_VALUE,
   { name: 'sends a 500', parameters: own, run: send },
   {
     name: 'sends a 400',

@@ -1,7 +1,7 @@
 /** The checks of the transport table, and the failures that every transport has. */
 import { describe, expect, test } from '@jest/globals';
 import { UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { catchError, concat, EMPTY, firstValueFrom, filter, of, throwError } from 'rxjs';
+import { catchError, concat, firstValueFrom, filter, of, throwError } from 'rxjs';
 import {
   OncePerKey,
   OncePerKeyInterceptor,
@@ -62,12 +62,6 @@ export const EVERYWHERE: readonly Way[] = [
     run: observable,
   },
 ];
-
-export const NO_VALUE: Way = {
-  name: 'completes without a value',
-  isObservable: true,
-  run: (fails) => (fails ? EMPTY : of('done')),
-};
 
 /** The state of the key once no call holds it. */
 export async function outcomeOf(locks: LockService): Promise<string> {

@@ -92,7 +92,7 @@ async function listen(app: INestApplication) {
   return server;
 }
 
-export async function httpClient(app: INestApplication, method = 'POST'): Promise<Client> {
+export async function httpClient(app: INestApplication, method = 'POST', readsBody = true): Promise<Client> {
   const server = await listen(app);
   let latest: ReturnType<typeof request>;
   return {
@@ -100,7 +100,8 @@ export async function httpClient(app: INestApplication, method = 'POST'): Promis
       new Promise((resolve) => {
         const fail = (): void => resolve(false);
         latest = request(server.url, { method, agent: false }, (response) => {
-          text(response).then(() => resolve(Number(response.statusCode) < 400), fail);
+          if (!readsBody) resolve(true);
+          else text(response).then(() => resolve(Number(response.statusCode) < 400), fail);
         });
         latest.on('error', fail).end();
       }),
