@@ -72,6 +72,7 @@ export default {
         ...publicNames,
         // Fastify has one that is an ES module, and requires it, which Jest does not do before Node 24.9
         '^path-to-regexp$': '<rootDir>/node_modules/path-to-regexp',
+        '^(mqtt|@nats-io/transport-node)$': '<rootDir>/test/brokers/node_modules/$1',
         ...relative,
       },
       testMatch: [
@@ -94,6 +95,7 @@ export default {
       testMatch: [
         '<rootDir>/test/e2e/**/*.spec.ts',
         '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
+        '<rootDir>/test/locks/handlers/differential.spec.ts',
         '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
         '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
         '<rootDir>/test/backends/redis/{cluster,connection-faults}.spec.ts',
@@ -114,6 +116,7 @@ export default {
         '<rootDir>/test/e2e/{versions,internals,module,option-dependencies,shutdown-handlers,duplicate-modules,shutdown,health,interceptor-http,exception-filter,request-boundary,request-cost,transport-matrix,global-filter,leader-only,once-per-tick,scheduled,signals,message-handlers,testing-module}.spec.ts',
         '<rootDir>/test/latches/shutdown.spec.ts',
         '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
+        '<rootDir>/test/locks/handlers/differential.spec.ts',
         '<rootDir>/test/console/host-application.spec.ts',
       ],
     },

@@ -13,6 +13,7 @@ const PACKAGES = {
   'postgres-18': 'postgresql=18',
   'mongodb-8': 'mongodb=8',
   'rabbitmq-4': 'rabbitmq-server=4',
+  'mosquitto-2': 'mosquitto=2',
 };
 
 /** @typedef {keyof typeof PACKAGES} CondaServer */

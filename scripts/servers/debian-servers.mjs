@@ -38,7 +38,7 @@ export async function unpackServers(groups, onFailure) {
     .find((path) => existsSync(path));
   launch(join(usr, 'bin'), ['mariadb'], plugins && `--plugin-dir=${plugins}`);
   launch(join(usr, 'lib', 'chromium'), ['chromium']);
-  launch(join(usr, 'sbin'), ['pgbouncer']);
+  launch(join(usr, 'sbin'), ['pgbouncer', 'nats-server']);
   // last, where it overrules its own defaults
   launch(join(usr, 'bin'), ['mariadb-install-db'], `--basedir=${usr}`);
   launch(join(usr, 'sbin'), ['mariadbd'], `--basedir=${usr}`);

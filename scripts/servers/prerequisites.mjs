@@ -65,6 +65,16 @@ const PREREQUISITES = {
     install: () => installCondaServer('rabbitmq-4'),
     advice: 'Install micromamba so that RabbitMQ can be downloaded from conda-forge.',
   },
+  nats: {
+    find: () => servers.findProgram('nats-server'),
+    debian: ['nats-server'],
+    advice: 'Install NATS (Debian, Ubuntu: apt-get install nats-server; macOS: brew install nats-server).',
+  },
+  mqtt: {
+    find: () => findCondaServer('mosquitto-2'),
+    install: () => installCondaServer('mosquitto-2'),
+    advice: 'Install micromamba so that Mosquitto can be downloaded from conda-forge.',
+  },
   chromium: { find: servers.findChromium, debian: ['chromium'], advice: servers.CHROMIUM_ADVICE },
   compiler: {
     find: servers.findCompiler,
@@ -88,6 +98,7 @@ const PREREQUISITES = {
   },
   bench: packagesOf('bench'),
   'nest-10': packagesOf('test/nest-10'),
+  brokers: packagesOf('test/brokers'),
   companions: packagesOf('test/companions'),
   site: packagesOf('site'),
 };

@@ -40,8 +40,8 @@ const isExhaustive = matcher(
   'test/console/page/accessibility',
   'test/backends/mongodb/sharded-cluster',
   'test/backends/redis/{failover-*,node-redis-cluster}',
-  // these need a RabbitMQ broker
-  'test/{companions/rabbitmq,docs/microservices}',
+  // these need a message broker
+  'test/{companions/rabbitmq,companions/broker-handlers,docs/microservices}',
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
   // scale and duration
@@ -51,6 +51,7 @@ const isExhaustive = matcher(
   'test/faults/records',
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,jobs/model/mutants,core/sharing-model/mutants,backends/redis/*-world}',
+  'test/locks/handlers/mutants',
   'test/bench/{against,all-scenarios}',
   // recipes of the manual under faults
   'test/companions/recipe-faults',
@@ -72,7 +73,7 @@ export const countsForCoverage = matcher(
   'test/core/!(nth-call|soak)',
   'test/e2e/!(closed-client|health-in-trouble|telemetry-servers)',
   'test/leadership/!(processes|rolling-deployments)',
-  'test/locks/*/!(backends|killed-processes|scale)',
+  'test/locks/*/!(backends|killed-processes|scale|mutants)',
   'test/jobs/!(on-*|stores|schedule-stores*|outbox)',
   'test/jobs/model/model',
   'test/testing/!(mutants)',
@@ -112,6 +113,7 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/mongodb-server/, 'mongodb'],
   [/^test\/support\/servers\/prom(etheus-server|tool)/, 'prometheus'],
   [/^test\/support\/servers\/rabbitmq-server/, 'rabbitmq'],
+  [/^test\/support\/servers\/message-brokers/, 'nats', 'mqtt', 'brokers'],
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],

@@ -4,12 +4,13 @@ import { expect, it } from '@jest/globals';
 import { root } from '../../scripts/run.mjs';
 import { MUTANTS as SHARING } from '../core/sharing-model/mutants.js';
 import { MUTANTS as JOBS } from '../jobs/model/mutants.js';
+import { MUTANTS as HANDLERS } from '../locks/handlers/mutants.js';
 import { MUTANTS as MATRIX } from './matrix/mutants.js';
 import { HARMLESS, MUTANTS as SIMULATOR } from './simulator/mutants.js';
 
 // The mutants themselves run only in `npm run test:all`; this notices when a refactoring breaks one.
 it.each(
-  [...MATRIX, ...SIMULATOR, ...HARMLESS, ...JOBS, ...SHARING].flatMap(({ name, patches = [] }) =>
+  [...MATRIX, ...SIMULATOR, ...HARMLESS, ...JOBS, ...SHARING, ...HANDLERS].flatMap(({ name, patches = [] }) =>
     patches.map((patch) => ({ name, ...patch })),
   ),
 )('the mutant "$name" matches $file exactly once', ({ file, find }) => {

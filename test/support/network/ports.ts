@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
 
 const HOST = '127.0.0.1';
 const MAX_ATTEMPTS = 1_000;
@@ -18,6 +18,13 @@ export function freePort(): Promise<number> {
 /** As {@link freePort}, for a node of a Redis cluster, which needs two. */
 export function freeClusterPort(): Promise<number> {
   return draw(20_000, 22_700, [0, CLUSTER_BUS]);
+}
+
+export function isListening(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(port, HOST, () => (socket.destroy(), resolve(true)));
+    socket.on('error', () => resolve(false));
+  });
 }
 
 async function draw(first: number, end: number, offsets: readonly number[]): Promise<number> {

@@ -1,8 +1,7 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { findCondaServer } from '../../../scripts/servers/conda-servers.mjs';
-import { freePort } from '../network/ports.js';
+import { freePort, isListening } from '../network/ports.js';
 import { GuardedProcess } from '../processes/guarded-process.js';
 import { untilReady } from '../until.js';
 import { scratchParent } from './scratch-parent.js';
@@ -75,11 +74,4 @@ export class RabbitMqServer {
     await run('bin/epmd', epmdPort);
     await run('lib/rabbitmq/sbin/rabbitmq-server', port);
   }
-}
-
-function isListening(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(port, HOST, () => (socket.destroy(), resolve(true)));
-    socket.on('error', () => resolve(false));
-  });
 }

@@ -1,0 +1,169 @@
+/** HTTP, gateways and microservices. Each client is the one that users of the transport have. */
+import { once } from 'node:events';
+import { request, type ServerResponse } from 'node:http';
+import {
+  Body,
+  Controller,
+  Post,
+  Sse,
+  type INestApplication,
+  type ModuleMetadata,
+  type Type,
+} from '@nestjs/common';
+import {
+  ClientProxyFactory,
+  EventPattern,
+  MessagePattern,
+  Payload,
+  Transport as Kind,
+  type ClientOptions,
+  type MicroserviceOptions,
+} from '@nestjs/microservices';
+import { WsAdapter } from '@nestjs/platform-ws';
+import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
+import { endWith, filter, lastValueFrom, materialize, toArray } from 'rxjs';
+import { WebSocket } from 'ws';
+import { Gate } from '../../support/gate.js';
+import { freePort } from '../../support/network/ports.js';
+import { INPUT, type Call, type Server, type Transport } from './transport.js';
+
+const OPTIONS = { logger: false, forceCloseConnections: true } as const;
+
+export function controller(host: Type): ModuleMetadata {
+  Controller()(host);
+  return { controllers: [host] };
+}
+
+function httpCall(url: string, method: string): Call {
+  const [begun, outcome] = [new Gate(), new Gate<unknown>()];
+  const headers = { 'content-type': 'application/json' };
+  const sent = request(url, { method, headers, agent: false }, (response) => {
+    const { date: _date, ...stable } = response.headers;
+    let body = '';
+    response.on('error', () => undefined);
+    response.on('data', (chunk) => {
+      body += String(chunk);
+      // Server-sent events start with an empty line.
+      if (body.trim()) begun.open();
+    });
+    response.on('close', () =>
+      outcome.open({ status: response.statusCode, body, isComplete: response.complete, headers: stable }),
+    );
+  });
+  sent
+    .on('error', () => outcome.open('no response'))
+    .end(method === 'POST' ? JSON.stringify(INPUT) : undefined);
+  return { outcome: outcome.opened, begun: begun.opened, leave: () => sent.destroy() };
+}
+
+async function serveHttp(app: INestApplication, method = 'POST'): Promise<Server> {
+  await app.listen(0, '127.0.0.1');
+  const url = await app.getUrl();
+  return { call: (route) => httpCall(`${url}/${route}`, method), close: () => app.close() };
+}
+
+export const EXPRESS: Transport = {
+  name: 'Express',
+  features: ['results', 'empty', 'http', 'express'],
+  input: Body(),
+  route: Post,
+  declare: controller,
+  start: (module) => serveHttp(module.createNestApplication(OPTIONS)),
+  hasLeft: ([, response]: [unknown, ServerResponse & { raw?: ServerResponse }]) =>
+    (response.raw ?? response).destroyed,
+};
+
+export const FASTIFY: Transport = {
+  ...EXPRESS,
+  name: 'Fastify',
+  features: ['results', 'empty', 'http'],
+  async start(module) {
+    const { FastifyAdapter } = await import('@nestjs/platform-fastify');
+    return serveHttp(module.createNestApplication(new FastifyAdapter(), OPTIONS));
+  },
+};
+
+export const SSE: Transport = {
+  ...EXPRESS,
+  name: 'server-sent events',
+  features: ['empty', 'values'],
+  isStreaming: true,
+  route: (name) => Sse(name),
+  start: (module) => serveHttp(module.createNestApplication(OPTIONS), 'GET'),
+};
+
+/** Also sends exceptions and the end of each reply, which a client of `ws` cannot see otherwise. */
+class ReportingAdapter extends WsAdapter {
+  override bindMessageHandlers(
+    ...[client, handlers, transform]: Parameters<WsAdapter['bindMessageHandlers']>
+  ) {
+    const socket = client as WebSocket;
+    socket.on('exception', ({ message }: Error) => socket.send(JSON.stringify({ exception: message })));
+    super.bindMessageHandlers(client, handlers, (result) => transform(result).pipe(endWith('end')));
+  }
+}
+
+function gatewayCall(url: string, event: string): Call {
+  const socket = new WebSocket(url);
+  const messages: string[] = [];
+  socket.on('open', () => socket.send(JSON.stringify({ event, data: INPUT })));
+  socket.on('message', (data: Buffer) =>
+    String(data) === '"end"' ? socket.close() : messages.push(String(data)),
+  );
+  return {
+    outcome: once(socket, 'close').then(() => messages, String),
+    begun: once(socket, 'message').catch(String),
+    leave: () => socket.terminate(),
+  };
+}
+
+export const GATEWAY: Transport = {
+  name: 'a gateway',
+  features: ['results', 'empty', 'values'],
+  input: MessageBody(),
+  route: SubscribeMessage,
+  declare: (host) => (WebSocketGateway()(host), { providers: [host] }),
+  async start(module) {
+    const app = module.createNestApplication(OPTIONS);
+    await app.useWebSocketAdapter(new ReportingAdapter(app)).listen(0, '127.0.0.1');
+    const url = (await app.getUrl()).replace('http', 'ws');
+    return { call: (route) => gatewayCall(url, route), close: () => app.close() };
+  },
+  hasLeft: ([socket]: [WebSocket]) => socket.readyState === WebSocket.CLOSED,
+};
+
+/** The transports of messages and of events. `settings` returns the options that server and client share. */
+export function microservice(name: string, settings: () => object | Promise<object>): Transport[] {
+  return [false, true].map((isEvent) => ({
+    name: `${name} ${isEvent ? 'events' : 'messages'}`,
+    features: ['results', 'empty'],
+    input: Payload(),
+    route: (route) => (isEvent ? (EventPattern(route) as MethodDecorator) : MessagePattern(route)),
+    declare: controller,
+    async start(module) {
+      const options = await settings();
+      const app = module.createNestMicroservice({ ...(options as MicroserviceOptions), logger: false });
+      await app.listen();
+      const client = ClientProxyFactory.create(options as ClientOptions);
+      await client.connect();
+      // Nest drops a value of undefined only if the completion follows in the same tick, which a release prevents.
+      const send = (route: string) =>
+        (isEvent ? client.emit(route, INPUT) : client.send(route, INPUT)).pipe(
+          filter((value) => value !== undefined),
+        );
+      return {
+        call: (route) => ({
+          outcome: lastValueFrom(send(route).pipe(materialize(), toArray())).then((all) =>
+            isEvent ? 'sent' : JSON.stringify(all),
+          ),
+        }),
+        close: async () => (await client.close(), app.close()),
+      };
+    },
+  }));
+}
+
+export const tcpOptions = async () =>
+  ({ transport: Kind.TCP, options: { host: '127.0.0.1', port: await freePort() } }) as const;
+
+export const TCP = microservice('TCP', tcpOptions);
