@@ -22,7 +22,9 @@ function mutations(type: string): Transport {
       const { schema } = app.get<SchemaOnly>(AbstractGraphQLDriver);
       const call = (route: string) => {
         const source = `mutation { ${route}(text: "${INPUT.text}") { text } }`;
-        return { outcome: graphql({ schema, source, contextValue: {} }).then((result) => JSON.stringify(result)) };
+        return {
+          outcome: graphql({ schema, source, contextValue: {} }).then((result) => JSON.stringify(result)),
+        };
       };
       return { call, close: () => app.close() };
     },

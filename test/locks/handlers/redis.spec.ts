@@ -11,5 +11,8 @@ beforeAll(async () => void (broker = await RedisServer.start()));
 afterAll(() => broker.stop());
 
 describeTransports(
-  microservice('Redis', () => ({ transport: Transport.REDIS, options: { host: '127.0.0.1', port: broker.port } })),
+  microservice('Redis', () => ({
+    transport: Transport.REDIS,
+    options: { host: '127.0.0.1', port: broker.port },
+  })),
 );

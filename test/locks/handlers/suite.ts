@@ -11,16 +11,20 @@ const CELL_STEP = 7;
 
 export function describeTransports(transports: readonly Transport[]): void {
   const log = recordLog();
-  describe.each(transports.map((transport, column) => ({ ...transport, column })))('on $name', (transport) => {
-    const isChosen = (index: number, step: number): boolean => !IS_SAMPLED || (index - transport.column) % step === 0;
-    const comparison = new Comparison(transport, (_, index) => isChosen(index, CELL_STEP));
+  describe.each(transports.map((transport, column) => ({ ...transport, column })))(
+    'on $name',
+    (transport) => {
+      const isChosen = (index: number, step: number): boolean =>
+        !IS_SAMPLED || (index - transport.column) % step === 0;
+      const comparison = new Comparison(transport, (_, index) => isChosen(index, CELL_STEP));
 
-    test.each(SETUPS.filter((_, index) => isChosen(index, SETUP_STEP)))(
-      'a handler behaves as in plain Nest with $name',
-      async (setup) => {
-        expect(await comparison.differencesOf(setup)).toEqual([]);
-        expect(log.warn).toEqual([]);
-      },
-    );
-  });
+      test.each(SETUPS.filter((_, index) => isChosen(index, SETUP_STEP)))(
+        'a handler behaves as in plain Nest with $name',
+        async (setup) => {
+          expect(await comparison.differencesOf(setup)).toEqual([]);
+          expect(log.warn).toEqual([]);
+        },
+      );
+    },
+  );
 }
