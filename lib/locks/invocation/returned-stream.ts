@@ -21,7 +21,7 @@ import type { RunningCall } from './guarded-call.js';
 const UNREAD_MS = 1_000;
 
 /** The errors with which Node.js closes a stream whose reader has stopped. */
-const CLOSED_BY_READER: ReadonlySet<unknown> = new Set(['ERR_STREAM_PREMATURE_CLOSE', 'ABORT_ERR']);
+const CLOSED_BY_READER = /^(?:ERR_STREAM_PREMATURE_CLOSE|ABORT_ERR)$/;
 
 type Stream = Readable | ReadableStream;
 
@@ -68,7 +68,7 @@ class StreamWatcher {
     bindProducer(stream, () => (this.progressMs = context.clock.now()));
     // `error: false` leaves unhandled errors unhandled; Node accepts web streams too, although its types do not
     this.removeListeners = finished(stream as Readable, { error: false, writable: false }, (error) =>
-      this.end(!error || ((this.isStalled || CLOSED_BY_READER.has(error.code)) && this.isReply)),
+      this.end(!error || ((this.isStalled || CLOSED_BY_READER.test(error.code ?? '')) && this.isReply)),
     );
     this.watch();
     for (const signal of [...this.lossSignals, lease.signal]) onceAborted(signal, this.onAbort);

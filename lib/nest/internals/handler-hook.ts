@@ -1,10 +1,11 @@
 /** Observes handlers, and opens their request scopes, by patching Nest's private InterceptorsConsumer. */
 import { type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
+import { isObservable } from 'rxjs';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { confine } from '../../core/context/scope-storage.js';
 import { guardsOf } from '../discovery/guard-record.js';
-import { hasLockInterceptors } from '../discovery/interceptor-record.js';
+import { hasLockInterceptors, lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
 import { reportAbandonment } from '../requests/abandoned-call.js';
 import { prototypesReaching } from '../requests/boundary-demand.js';
@@ -14,6 +15,7 @@ import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
 import { trackHandler } from '../requests/handler-tracking.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
 import { nestLogSink } from '../logging/log-sink.js';
+import { holdBackUndefined } from './rpc-replies.js';
 import { watchRpcServers } from './rpc-servers.js';
 
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');
@@ -137,6 +139,14 @@ function usesOncePerKey(prototype: object): boolean {
   return onceUsers.get(prototype) === true;
 }
 
+function isGuarded(
+  { prototype, method }: HandlerCall,
+  interceptors: readonly NestInterceptor[] = [],
+): boolean {
+  const isDecorated = guardsOf(prototype).some(({ property }) => Reflect.get(prototype, property) === method);
+  return isDecorated || interceptors.some(lockInterceptorOptions);
+}
+
 function patch(consumer: Consumer): Hosts {
   const { intercept } = consumer;
   const hosts: Hosts = new WeakMap();
@@ -158,7 +168,10 @@ function patch(consumer: Consumer): Hosts {
     // A transport may start the handlers of several messages from one async context.
     if (!request && analysed.has(prototype) && !lockUsers.has(prototype))
       return confine(() => execute(interceptors, handler));
-    const report = (value: unknown): unknown => reportAbandonment(call, value);
+    const report = (value: unknown): unknown => {
+      const isReply = type === 'rpc' && isObservable(value) && isGuarded(call, interceptors);
+      return reportAbandonment(call, isReply ? holdBackUndefined(value) : value);
+    };
     const onResult = request ? (value: unknown) => request.finish(value, report) : report;
     const onError = request && ((error: unknown) => request.fail(error));
     const follow: typeof execute = (chain, last) => {

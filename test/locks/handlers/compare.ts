@@ -64,7 +64,17 @@ export class Comparison {
     expectOneOf('the client sees', seen.client, expected.client, ...delivered);
     const finished = departure ? attended(handler).map(({ effects }) => effects) : [];
     const notStarted = guards > 0 && departure === 'guard' ? [[]] : [];
-    expectOneOf('the effects are', seen.effects, expected.effects, ...finished, ...notStarted);
+    // Older versions of Nest subscribe to the stream of a client that has left.
+    const notStreamed =
+      guards > 0 && departure === 'method' && this.endsWithClient(cell) ? [expected.effects.slice(0, 2)] : [];
+    expectOneOf(
+      'the effects are',
+      seen.effects,
+      expected.effects,
+      ...finished,
+      ...notStarted,
+      ...notStreamed,
+    );
     if (departure === 'method' || (departure === 'work' && !this.endsWithClient(cell)))
       expectOneOf('without a client, the locks are', seen.heldWithoutClient, ...this.locksOf(setup, cell));
     const isDone = seen.effects.includes(CALLED) && !seen.effects.includes(FAILED);

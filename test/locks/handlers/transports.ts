@@ -21,7 +21,7 @@ import {
 } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { endWith, filter, lastValueFrom, materialize, toArray } from 'rxjs';
+import { endWith, lastValueFrom, materialize, toArray } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Gate } from '../../support/gate.js';
 import { freePort } from '../../support/network/ports.js';
@@ -86,7 +86,8 @@ export const FASTIFY: Transport = {
 export const SSE: Transport = {
   ...EXPRESS,
   name: 'server-sent events',
-  features: ['empty', 'values'],
+  // Nest sends the headers without waiting for a lock, so a reply that ends at once has other headers.
+  features: ['values'],
   isStreaming: true,
   route: (name) => Sse(name),
   start: (module) => serveHttp(module.createNestApplication(OPTIONS), 'GET'),
@@ -146,11 +147,7 @@ export function microservice(name: string, settings: () => object | Promise<obje
       await app.listen();
       const client = ClientProxyFactory.create(options as ClientOptions);
       await client.connect();
-      // Nest drops a value of undefined only if the completion follows in the same tick, which a release prevents.
-      const send = (route: string) =>
-        (isEvent ? client.emit(route, INPUT) : client.send(route, INPUT)).pipe(
-          filter((value) => value !== undefined),
-        );
+      const send = (route: string) => (isEvent ? client.emit(route, INPUT) : client.send(route, INPUT));
       return {
         call: (route) => ({
           outcome: lastValueFrom(send(route).pipe(materialize(), toArray())).then((all) =>
