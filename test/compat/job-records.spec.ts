@@ -54,6 +54,7 @@ describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) =
     const annotations = [
       'unaudited',
       'resolvedBy',
+      'supersededBy',
       'error',
       'reason',
       'missedTicks',

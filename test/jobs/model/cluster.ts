@@ -95,7 +95,7 @@ export interface ClusterSettings {
 export class Cluster implements AsyncDisposable {
   private readonly clock: ManualClock;
   private readonly server: MemoryServer;
-  private readonly documents: SimulatedDocuments | undefined;
+  readonly documents: SimulatedDocuments | undefined;
   private readonly wall: WallClock;
   private readonly open = new Set<Instance>();
   private readonly realTimers = { setTimeout, setInterval, clearTimeout, clearInterval };

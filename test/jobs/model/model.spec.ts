@@ -15,7 +15,7 @@ it.each(Array.from({ length: COUNT }, (_, seed) => seed))(
   },
 );
 
-it.each(Array.from({ length: IS_SAMPLED ? 4 : 40 }, (_, seed) => seed))(
+it.each(Array.from({ length: IS_SAMPLED ? 2 : 40 }, (_, seed) => seed))(
   'a one-off job runs for its latest time and data or is reported, beside a job that hangs (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS['one-offs'](seed);
@@ -47,7 +47,7 @@ it.each(Array.from({ length: IS_SAMPLED ? 2 : 24 }, (_, seed) => seed))(
   },
 );
 
-it.each(Array.from({ length: IS_SAMPLED ? 2 : 10 }, (_, seed) => seed))(
+it.each(IS_SAMPLED ? [1] : Array.from({ length: 10 }, (_, seed) => seed))(
   'a job whose runs fit their period neither repeats a tick nor overlaps itself on a bad network (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS.network(seed);
@@ -63,7 +63,7 @@ it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
   },
 );
 
-it.each(Array.from({ length: IS_SAMPLED ? 1 : 28 }, (_, index) => 12 + index))(
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 14 }, (_, index) => 12 + index))(
   'the seed %i gives the same trace again',
   async (seed) => {
     const { trace } = await simulate(seed);

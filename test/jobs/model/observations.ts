@@ -49,6 +49,8 @@ export class Observations {
   readonly disturbances: Disturbance[] = [];
   /** Those in which the server was slow or lost messages. */
   readonly overloads: Disturbance[] = [];
+  /** Those in which all responses were lost. */
+  readonly oneSided: Disturbance[] = [];
   /** From the start of an overload until the last requests of an instance that ended in it have arrived. */
   readonly departures: Span[] = [];
   /** The `missed` and `died` records that the history has shown, by id. */

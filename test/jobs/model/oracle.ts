@@ -8,7 +8,7 @@ import type { JobRecord } from 'nestjs-interlock';
 import { timeOf } from './calendar.js';
 import type { Attempt, Execution, Observations, Skip } from './observations.js';
 import { hasOverrun, overrunViolationsOf } from './overruns.js';
-import { SHARDS } from './plan.js';
+import { isOncePerTick, SHARDS } from './plan.js';
 import { intersect, type Duty, type Span, type Timeline } from './timeline.js';
 
 /** The longest time for which the locks, leadership and shards of a lost instance can keep a tick from running. */
@@ -19,6 +19,8 @@ const BLOCKED_DELAY_MS = 8_500;
 const SETTLED_MS = 60_000;
 /** The time within which an admin action reaches all instances, and a skipped tick gets its record. */
 const HEARTBEAT_MS = 3_400;
+/** An instance's estimate of the server's time is behind by the way of a response. */
+const CALL_TIMEOUT_MS = 1_000;
 const HISTORY_LENGTH = 20;
 const LEFT_HISTORY = /its own record has left the history/;
 const MISSED_TICKS = /, starting at (\S+Z)\./;
@@ -168,8 +170,14 @@ class Oracle {
     const { spec, removals } = this.timeline;
     const isSteady = !this.timeline.hasChanged({ fromMs: 0, toMs: run.fromMs }) && removals.length === 0;
     if (spec.maxRunMs === undefined || run.cause !== 'cron' || !isSteady) return;
+    // the history orders the runs of different instances, and it is inexact if responses are slow or lost
+    const recent = { fromMs: tickOf(run) - SETTLED_MS, toMs: run.fromMs };
+    const isInexact =
+      isOncePerTick(spec.kind) &&
+      [...this.seen.overloads, ...this.seen.oneSided].some((one) => intersect(one, recent));
     const isBeside = (other: Execution): boolean =>
       other.cause === 'cron' &&
+      !(isInexact && (spec.kind === 'stored' || other.instance !== run.instance)) &&
       isGoingOn(other) &&
       (run.shards?.some((shard) => other.shards?.includes(shard)) ?? true);
     if (this.runs.some(isBeside)) yield 'overlapped a run that fits its period';
@@ -252,7 +260,9 @@ class Oracle {
     if (spec.options.overlap !== 'skip' && spec.kind !== 'locked' && spec.kind !== 'sharded') return false;
     // only a run of the job can keep a shard busy
     if (spec.kind === 'sharded' && skip.cause === 'cron')
-      return this.runs.some((run) => run.fromMs <= waited.fromMs && waited.fromMs <= run.toMs);
+      return this.runs.some(
+        (run) => run.fromMs - CALL_TIMEOUT_MS <= waited.fromMs && waited.fromMs <= run.toMs,
+      );
     return this.wasDisturbed(waited.fromMs) || this.runs.some((run) => intersect(run, waited));
   }
 

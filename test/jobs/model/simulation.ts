@@ -81,6 +81,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     await this.pass(DRAIN_MS);
     const timelines = jobs.map(({ timeline }) => timeline);
     const violations = timelines.flatMap((timeline) => violationsOf(timeline, seen, judgedMs, Date.now()));
+    if (this.cluster.documents) this.cluster.documents.onWrite = undefined;
     // the shutdown that follows is not part of the simulation
     return { violations, trace: [...seen.trace] };
   }
@@ -157,6 +158,11 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     const names = instances.map(({ name }) => name);
     const disturbance = this.disturb(Infinity, names);
     seen.overloads.push(disturbance);
+    // afterwards more ticks may be recorded at once than the history keeps
+    const { documents } = this.cluster;
+    let writes = 0;
+    const sharded = this.jobs.filter((job) => specOf(job).kind === 'sharded');
+    if (documents) documents.onWrite ??= () => void (++writes % 8 === 0 && this.readSkips(sharded));
     const trouble = plan.trouble ?? this.pick(Object.keys(TROUBLES) as (keyof typeof TROUBLES)[]);
     const conditions: Conditions = TROUBLES[trouble](random);
     seen.note(`overload for ${names.join(' ')} (${trouble})`);
@@ -343,7 +349,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     const fault = this.random.pick(['before', 'hang', 'one-sided'] as const);
     const names = instances.map(({ name }) => name);
     this.seen.note(`${title} of ${names.join(' ')} for ${ms} ms (${fault})`);
-    this.disturb(ms + HEARTBEAT_MS, names);
+    const disturbance = this.disturb(ms + HEARTBEAT_MS, names);
+    if (fault === 'one-sided') this.seen.oneSided.push(disturbance);
     for (const instance of instances)
       if (fault === 'one-sided') instance.network.conditions = NO_RESPONSES;
       else instance.cut(fault);

@@ -17,6 +17,7 @@ export class SimulatedDocuments {
   maxBytes = 1_000_000;
   /** Decides the fate of each write. */
   fault: (name: string) => 'refuse' | 'lose-response' | undefined = () => undefined;
+  onWrite: (() => void) | undefined;
   private revision = 0;
 
   constructor(private readonly nowMs: () => number) {}
@@ -70,6 +71,7 @@ export class SimulatedDocuments {
     if (text === null) this.stored.delete(name);
     else this.stored.set(name, { version, text });
     this.writes.push({ name, bytes: text?.length ?? 0 });
+    this.onWrite?.();
     if (fault) throw new BackendError('the response was lost', 'unknown');
     return version;
   }
