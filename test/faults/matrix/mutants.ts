@@ -298,6 +298,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'dead connections to cluster replicas are kept',
+    cells: ['40C'],
+    patches: [
+      {
+        file: 'backends/redis/client/redis-connection.ts',
+        find: "client.nodes('all')",
+        replace: "client.nodes('master')",
+      },
+    ],
+  },
+  {
     name: 'a stall uses up the timeouts',
     cells: ['41P', '41Y', '41E', '41Z'],
     patches: [

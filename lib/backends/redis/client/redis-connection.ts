@@ -270,7 +270,11 @@ export class RedisConnection {
       this.notifications.refresh();
     });
     this.stallMonitor = new StalledConnectionMonitor(
-      () => servers.primaries().filter((node) => ownsClient || survivesStallMonitor(node)),
+      // Includes a cluster's replicas, whose connections the health check uses.
+      () =>
+        (isCluster(client) ? client.nodes('all') : [client]).filter(
+          (node) => ownsClient || survivesStallMonitor(node),
+        ),
       context.clock,
       stallLimitMs(context),
       () => [...this.notifications.connections(), ...(servers.subscribers?.() ?? [])],
