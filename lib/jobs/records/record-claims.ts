@@ -92,9 +92,10 @@ export class RecordClaims {
     const { logs, replica, context } = this;
     const ids = this.abandoned.get(job);
     for (const [id, untilMs] of ids ?? []) {
-      await this.close(job, id);
+      const closed = await this.close(job, id);
       const { runs } = logs.job(job).data;
-      const run = logs.job(job).run(id);
+      // an old record leaves the history as it ends
+      const run = logs.job(job).run(id) ?? closed;
       if (run || untilMs <= context.clock.now()) ids?.delete(id);
       // another instance has reported it as crashed or missed
       if (!run || run.foundBy || runs.some((one) => one !== run && coversMissedTick(one, run.tickMs)))
@@ -106,17 +107,18 @@ export class RecordClaims {
     if (ids?.size === 0) this.abandoned.delete(job);
   }
 
-  /** Ends the record of an abandoned start, if it is open. */
-  private async close(job: string, id: string): Promise<void> {
+  /** Ends the record of an abandoned start, if it is open, and returns it. */
+  private async close(job: string, id: string): Promise<StoredRun | undefined> {
     const { logs, replica } = this;
     const state = logs.job(job);
     const run = state.run(id);
-    if (run?.replica !== replica || run.outcome !== undefined) return;
+    if (run?.replica !== replica || run.outcome !== undefined) return undefined;
     const hasRun =
       run.shards && (parseMask(run.shards[1]) & ~startedShards(state.data, run.tickMs, run)) === 0n;
     const ending = hasRun
       ? ({ outcome: 'skipped', ...SHARDS_HAVE_RUN } as const)
       : ({ outcome: 'missed', ...UNCONFIRMED, missedSinceMs: run.tickMs } as const);
     await logs.add(job, { type: 'end', id, replica, ...ending });
+    return { ...run, ...ending };
   }
 }

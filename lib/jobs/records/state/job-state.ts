@@ -300,8 +300,7 @@ export class JobState {
   private markDied(atMs: number, { id, by, retryInMs }: Entry<'died'>): void {
     const run = this.run(id);
     if (!run || run.outcome !== undefined) return;
-    const error = `Its instance stopped sending heartbeats (detected by ${replicaName(by)}).`;
-    const died = { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by } as const;
+    const died = diedRunOf(run, by, atMs);
     this.replace(run, died);
     if (!this.run(id)) evictOldest(this.evicted.set(id, died), MAX_EVICTED);
     this.recordShards(run, 'died', retryInMs !== undefined);
@@ -483,6 +482,12 @@ function canRunAgain({ outcome, replica, endedMs = 0 }: StoredRun, byReplica: st
   if (outcome === 'missed' || outcome === 'skipped') return false;
   // a lock that was lost early must not cause a second run
   return outcome === 'died' || atMs - endedMs >= MIN_KEEP_MS;
+}
+
+/** The record of a run whose crash the instance `by` has detected. */
+export function diedRunOf(run: StoredRun, by: string, atMs: number): StoredRun {
+  const error = `Its instance stopped sending heartbeats (detected by ${replicaName(by)}).`;
+  return { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by };
 }
 
 /** Deterministic, so that a tick has the same run id on all instances. */

@@ -2,7 +2,7 @@ import type { JobDefinition } from '../../definitions/job-definition.js';
 import { tickKey } from '../../definitions/tick-key.js';
 import { diedEntryOf, hasCrashed, isCrashReported } from '../../rules/crash-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
-import type { StoredRun } from '../state/job-state.js';
+import { diedRunOf, type StoredRun } from '../state/job-state.js';
 import type { DetectedFailures } from './detected-failures.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import type { UnrecordedRuns } from './unrecorded-runs.js';
@@ -27,8 +27,11 @@ export class CrashDetector {
     if (isRetried && (await this.lockOf(tickKey(job.name, run.tickMs, run))) === 'held') return;
     if (job.policy.repeatsForMs !== undefined && !(await this.preventTakeover(job, run))) return;
     const write = logs.add(job.name, entry);
-    if (!isCrashReported(run, isRetried)) await write;
-    else await this.failures.reportAfter(write, job.name, { id: run.id, outcome: 'died' });
+    if (!isCrashReported(run, isRetried)) return void (await write);
+    await this.failures.reportAfter(write, job.name, { id: run.id, outcome: 'died' });
+    // a document server drops a run that is older than the whole history as it ends, so any detector may be the first
+    if (!logs.job(job.name).runToReport(run.id))
+      this.host.reportFailure(job.name, diedRunOf(run, replica, Math.floor(logs.nowMs)));
   }
 
   /** Instances that fired the tick watch its lock, and would repeat the run a second time. */
