@@ -54,8 +54,7 @@ groups:
       - alert: LockStuck
         expr: >-
           max by (job, interlock_name, interlock_pattern)
-          ({__name__=~"interlock_contended_hold_age(_seconds)?"}) > 60
-        for: 1m
+          ({__name__=~"interlock_contended_hold_age(_seconds)?"}) > 0
         keep_firing_for: 3m
         labels:
           severity: warning

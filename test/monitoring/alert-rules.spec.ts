@@ -188,6 +188,7 @@ const losses = (reason: string) => seriesOf('interlock_losses_total', `interlock
 const failures = (outcome: string) =>
   seriesOf('interlock_job_failures_total', `interlock_outcome="${outcome}"`);
 const depth = (state: string) => seriesOf('interlock_queue_depth', `interlock_state="${state}"`);
+const stuckFor = seriesOf('interlock_contended_hold_age');
 const waiting = seriesOf('interlock_waiting');
 /** The basic scenario for a further series that the rule selects. */
 const lasting = (of: SeriesOf, good: number, bad: number, wait: number): RuleScenario[] =>
@@ -208,8 +209,15 @@ const SCENARIOS: Readonly<Record<string, readonly RuleScenario[]>> = {
   LocksUnavailable: unavailableScenarios(),
   LockLost: eventScenarios(losses('gone'), 5, losses('shutdown')),
   LockStuck: [
-    ...stateScenarios(seriesOf('interlock_contended_hold_age'), 0, 121, 1),
-    ...lasting(seriesOf('interlock_contended_hold_age_seconds'), 0, 121, 1),
+    // the gauge applies the rule, so the alert does not wait
+    ...stateScenarios(stuckFor, 0, 121, 0).filter(({ fires }) => fires.length > 0),
+    ...lasting(seriesOf('interlock_contended_hold_age_seconds'), 0, 121, 0),
+    { name: 'no stuck lock', series: { [stuckFor('a')]: () => 0 }, fires: [] },
+    {
+      name: 'one timeout behind a holder with a short atMost',
+      series: { [stuckFor('a')]: during(5, 6, 10, 0) },
+      fires: [[5, 6 + KEEP_FIRING]],
+    },
   ],
   LockContention: [
     ...stateScenarios(waiting, 50, 101, 5),
