@@ -19,3 +19,11 @@ export function tickKey(
   const own = cause === 'manual' || cause === 'after' ? `/${cause}` : '';
   return `tick:${job}${tick}${attempt > 1 ? `/${attempt}` : own}`;
 }
+
+/**
+ * Returns the run as {@link tickKey} must see it. For a job with `after`, the lock of a tick only means that an instance
+ * has queued the tick, so its catch-up run takes the key of a dependent run.
+ */
+export function claimedAs(order: RunRequest, after: string | undefined): RunRequest {
+  return after !== undefined && order.cause === 'misfire' ? { ...order, cause: 'after' } : order;
+}

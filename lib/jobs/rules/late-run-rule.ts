@@ -32,9 +32,11 @@ export function storedWaitMs(runs: readonly StoredRun[]): number {
   return finished && isBeside(finished, successor) ? 0 : latenessOf(last);
 }
 
+/** Leaves out the runs that may never have started, because their end says nothing about the runs before them. */
 function scheduledRunsOf(runs: readonly StoredRun[]): StoredRun[] {
   return runs.filter(
-    ({ cause, outcome = '' }) => cause === 'cron' && !['skipped', 'missed', 'died'].includes(outcome),
+    ({ cause, outcome = '', reason }) =>
+      cause === 'cron' && !['skipped', 'missed', 'died'].includes(outcome) && reason !== 'interrupted',
   );
 }
 

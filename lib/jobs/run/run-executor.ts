@@ -116,7 +116,8 @@ export class RunExecutor {
       this.end(execution, this.endingOf(execution, result));
       return result;
     } catch (error) {
-      this.end(execution, this.failureOf(execution, { ...describeError(error), reason: 'error' }));
+      const reason = started.interruption ? 'interrupted' : 'error';
+      this.end(execution, this.failureOf(execution, { ...describeError(error), reason }));
       throw error;
     } finally {
       scope.isOpen = false;

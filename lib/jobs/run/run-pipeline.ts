@@ -27,7 +27,7 @@ import type { JobDefinition, RunnableJob } from '../definitions/job-definition.j
 import type { JobRegistry } from '../definitions/job-registry.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { TickCall } from '../definitions/tick-call.js';
-import { tickKey } from '../definitions/tick-key.js';
+import { claimedAs, tickKey } from '../definitions/tick-key.js';
 import type { Recording } from '../records/recording.js';
 import type { RunSink, RunStart, StartedRun } from '../records/run-journal.js';
 import type { RunLogger } from '../run-logger.js';
@@ -118,7 +118,7 @@ export class RunPipeline {
     const requested = scopeOf(settings.job);
     if (requested?.isRecorded) {
       // it has no lateness limit, because the log has assigned it to this instance alone
-      const { order } = requested;
+      const order = claimedAs(requested.order, job?.policy.after);
       const { formerJob: _, ...rest } = settings;
       const claim = { site, order, tickMs: order.tickMs, settings: { ...rest, latestMs: Infinity } };
       return context.shutdown.track(() => this.claim({ call, job, tick: undefined }, call, claim));
@@ -176,11 +176,8 @@ export class RunPipeline {
     const job = this.parts.registry.jobOf(call);
     const isOwnRun = job && !job.isOncePerTick && !scopeOf(job.name);
     const run = { call, job, tick: isOwnRun ? this.parts.scheduler.tickOf(job, call) : undefined };
-    return this.resultOf(
-      run,
-      { key: () => call.site },
-      await this.record(run, { body }, claimOf(run, { body })),
-    );
+    const outcome = await this.record(run, { body }, claimOf(run, { body }));
+    return this.resultOf(run, { key: () => call.site }, outcome);
   }
 
   /** Applies the rules that hold for all jobs, and then the job's policy. A claimed run may start during shutdown. */

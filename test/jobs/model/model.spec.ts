@@ -7,7 +7,8 @@ import { simulate } from './simulation.js';
 /** The sample has each kind of job on an ordinary day and on a night when the clocks change. */
 const COUNT = Number(process.env['INTERLOCK_SCHEDULE_SEEDS'] ?? (IS_SAMPLED ? 2 * KINDS.length : 112));
 
-it.each(Array.from({ length: COUNT }, (_, seed) => seed))(
+// In the seed 1430, an instance claims a tick of an `after` job when its catch-up is already pending.
+it.each([...Array.from({ length: COUNT }, (_, seed) => seed), 1430])(
   'each due tick runs once or is reported once, and no other tick does either (seed %i)',
   async (seed) => {
     const { violations, trace } = await simulate(seed);
@@ -47,7 +48,8 @@ it.each(Array.from({ length: IS_SAMPLED ? 2 : 24 }, (_, seed) => seed))(
   },
 );
 
-it.each(IS_SAMPLED ? [1] : Array.from({ length: 10 }, (_, seed) => seed))(
+// In the seed 63, waiting runs crash. In 73, a shutdown interrupts one between two others.
+it.each(IS_SAMPLED ? [1] : [...Array.from({ length: 10 }, (_, seed) => seed), 63, 73])(
   'a job whose runs fit their period neither repeats a tick nor overlaps itself on a bad network (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS.network(seed);

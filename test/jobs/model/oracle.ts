@@ -313,7 +313,12 @@ class Oracle {
     const [, first] = MISSED_TICKS.exec(alert.error ?? '') ?? [];
     if (first === undefined) return [alert];
     const firstMs = Date.parse(first);
-    const handled = [...this.runs.filter(({ cause }) => cause !== 'manual'), ...this.skips].map(tickOf);
+    // a run that waited to start when its instance crashed has only its report
+    const crashes = this.seen.alerts.filter(({ job, outcome }) => job === alert.job && outcome === 'died');
+    const handled = [
+      ...[...this.runs, ...crashes].filter(({ cause }) => cause !== 'manual'),
+      ...this.skips,
+    ].map(tickOf);
     // if the number is too high, it takes in ticks that have run
     const rankOf = (ms: number): number => (handled.includes(ms) ? 2 : this.duties.get(ms) === 'due' ? 0 : 1);
     const between = [...this.duties.keys()]

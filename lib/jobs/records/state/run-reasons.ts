@@ -5,7 +5,7 @@ import { CLOSING } from '../../../nest/invocation/job-tracker.js';
 export type JobReason =
   /** `failed`: the job threw. */
   | 'error'
-  /** `failed`: `shutdownTimeout` has passed. */
+  /** `failed`: `shutdownTimeout` has passed, or it lost its leadership while it waited to start. */
   | 'interrupted'
   /** `failed`: its instance lost shards during the run. */
   | 'shards-lost'

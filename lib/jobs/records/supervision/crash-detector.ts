@@ -1,5 +1,5 @@
 import type { JobDefinition } from '../../definitions/job-definition.js';
-import { tickKey } from '../../definitions/tick-key.js';
+import { claimedAs, tickKey } from '../../definitions/tick-key.js';
 import { diedEntryOf, hasCrashed, isCrashReported } from '../../rules/crash-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { diedRunOf, type StoredRun } from '../state/job-state.js';
@@ -24,7 +24,8 @@ export class CrashDetector {
       return void (await logs.add(job.name, { type: 'died', id: run.id, by: replica }));
     const entry = diedEntryOf(job.policy, run, replica);
     const isRetried = entry.retryInMs !== undefined;
-    if (isRetried && (await this.lockOf(tickKey(job.name, run.tickMs, run))) === 'held') return;
+    const key = tickKey(job.name, run.tickMs, claimedAs(run, job.policy.after));
+    if (isRetried && (await this.lockOf(key)) === 'held') return;
     if (job.policy.repeatsForMs !== undefined && !(await this.preventTakeover(job, run))) return;
     const write = logs.add(job.name, entry);
     if (!isCrashReported(run, isRetried)) return void (await write);
