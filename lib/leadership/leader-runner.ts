@@ -111,7 +111,7 @@ export class LeaderRunner {
   private async admit(call: LeaderCall, steps: AdmissionSteps): Promise<unknown> {
     const { site, group, body } = call;
     const term = this.elections.term(group) ?? (await this.grantedTerm(group));
-    if (!term) return this.handleOnFollower(call);
+    if (!term) return this.handleOnFollower(call, steps.isTimed);
     return this.runIn(term, () =>
       steps.enter({
         body: () => this.hangs.watch(site, body, call.hasTimeLimit),
@@ -125,10 +125,14 @@ export class LeaderRunner {
     return this.elections.group(term.group).work.track(term.run(body));
   }
 
-  private async handleOnFollower({ site, group, onFollower }: LeaderCall): Promise<undefined> {
+  private async handleOnFollower(
+    { site, group, onFollower }: LeaderCall,
+    isTimed = false,
+  ): Promise<undefined> {
     if (onFollower === 'throw') throw await this.refusal(group);
     const { candidate } = this.elections.group(group);
-    if (candidate?.isUndecided && !this.warned.has(site)) {
+    // the scheduler may start before the elections do, which is no mistake of the application
+    if (candidate?.isUndecided && (candidate.isStarted || !isTimed) && !this.warned.has(site)) {
       this.warned.add(site);
       const cause = candidate.isStarted
         ? 'has no result yet. Check the connection to the lock server'

@@ -35,6 +35,7 @@ describe.each(variants([...WORLDS, REDLOCK], 1))('on $name', (world) => {
   const hasRecords = world !== REDLOCK;
   const live = new Set<TestingModule>();
   const ran: number[] = [];
+  const superseded = new Set<number>();
   const alerts: JobRecord[] = [];
   let server: Running;
   let started = 0;
@@ -90,15 +91,23 @@ describe.each(variants([...WORLDS, REDLOCK], 1))('on $name', (world) => {
     return ticks;
   }
 
+  /** Call it often, because the history keeps only the latest runs. */
+  async function collectSuperseded(): Promise<void> {
+    for (const { tick, reason } of await [...live][0]!.get(JobService).runs('Job.run'))
+      if (reason === 'superseded') superseded.add(secondOf(tick.getTime()));
+  }
+
   it(
-    'a leader hands off without waiting for other groups, and no tick is lost or runs twice',
+    'a leader hands off without waiting for other groups, and each tick runs once or is superseded',
     async () => {
       await deploy();
       await deploy();
       await until(() => ran.length > 0, 'the job runs');
       const handedOff: number[] = [];
-      for (let nth = 0; nth < HANDOFFS; nth++)
+      for (let nth = 0; nth < HANDOFFS; nth++) {
         handedOff.push(...(await replaceLeader(hasRecords && nth % 2 === 0)));
+        if (hasRecords) await collectSuperseded();
+      }
       const last = secondOf();
       await until(() => ran.some((tick) => tick > last), 'the last leader runs the job');
 
@@ -106,7 +115,9 @@ describe.each(variants([...WORLDS, REDLOCK], 1))('on $name', (world) => {
       if (!hasRecords) return;
       // `cron` itself leaves out a tick within a term if the machine stalls
       expect(handedOff.length).toBeGreaterThanOrEqual(HANDOFFS / 2);
-      expect(handedOff.filter((tick) => !ran.includes(tick))).toEqual([]);
+      await collectSuperseded();
+      expect(handedOff.filter((tick) => !ran.includes(tick) && !superseded.has(tick))).toEqual([]);
+      expect(ran.filter((tick) => superseded.has(tick))).toEqual([]);
       expect(alerts.filter(({ tick }) => ran.includes(secondOf(tick.getTime())))).toEqual([]);
     },
     120_000 + HANDOFFS * 5_000,

@@ -90,6 +90,7 @@ export class RunPipeline {
       admission.admit({
         excludedShards: enclosing?.shards === undefined ? (started ?? 0n) : ~enclosing.shards,
         ownsTick: ownsTick(run),
+        isTimed: Boolean(timed),
         decline: (key, why) =>
           timed &&
           recording.recorder?.declined.add(timed.job, { ...timed, part: partOf(key), why, reason: 'guard' }),

@@ -41,6 +41,8 @@ export interface AdmissionSteps<G = CallGrant> {
   readonly excludedShards: bigint;
   /** Whether an outer decorator has started the run of a cron tick, which no other instance will then run. */
   readonly ownsTick?: boolean;
+  /** Whether a cron timer is known to have made the call. */
+  readonly isTimed?: boolean;
   enter(grant: G): Promise<unknown>;
   /** Notes that the key is busy, so that the tick may run nowhere. */
   decline(key: string, why: string): void;

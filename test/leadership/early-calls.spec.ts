@@ -1,0 +1,45 @@
+/** Calls of a leader-only job between the start of the scheduler and that of the elections. */
+import { afterEach, expect, it, jest } from '@jest/globals';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { LeaderOnly, LeaderService, LockModule, LockService, memory } from 'nestjs-interlock';
+import { until } from '../support/until.js';
+
+class Prices {
+  @Cron('* * * * * *')
+  @LeaderOnly()
+  async update(): Promise<void> {}
+}
+
+afterEach(() => {
+  jest.restoreAllMocks();
+});
+
+/** Returns the warnings of an application whose elections have not started when `act` ends. */
+async function warningsAfter(act: (prices: Prices, skips: readonly unknown[]) => Promise<void>) {
+  jest.spyOn(LeaderService.prototype, 'onApplicationBootstrap').mockImplementation(() => undefined);
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ backend: memory() }), ScheduleModule.forRoot()],
+    providers: [Prices],
+  }).compile();
+  const warnings: string[] = [];
+  app.useLogger({ log() {}, error() {}, warn: (message) => warnings.push(message) });
+  const skips: unknown[] = [];
+  app.get(LockService).events$.subscribe((event) => event.type === 'skipped' && skips.push(event));
+  try {
+    await act((await app.init()).get(Prices), skips);
+    return warnings.filter((warning) => warning.includes('first election'));
+  } finally {
+    await app.close();
+  }
+}
+
+it('warns of a direct call', async () => {
+  expect(await warningsAfter((prices) => prices.update())).toEqual([
+    expect.stringContaining('Use @OnElected for startup work'),
+  ]);
+});
+
+it('does not warn of a tick', async () => {
+  expect(await warningsAfter((_, skips) => until(() => skips.length > 0, 'a tick is skipped'))).toEqual([]);
+});
