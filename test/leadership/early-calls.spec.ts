@@ -23,7 +23,7 @@ async function warningsAfter(act: (prices: Prices, skips: readonly unknown[]) =>
     providers: [Prices],
   }).compile();
   const warnings: string[] = [];
-  app.useLogger({ log() {}, error() {}, warn: (message) => warnings.push(message) });
+  app.useLogger({ log() {}, error() {}, warn: (message: string) => warnings.push(message) });
   const skips: unknown[] = [];
   app.get(LockService).events$.subscribe((event) => event.type === 'skipped' && skips.push(event));
   try {
