@@ -42,7 +42,10 @@ class Checks {
     let lateBeats = 0;
     let beat: NodeJS.Timeout | undefined;
     const answer = this.locks.isHealthy('locks', { timeout: TIMEOUT_MS, ...options });
-    const due = setTimeout(() => (beat = setInterval(() => lateBeats++, BEAT_MS)), TIMEOUT_MS);
+    // like the library's timeouts, this one runs as two halves, so that a stall delays both alike
+    let due = setTimeout(() => {
+      due = setTimeout(() => (beat = setInterval(() => lateBeats++, BEAT_MS)), TIMEOUT_MS / 2);
+    }, TIMEOUT_MS / 2);
     try {
       const { locks } = await answer;
       return { locks: { ...locks, lateBeats } };
