@@ -11,6 +11,7 @@ const HOLDS_REFRESH_MS = 300_000;
 /** Outlasts most leases, because a holder that has crashed or is paused is the one that operators look for. */
 const ACTIVITY_TTL_MS = 900_000;
 const RETRY_MS = 5_000;
+/** How far the published counts of waits and timeouts may lag. */
 const HISTORY_DELAY_MS = 10_000;
 const WANTED_TTL_MS = 15_000;
 const MAX_WANTED = 200;

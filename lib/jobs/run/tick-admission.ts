@@ -10,6 +10,7 @@ import type { TickClaimer } from './tick-claimer.js';
 
 /** Exceeds the typical latency difference and clock skew between instances. */
 const PLACEMENT_DELAY_MS = 50;
+/** Bounds the delay of a claim, so that a tick still runs soon if the preferred instances are down. */
 const MAX_PLACEMENT_RANK = 10;
 /** The warning threshold and the limit for one job's waiting runs in this process. */
 const BACKLOG = { warnAt: 3, limit: 10 };
