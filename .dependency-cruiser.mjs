@@ -7,8 +7,8 @@ const layers = [
   ['module/inventory', 'module/doubles'],
   ['jobs', 'sharding'],
   ['leadership', 'signals', 'queues', 'latches'],
-  ['locks', 'integrations'],
   ['compat'],
+  ['locks', 'integrations'],
   ['nest'],
   ['runtime'],
   ['core'],
@@ -18,6 +18,17 @@ const layers = [
   ['spi'],
   ['common'],
 ];
+/** The files that call an adapter of `compat/`, from whichever layer. */
+const compatCallers = [
+  'locks/lock.service',
+  'locks/runtime-of',
+  'jobs/job-runtime',
+  'jobs/records/recording',
+  'jobs/records/supervision/unrecorded-runs',
+  'console/actions/admin-actions',
+  'console/readers/holder-queries',
+  'module/companion-providers',
+].map((file) => `^lib/${file}\\.ts$`);
 const spec = '\\.spec\\.ts$';
 /** Bundled with its dependencies, and runs in a browser. */
 const page = '^lib/console/page/';
@@ -46,7 +57,7 @@ function layerRules() {
         path: layers
           .slice(0, layer + 2)
           .flat()
-          .filter((other) => other !== folder)
+          .filter((other) => other !== folder && other !== 'compat')
           .map(filesOf),
       },
     })),
@@ -102,6 +113,27 @@ export default {
       to: { path: spec },
     },
     ...layerRules(),
+    {
+      name: 'compat-has-listed-callers',
+      comment:
+        'Only the files in `compatCallers` know of older releases. This replaces the layer rule for compat/.',
+      severity: 'error',
+      from: { path: '^lib/(?!compat/)', pathNot: [spec, ...compatCallers] },
+      to: { path: '^lib/compat/' },
+    },
+    {
+      name: 'compat-supplies-no-types',
+      comment: 'Types belong to the current code, and compat/ adapts to them.',
+      severity: 'error',
+      from: { path: '^lib/(?!compat/)', pathNot: spec },
+      to: { path: '^lib/compat/', dependencyTypes: ['type-only'] },
+    },
+    {
+      name: 'old-interface-stays-in-compat',
+      severity: 'error',
+      from: { path: '^lib/(?!compat/)', pathNot: spec },
+      to: { path: '^lib/compat/guard-runner\\.ts$' },
+    },
     {
       name: 'core-runs-by-itself',
       comment: 'The core runs without Nest and without any client library.',

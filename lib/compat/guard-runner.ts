@@ -2,29 +2,21 @@
  * The interface between loaded copies of the releases `ae6d43f` and `46d6ce0`: a `GuardRunner` on each lock service.
  * A dependency of the application may bring such a release, so none of these names may change.
  */
-import type { Observable } from 'rxjs';
 import type { Clock } from '../common/clock.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
-import type { ClaimedRun } from '../nest/invocation/job-tracker.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { Startup } from '../runtime/startup.js';
 import type { BackendTraits } from '../spi/lock-backend.js';
+import type { JobHooks } from '../nest/invocation/shared-jobs.js';
+import type { GuardedCallRunner } from '../locks/service-runtime.js';
 
 export const RUNNER: unique symbol = Symbol.for('nestjs-interlock.runner');
 
-/** The release that runs the jobs of a lock service assigns these. */
-export interface JobHooks {
-  objection: (call: ScheduledCall) => string | undefined;
-  claimedRun: () => ClaimedRun | undefined;
-  account: (call: ScheduledCall, run: () => Promise<unknown>) => Promise<unknown>;
-  leftOut: (site: string, why: string) => void;
-}
-
-interface BackgroundWork extends JobHooks {
+export interface BackgroundWork {
   readonly closing: AbortSignal;
   readonly over: AbortSignal;
   refusal(scheduled: ScheduledCall | undefined): string | undefined;
@@ -32,14 +24,7 @@ interface BackgroundWork extends JobHooks {
   drain(): Promise<void>;
 }
 
-/** The methods that run the calls of `@Locked` and `LockInterceptor`. */
-export interface CallRunner<Call> {
-  run(call: Call): Promise<unknown>;
-  runScheduled(call: Call, scheduled: ScheduledCall): Promise<unknown>;
-  observe(call: Call, isUncancellable?: boolean): Observable<unknown>;
-}
-
-export interface GuardRunner<Call = never> extends CallRunner<Call> {
+export interface GuardRunner extends GuardedCallRunner {
   /** True for pass-through test locks. */
   readonly grantsAll: boolean;
   closesLast: boolean;
@@ -47,7 +32,7 @@ export interface GuardRunner<Call = never> extends CallRunner<Call> {
   readonly identity: string;
   readonly traits: BackendTraits;
   readonly server: ServerAccess;
-  readonly work: BackgroundWork;
+  readonly work: BackgroundWork & JobHooks;
   /** Absent in `ae6d43f`, like the next two. */
   readonly features?: Startup & { readonly closers: Set<() => Promise<void>> };
   readonly queueTelemetry?: QueueTelemetry;
@@ -69,6 +54,7 @@ export interface GuardRunner<Call = never> extends CallRunner<Call> {
   warn(message: string, cause?: unknown): void;
 }
 
-export interface RunnerOwner<Call = never> {
-  readonly [RUNNER]?: GuardRunner<Call>;
+/** Returns the runner of a lock service of any release; undefined for a mock. */
+export function runnerOf(locks: object): GuardRunner | undefined {
+  return (locks as { readonly [RUNNER]?: GuardRunner })[RUNNER];
 }

@@ -1,27 +1,8 @@
 /** Lets the console run on the lock service of an older release, which knows no holder details. */
-import type { ForceReleaseOptions, LockContention, LockInfo } from '../core/holders/lock-info.js';
 import type { Locks } from '../core/locks.js';
-import type { LockSnapshot } from '../spi/lock-backend.js';
+import type { HolderQueries } from '../runtime/holder-queries.js';
 
-export interface HolderQueries {
-  contention(): Promise<LockContention>;
-  describe(snapshots: readonly (LockSnapshot | null)[]): Promise<readonly (LockInfo | null)[]>;
-  readableNames(): Promise<ReadonlyMap<string, string>>;
-  forceRelease(key: string, options: ForceReleaseOptions): Promise<boolean>;
-}
-
-export function holderQueriesOf(locks: Locks): HolderQueries {
-  const { contention }: Partial<Locks> = locks;
-  if (!contention) return queriesOfOldRelease(locks);
-  return {
-    contention: () => locks.contention(),
-    describe: (snapshots) => locks.onServer.describe(snapshots),
-    readableNames: () => locks.onServer.readableNames(),
-    forceRelease: (key, options) => locks.forceRelease(key, options),
-  };
-}
-
-function queriesOfOldRelease(locks: Locks): HolderQueries {
+export function queriesOfOldRelease(locks: Locks): HolderQueries {
   return {
     contention: async () => ({ stuck: [], deadlocks: [], keys: [] }),
     describe: async (snapshots) => snapshots,

@@ -1,29 +1,17 @@
 /** Presents a lock service of this release to the decorators and features of an older one. */
 import { withJitter } from '../common/backoff.js';
-import { skipCall, type JobTracker } from '../nest/invocation/job-tracker.js';
-import type { LeaseSource } from '../runtime/lease-source.js';
-import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import type { ServiceRuntime } from '../locks/service-runtime.js';
+import { skipCall } from '../nest/invocation/job-tracker.js';
+import { refusalOf, type JobHooks } from '../nest/invocation/shared-jobs.js';
 import { DOUBLES } from '../runtime/test-doubles.js';
-import type { CallRunner, GuardRunner, JobHooks } from './guard-runner.js';
-import { refusalOf } from './shared-jobs.js';
+import { RUNNER, type BackgroundWork, type GuardRunner } from './guard-runner.js';
 
-interface Runtime<Call> {
-  readonly context: RuntimeContext;
-  readonly leases: LeaseSource;
-  readonly calls: CallRunner<Call>;
-  readonly queueTelemetry: QueueTelemetry;
-  readonly jobs: JobTracker;
+/** @param jobHooks becomes the runner's `work`, where the job runtime of any release assigns its hooks */
+export function exposeToOldReleases(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks): void {
+  Object.assign(locks, { [RUNNER]: createRunner(locks, runtime, jobHooks) });
 }
 
-const NO_JOBS: Readonly<JobHooks> = {
-  objection: () => undefined,
-  claimedRun: () => undefined,
-  account: (_call, run) => run(),
-  leftOut: () => undefined,
-};
-
-export function runnerForOldReleases<Call>(locks: object, runtime: Runtime<Call>): GuardRunner<Call> {
+function createRunner(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks): GuardRunner {
   const { context, leases, calls, queueTelemetry, jobs } = runtime;
   const { clock, identity, server, log, events, startup, shutdown } = context;
   return {
@@ -46,14 +34,13 @@ export function runnerForOldReleases<Call>(locks: object, runtime: Runtime<Call>
     set closesLast(isDeferred) {
       shutdown.isStopDeferred = isDeferred;
     },
-    work: {
-      ...NO_JOBS,
+    work: Object.assign<JobHooks, BackgroundWork>(jobHooks, {
       closing: shutdown.closing,
       over: shutdown.drained,
-      refusal: (scheduled) => refusalOf(locks, context, scheduled),
+      refusal: (scheduled) => refusalOf(context, jobHooks, scheduled),
       run: (work) => shutdown.track(work),
       drain: () => shutdown.drain(),
-    },
+    }),
     features: {
       closers: shutdown.closers,
       beginBootstrap: () => startup.beginBootstrap(),

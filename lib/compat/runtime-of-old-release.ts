@@ -1,11 +1,35 @@
 /** Presents a lock service of an older release to the decorators and features of this one. */
+import type { RuntimeOwner, ServiceRuntime } from '../locks/service-runtime.js';
+import { createJobTracker } from '../nest/invocation/shared-jobs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { DeferredStartup } from '../runtime/startup.js';
 import { DOUBLES } from '../runtime/test-doubles.js';
-import { RUNNER, type GuardRunner, type RunnerOwner } from './guard-runner.js';
+import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
+import { runnerOf, type GuardRunner } from './guard-runner.js';
 
-export function contextOfOldRelease(runner: GuardRunner): RuntimeContext {
+const adapted = new WeakMap<RuntimeOwner, ServiceRuntime>();
+
+/** Returns the same runtime on each call for a service; undefined for a mock. */
+export function runtimeOfOldRelease(locks: RuntimeOwner): ServiceRuntime | undefined {
+  const known = adapted.get(locks);
+  if (known) return known;
+  const runner = runnerOf(locks);
+  if (!runner) return undefined;
+  const context = contextOfOldRelease(runner);
+  const runtime = {
+    context,
+    leases: leasesOfOldRelease(runner, (key) => locks.inspect(key)),
+    calls: runner,
+    queueTelemetry: runner.queueTelemetry ?? createQueueTelemetry(),
+    jobTelemetry: {},
+    jobs: createJobTracker(context, runner.work),
+  };
+  adapted.set(locks, runtime);
+  return runtime;
+}
+
+function contextOfOldRelease(runner: GuardRunner): RuntimeContext {
   const { clock, identity, server, work, features } = runner;
   return {
     clock,
@@ -39,7 +63,7 @@ export function contextOfOldRelease(runner: GuardRunner): RuntimeContext {
   };
 }
 
-export function leasesOfOldRelease(runner: GuardRunner, inspect: LeaseSource['inspect']): LeaseSource {
+function leasesOfOldRelease(runner: GuardRunner, inspect: LeaseSource['inspect']): LeaseSource {
   return {
     acquire: (key, options, { identity, renewEveryMs, onQueued, keyAgeMs } = {}) =>
       runner.contest(key, options, identity, renewEveryMs, onQueued, keyAgeMs),
@@ -49,7 +73,7 @@ export function leasesOfOldRelease(runner: GuardRunner, inspect: LeaseSource['in
 }
 
 /** Gives the pass-through locks of another release the doubles of this one. */
-export function addDoublesToOldPassThrough(locks: RunnerOwner, doubles: object): void {
-  if (locks[RUNNER]?.grantsAll === true && !(DOUBLES in locks))
+export function addDoublesToOldPassThrough(locks: object, doubles: object): void {
+  if (runnerOf(locks)?.grantsAll === true && !(DOUBLES in locks))
     Object.defineProperty(locks, DOUBLES, { value: doubles });
 }

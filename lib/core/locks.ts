@@ -52,6 +52,8 @@ import { mayBeFlawed } from './input/key-flaws.js';
 const PROBE_TTL_MS = 10_000;
 const ADOPT_OPTIONS = optionNames<AdoptOptions>({ renew: true, once: true });
 
+type EventLogFactory = (settings: ResolvedSettings) => EventLog;
+
 /**
  * The lock API of one service, independent of Nest. Handles timing, local ordering, retries and cleanup; the
  * backend executes single operations.
@@ -82,14 +84,18 @@ export class Locks {
   protected readonly work: RunningWork;
 
   /** @throws LockConfigurationError if a setting is invalid */
+  constructor(backend: LockBackend, settings?: LockSettings, name?: string | undefined);
+  /** @internal */
+  constructor(backend: LockBackend, settings: LockSettings, name: string | undefined, logOf: EventLogFactory);
   constructor(
     protected readonly backend: LockBackend,
     settings: LockSettings = {},
     private readonly name?: string,
+    logOf?: EventLogFactory,
   ) {
     this.settings = resolveSettings(settings, backend.traits.failoverMs);
     assertHandoffSupported(backend, this.settings.localHandoffMs);
-    this.events = new LockEvents(this.createEventLog(name), this.about, (event) => this.nodes.notice(event));
+    this.events = new LockEvents(logOf?.(this.settings), this.about, (event) => this.nodes.notice(event));
     this.usageWarnings = new UsageWarnings(this.events);
     this.input = inputWarningsOf({ clock: this.settings.clock, log: this.events.log });
     this.events$ = this.events.stream;
@@ -366,11 +372,6 @@ export class Locks {
    */
   stop(): Promise<void> {
     return this.life.stop();
-  }
-
-  /** @internal Called by the constructor, before the fields of a subclass exist. */
-  protected createEventLog(_name: string | undefined): EventLog | undefined {
-    return undefined;
   }
 
   /**

@@ -8,7 +8,7 @@
  *
  * The last of these starts runs again, as do the jobs in `stored/`. Both get the pipeline from here instead of an import.
  */
-import { shareJobs, sharedJobsOf, type SharedJobs } from '../compat/shared-jobs.js';
+import { shareJobs, sharedJobsOf } from '../compat/job-desks.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import type { RuntimeOwner } from '../locks/service-runtime.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
@@ -20,6 +20,7 @@ import type {
   JobTracker,
   TermTicks,
 } from '../nest/invocation/job-tracker.js';
+import type { SharedJobs } from '../nest/invocation/shared-jobs.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { implementationFor } from '../runtime/test-doubles.js';
 import type { JobDefinition, RunnableJob } from './definitions/job-definition.js';

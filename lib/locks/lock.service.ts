@@ -12,7 +12,7 @@ import { inputWarningsOf } from '../core/input/input-warnings.js';
 import type { Lease } from '../core/lease/lease.js';
 import type { OnceStatus } from '../core/server/once-markers.js';
 import { refuseGenerator } from '../nest/invocation/guarded-method.js';
-import type { JobTracker } from '../nest/invocation/job-tracker.js';
+import { createJobTracker, NO_JOBS, type JobHooks } from '../nest/invocation/shared-jobs.js';
 import type { EntryPoint } from '../core/holders/lock-source.js';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/input/settings.js';
@@ -20,9 +20,7 @@ import type { LockBackend } from '../spi/lock-backend.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
-import { RUNNER, type GuardRunner } from '../compat/guard-runner.js';
-import { runnerForOldReleases } from '../compat/runner-for-old-releases.js';
-import { sharedJobTracker } from '../compat/shared-jobs.js';
+import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
 import { leaseOf, type AcquireReply } from '../core/acquire/acquire-failure.js';
 import { ServerAccess } from '../core/server/server-access.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
@@ -30,7 +28,6 @@ import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { GracefulShutdown } from '../runtime/shutdown.js';
 import { DeferredStartup } from '../runtime/startup.js';
-import type { GuardedCall } from './invocation/guarded-call.js';
 import { LockedCallRunner, type LockSteps } from './invocation/locked-call-runner.js';
 import { runWithDeferredRelease } from './invocation/deferred-release.js';
 import type { FallbackResult, UnavailableCall } from './invocation/fallback.js';
@@ -44,6 +41,7 @@ import type { Keys } from '../common/key.js';
 import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
 import { StartupWaits } from '../runtime/startup-waits.js';
 import { describeLockWait } from './describe-lock-wait.js';
+import type { ServiceParts } from './service-parts.js';
 
 /** The options of `clearOnce`. */
 export interface ClearOnceOptions {
@@ -62,8 +60,6 @@ const CLEAR_ONCE_OPTIONS = optionNames<ClearOnceOptions>({ force: true });
 export class LockService extends Locks implements OnModuleInit, OnModuleDestroy, OnApplicationShutdown {
   /** @internal */
   readonly [RUNTIME]: ServiceRuntime;
-  /** @internal */
-  readonly [RUNNER]: GuardRunner<GuardedCall>;
   private readonly log: LockEventLogger;
   private readonly startupWaits: StartupWaits;
   private readonly flights: SingleFlights;
@@ -75,8 +71,12 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
    * @param name the name of an additional service, for logs and events
    * @throws LockConfigurationError if a setting is invalid
    */
-  constructor(backend: LockBackend, settings: LockSettings = {}, name?: string) {
-    super(backend, settings, name);
+  constructor(backend: LockBackend, settings?: LockSettings, name?: string);
+  /** @internal */
+  constructor(backend: LockBackend, settings: LockSettings, name: string | undefined, parts: ServiceParts);
+  constructor(backend: LockBackend, settings: LockSettings = {}, name?: string, parts: ServiceParts = {}) {
+    const logContext = name === undefined ? LockService.name : `${LockService.name} ${name}`;
+    super(backend, settings, name, ({ clock }) => new LockEventLogger(clock, logContext));
     this.log = this.events.log as LockEventLogger;
     this.startupWaits = new StartupWaits(this.settings.clock, (message) => this.log.warn(message));
     const steps: LockSteps = {
@@ -84,9 +84,10 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       request: (keys, terms) => this.request(keys, terms),
       guard: (lease, terms, body) => this.guard(lease, terms, body),
     };
-    this[RUNTIME] = this.createRuntime(steps);
+    const jobHooks = { ...NO_JOBS };
+    this[RUNTIME] = this.createRuntime(steps, jobHooks, parts);
     this.flights = new SingleFlights(this[RUNTIME].context, steps, this.monitor);
-    this[RUNNER] = runnerForOldReleases(this, this[RUNTIME]);
+    exposeToOldReleases(this, this[RUNTIME], jobHooks);
   }
 
   /**
@@ -225,14 +226,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return this.startupWaits.watch(reply, () => describeLockWait(keys, (key) => this.inspect(key)));
   }
 
-  /** @internal */
-  protected override createEventLog(name: string | undefined): LockEventLogger {
-    const context = name === undefined ? LockService.name : `${LockService.name} ${name}`;
-    return new LockEventLogger(this.settings.clock, context);
-  }
-
-  /** @internal Called by the constructor, before the fields of a subclass exist. */
-  protected createRuntimeContext(): RuntimeContext {
+  private createRuntimeContext({ featureClock, shutdown }: ServiceParts): RuntimeContext {
     const { backend, settings, log, events } = this;
     const { clock, identity, shutdownTimeoutMs } = settings;
     return {
@@ -240,25 +234,20 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       identity,
       log,
       events,
-      server: new ServerAccess(backend, this.life, settings),
+      server: new ServerAccess(backend, this.life, { ...settings, clock: featureClock ?? clock }),
       get traits() {
         return backend.traits;
       },
       startup: new DeferredStartup(clock, (message) => log.warn(message)),
       startupWaits: this.startupWaits,
-      shutdown: new GracefulShutdown(clock, shutdownTimeoutMs),
+      shutdown: shutdown?.(settings) ?? new GracefulShutdown(clock, shutdownTimeoutMs),
       skippableSites: new Set(),
     };
   }
 
-  /** @internal Called by the constructor, before the fields of a subclass exist. */
-  protected createOnceRunner(context: RuntimeContext, steps: LockSteps, jobs: JobTracker): LockedCallRunner {
-    return new OnceCallRunner(context, steps, jobs, this.markers);
-  }
-
-  private createRuntime(steps: LockSteps): ServiceRuntime {
-    const context = Object.freeze(this.createRuntimeContext());
-    const jobs = sharedJobTracker(this, context);
+  private createRuntime(steps: LockSteps, jobHooks: JobHooks, parts: ServiceParts): ServiceRuntime {
+    const context = Object.freeze(this.createRuntimeContext(parts));
+    const jobs = createJobTracker(context, jobHooks);
     const leases: LeaseSource = {
       acquire: async (key, options, extras = {}) => {
         const { identity = context.identity, renewEveryMs = Infinity } = extras;
@@ -271,7 +260,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       inspect: (key) => this.onServer.snapshot(key),
     };
     const calls = new LockedCallRunner(context, steps, jobs);
-    const onceCalls = this.createOnceRunner(context, steps, jobs);
+    const onceCalls = parts.onceCalls?.(calls) ?? new OnceCallRunner(context, steps, jobs, this.markers);
     return {
       context,
       leases,

@@ -1,15 +1,10 @@
 /** Finds the runtime of a lock service, whichever release created it. */
 import { LockConfigurationError } from '../common/errors.js';
-import { RUNNER } from '../compat/guard-runner.js';
-import { contextOfOldRelease, leasesOfOldRelease } from '../compat/runtime-of-old-release.js';
-import { sharedJobTracker } from '../compat/shared-jobs.js';
+import { runtimeOfOldRelease } from '../compat/runtime-of-old-release.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { missingServiceError, serviceOf } from '../nest/tokens/service-property.js';
-import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import { RUNTIME, type RuntimeOwner, type ServiceRuntime } from './service-runtime.js';
 import { stubRuntime } from './stub-runtime.js';
-
-const adapted = new WeakMap<RuntimeOwner, ServiceRuntime>();
 
 /** False for a mock. */
 export function hasRuntime(locks: RuntimeOwner): boolean {
@@ -37,19 +32,5 @@ export function injectedLocks(instance: unknown, name: string | undefined, site:
 }
 
 function findRuntime(locks: RuntimeOwner): ServiceRuntime | undefined {
-  const known = locks[RUNTIME] ?? adapted.get(locks);
-  if (known) return known;
-  const runner = locks[RUNNER];
-  if (!runner) return undefined;
-  const context = contextOfOldRelease(runner);
-  const runtime = {
-    context,
-    leases: leasesOfOldRelease(runner, (key) => locks.inspect(key)),
-    calls: runner,
-    queueTelemetry: runner.queueTelemetry ?? createQueueTelemetry(),
-    jobTelemetry: {},
-    jobs: sharedJobTracker(locks, context),
-  };
-  adapted.set(locks, runtime);
-  return runtime;
+  return locks[RUNTIME] ?? runtimeOfOldRelease(locks);
 }

@@ -1,5 +1,6 @@
 /** The internal parts of a lock service that decorators and features are constructed with. */
-import type { CallRunner, RunnerOwner } from '../compat/guard-runner.js';
+import type { Observable } from 'rxjs';
+import type { ScheduledCall } from '../nest/internals/schedule.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
@@ -10,13 +11,20 @@ import type { JobTelemetry } from '../runtime/job-telemetry.js';
 /** A registered symbol works in the ESM and the CommonJS copy, and cannot collide with the members of a subclass. */
 export const RUNTIME: unique symbol = Symbol.for('nestjs-interlock.runtime');
 
+/** Runs the calls of decorators and interceptors. Those of other releases use it too, so these names must stay. */
+export interface GuardedCallRunner {
+  run(call: GuardedCall): Promise<unknown>;
+  runScheduled(call: GuardedCall, scheduled: ScheduledCall): Promise<unknown>;
+  observe(call: GuardedCall, isUncancellable?: boolean): Observable<unknown>;
+}
+
 /** A public service unpacks this once, and gives each collaborator the parts that it needs. */
 export interface ServiceRuntime {
   readonly context: RuntimeContext;
   readonly leases: LeaseSource;
-  readonly calls: CallRunner<GuardedCall>;
+  readonly calls: GuardedCallRunner;
   /** Runs once-per-key calls. Absent in older releases. */
-  readonly onceCalls?: CallRunner<GuardedCall>;
+  readonly onceCalls?: GuardedCallRunner;
   readonly queueTelemetry: QueueTelemetry;
   readonly jobTelemetry: JobTelemetry;
   /** Lists the groups in which this instance campaigns, for the metrics. Set by `LeaderService`. */
@@ -26,6 +34,6 @@ export interface ServiceRuntime {
 }
 
 /** A lock service of any release, or a user's mock of one. */
-export interface RuntimeOwner extends RunnerOwner<GuardedCall>, Pick<LeaseSource, 'inspect'> {
+export interface RuntimeOwner extends Pick<LeaseSource, 'inspect'> {
   readonly [RUNTIME]?: ServiceRuntime;
 }

@@ -9,7 +9,7 @@ import { GracefulShutdown } from '../runtime/shutdown.js';
 import { DeferredStartup } from '../runtime/startup.js';
 import { MAX_LINGER_MS, type BackendTraits } from '../spi/lock-backend.js';
 import { LockedCallRunner } from './invocation/locked-call-runner.js';
-import { sharedJobTracker } from '../compat/shared-jobs.js';
+import { createJobTracker, NO_JOBS } from '../nest/invocation/shared-jobs.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { RuntimeOwner, ServiceRuntime } from './service-runtime.js';
 
@@ -45,7 +45,7 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     startup: new DeferredStartup(clock, (message) => log.warn(message)),
     shutdown: new GracefulShutdown(clock, shutdownTimeoutMs),
   };
-  const jobs = sharedJobTracker(mock, context);
+  const jobs = createJobTracker(context, NO_JOBS);
   const calls = new LockedCallRunner(context, { terms: refuse, request: refuse, guard: refuse }, jobs);
   return {
     context,

@@ -10,7 +10,6 @@ import { LockError } from '../common/errors.js';
 import type { Lease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { LockSettings } from '../core/input/settings.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { SteppedShutdown } from './stepped-shutdown.js';
 import { LockService } from '../locks/lock.service.js';
 import { ShutdownTicker } from './shutdown-ticker.js';
@@ -225,12 +224,9 @@ class DrivenLockService extends LockService {
     settings: LockDriverSettings,
     name: string | undefined,
   ) {
-    super(driver.backend, { ...settings, clock: driver.clock }, name);
-  }
-
-  protected override createRuntimeContext(): RuntimeContext {
-    const shutdown = new SteppedShutdown(this.settings, (step) => this.driver.close(step));
-    return { ...super.createRuntimeContext(), shutdown };
+    super(driver.backend, { ...settings, clock: driver.clock }, name, {
+      shutdown: (resolved) => new SteppedShutdown(resolved, (step) => driver.close(step)),
+    });
   }
 
   override stop(): Promise<void> {

@@ -1,12 +1,8 @@
 import { memory, MemoryServer } from '../backends/memory/index.js';
 import type { GuardOptions, ResolvedLockOptions } from '../core/input/options.js';
-import { ServerAccess } from '../core/server/server-access.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { DOUBLES } from '../runtime/test-doubles.js';
 import { PASS_THROUGH_FEATURES } from '../module/doubles/pass-through-features.js';
 import { SteppedShutdown } from './stepped-shutdown.js';
-import { LockedCallRunner, type LockSteps } from '../locks/invocation/locked-call-runner.js';
-import type { JobTracker } from '../nest/invocation/job-tracker.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { ShutdownTicker } from './shutdown-ticker.js';
@@ -37,26 +33,14 @@ function memoryWithRealTimeFeatures(): LockBackend {
 class PassThroughService extends LockService {
   readonly [DOUBLES] = PASS_THROUGH_FEATURES;
 
-  constructor(private readonly clock = new ManualClock()) {
-    super(memoryWithRealTimeFeatures(), { clock });
-  }
-
-  protected override createRuntimeContext(): RuntimeContext {
-    const { backend, life, settings } = this;
-    return {
-      ...super.createRuntimeContext(),
-      server: new ServerAccess(backend, life, { ...settings, clock: realTimeClock }),
-      shutdown: new SteppedShutdown(settings, (step) => new ShutdownTicker(this.clock).during(step)),
-    };
-  }
-
-  /** Leaves no markers, so no call is a duplicate. */
-  protected override createOnceRunner(
-    context: RuntimeContext,
-    steps: LockSteps,
-    jobs: JobTracker,
-  ): LockedCallRunner {
-    return new LockedCallRunner(context, steps, jobs);
+  constructor() {
+    const clock = new ManualClock();
+    super(memoryWithRealTimeFeatures(), { clock }, undefined, {
+      featureClock: realTimeClock,
+      shutdown: (settings) => new SteppedShutdown(settings, (step) => new ShutdownTicker(clock).during(step)),
+      // Ordinary locked calls leave no markers, so no call is a duplicate.
+      onceCalls: (lockedCalls) => lockedCalls,
+    });
   }
 
   /** Validates the options as the real service does. */

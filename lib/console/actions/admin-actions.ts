@@ -1,8 +1,7 @@
 /** Executes and audits the console's admin actions. */
-import { holderQueriesOf } from '../../compat/holder-queries.js';
 import { chunksOf } from '../../common/chunks.js';
 import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../../common/errors.js';
-import { sharedJobsOf } from '../../compat/shared-jobs.js';
+import { sharedJobsOf } from '../../compat/job-desks.js';
 import { leaderKey } from '../../leadership/leadership-settings.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
@@ -10,6 +9,7 @@ import type { QueueService } from '../../queues/queue.service.js';
 import { ellipsize } from '../display-values.js';
 import { InvalidActionError } from '../http/request-errors.js';
 import type { SnapshotPoller } from '../readers/snapshot-poller.js';
+import { holderQueriesOf } from '../readers/holder-queries.js';
 import type { ConsoleAction, ConsoleAnswer } from '../state.js';
 import { parseAction, subjectOf, type SingleAction } from './action-parser.js';
 import { done, outdated, refused } from './answers.js';

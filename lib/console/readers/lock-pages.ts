@@ -1,5 +1,5 @@
 /** Serves the console's paginated lock list. */
-import type { HolderQueries } from '../../compat/holder-queries.js';
+import type { HolderQueries } from '../../runtime/holder-queries.js';
 import type { Clock } from '../../common/clock.js';
 import type { ServerLocks } from '../../core/server/server-locks.js';
 import type { LockPage, LockRow } from '../state.js';

@@ -1,5 +1,4 @@
 /** Polls the lock server for the snapshot that all console viewers share. */
-import { holderQueriesOf } from '../../compat/holder-queries.js';
 import { CombinedSignal } from '../../common/abort.js';
 import { pause, settledWithin } from '../../common/timeouts.js';
 import { RootClock } from '../../common/root-clock.js';
@@ -21,6 +20,7 @@ import { alertsOf } from './alerts.js';
 import { instanceTotalsOf, type Cluster } from './instance-lists.js';
 import { JobPages } from './job-pages.js';
 import { jobTotalsOf } from './job-health.js';
+import { holderQueriesOf } from './holder-queries.js';
 import type { ConsoleState, ConsoleSummary, ServerRow } from '../state.js';
 import { ellipsize } from '../display-values.js';
 

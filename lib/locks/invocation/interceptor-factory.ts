@@ -14,10 +14,9 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { Keys } from '../../common/key.js';
-import type { CallRunner } from '../../compat/guard-runner.js';
 import type { GuardOptions } from '../../core/input/options.js';
 import type { GuardedCall } from './guarded-call.js';
-import type { RuntimeOwner } from '../service-runtime.js';
+import type { GuardedCallRunner, RuntimeOwner } from '../service-runtime.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.js';
 import { isObserved } from '../../nest/internals/handler-hook.js';
@@ -38,7 +37,7 @@ export interface InterceptorKind {
   /** As the user wrote them. */
   readonly options: { readonly locks?: string | undefined };
   readonly lock: GuardOptions;
-  readonly runnerOf: (service: RuntimeOwner) => CallRunner<GuardedCall>;
+  readonly runnerOf: (service: RuntimeOwner) => GuardedCallRunner;
   /** Returns the parts of a call that the options determine. */
   readonly describe: (context: ExecutionContext) => Omit<GuardedCall, 'site' | 'keys' | 'body'>;
 }

@@ -1,0 +1,13 @@
+import type { ResolvedSettings } from '../core/input/settings.js';
+import type { Clock } from '../common/clock.js';
+import type { Shutdown } from '../runtime/shutdown.js';
+import type { GuardedCallRunner } from './service-runtime.js';
+
+/** The collaborators of a lock service that the test utilities replace. */
+export interface ServiceParts {
+  /** The clock of queues, signals and latches. Default: that of the settings. */
+  readonly featureClock?: Clock;
+  readonly shutdown?: (settings: ResolvedSettings) => Shutdown;
+  /** Returns the runner of once-per-key calls, given that of `@Locked`. */
+  readonly onceCalls?: (lockedCalls: GuardedCallRunner) => GuardedCallRunner;
+}
