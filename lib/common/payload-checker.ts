@@ -1,9 +1,10 @@
 /** Detects payload content that JSON would drop or change. */
 import { types } from 'node:util';
 import { LockConfigurationError, quote, show } from './errors.js';
+import { WarnOnce } from './warn-once.js';
 
 const MAX_DEPTH = 100;
-const MAX_WARNINGS = 100;
+const MAX_LOSSES = 100;
 const REMEDY = 'Convert it to strings, numbers, booleans, null, arrays and plain objects.';
 
 /** A value that JSON drops or changes. Array indexes are omitted from its path, so that all elements share one. */
@@ -14,7 +15,7 @@ interface Loss {
 
 /** Reports the content of messages and signals that does not survive JSON. */
 export class PayloadChecker {
-  private readonly warned = new Set<string>();
+  private readonly warned = new WarnOnce();
 
   constructor(private readonly warn: (message: string) => void) {}
 
@@ -32,16 +33,14 @@ export class PayloadChecker {
       const problem = `In ${subject}, ${quote(`data${path}`)} is ${kind}, which JSON does not preserve`;
       if (isStrict || (path === '' && (json === '{}' || json === 'null')))
         throw new LockConfigurationError(`${problem}, so nothing was sent. ${REMEDY}`);
-      if (this.warned.has(problem) || this.warned.size >= MAX_WARNINGS) continue;
-      this.warned.add(problem);
-      this.warn(`${problem}. ${REMEDY}`);
+      if (this.warned.admit(problem)) this.warn(`${problem}. ${REMEDY}`);
     }
   }
 }
 
 function findLosses(value: unknown, losses: Loss[], depth: number): void {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return;
-  if (depth > MAX_DEPTH || losses.length >= MAX_WARNINGS) return;
+  if (depth > MAX_DEPTH || losses.length >= MAX_LOSSES) return;
   const kind = lossyKind(value);
   if (kind !== undefined) return void losses.push({ path: '', kind });
   if (typeof value !== 'object' || hasToJson(value)) return;

@@ -4,6 +4,7 @@ import type { Eligibility } from '../nest/discovery/guard-record.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { LockConfigurationError, NotLeaderError, show, type LeaderInfo } from '../common/errors.js';
+import { WarnOnce } from '../common/warn-once.js';
 import type { Elections } from './elections.js';
 import type { Term } from './term.js';
 import { CLOSING, skipCall, type AdmissionSteps, type JobTracker } from '../nest/invocation/job-tracker.js';
@@ -30,7 +31,7 @@ export interface LeaderCall {
  * public members, so their names must stay.
  */
 export class LeaderRunner {
-  private readonly warned = new Set<string>();
+  private readonly warned = new WarnOnce();
   private readonly hangs: HangDetector;
 
   constructor(
@@ -132,8 +133,7 @@ export class LeaderRunner {
     if (onFollower === 'throw') throw await this.refusal(group);
     const { candidate } = this.elections.group(group);
     // the scheduler may start before the elections do, which is no mistake of the application
-    if (candidate?.isUndecided && (candidate.isStarted || !isTimed) && !this.warned.has(site)) {
-      this.warned.add(site);
+    if (candidate?.isUndecided && (candidate.isStarted || !isTimed) && this.warned.admit(site)) {
       const cause = candidate.isStarted
         ? 'has no result yet. Check the connection to the lock server'
         : 'starts only at application bootstrap. Use @OnElected for startup work';

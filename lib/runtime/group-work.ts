@@ -1,3 +1,5 @@
+import { WarnOnce } from '../common/warn-once.js';
+
 /** The timer of a scheduled method. */
 export interface MethodTimer {
   /** `Reports.nightly`, for messages. */
@@ -17,7 +19,7 @@ export class GroupWork {
   hasMethods = false;
   private readonly timers: MethodTimer[] = [];
   private readonly calls = new Set<Promise<unknown>>();
-  private readonly reported = new Set<string>();
+  private readonly reported = new WarnOnce();
   private stoppedAtLastPoll: readonly string[] = [];
 
   /** @param timer undefined if the method is not scheduled */
@@ -52,11 +54,13 @@ export class GroupWork {
   unreportedStops(): string[] {
     const before = this.stoppedAtLastPoll;
     this.stoppedAtLastPoll = this.isIdle ? [] : this.stoppedSites;
-    return this.stoppedAtLastPoll.filter((site) => before.includes(site) && !this.reported.has(site));
+    return this.stoppedAtLastPoll.filter(
+      (site) => before.includes(site) && !this.reported.isSuppressed(site),
+    );
   }
 
   markReported(sites: readonly string[]): void {
-    for (const site of sites) this.reported.add(site);
+    for (const site of sites) this.reported.admit(site);
   }
 
   /** Counts a call of a guarded method until it settles. */

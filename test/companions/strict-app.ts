@@ -309,8 +309,8 @@ class Api {
   @Post(':method/:argument')
   async run(@Param('method') method: keyof Stock, @Param('argument') argument: string): Promise<object> {
     // Shapes share call sites, each of which warns only once.
-    const usage = Reflect.get(this.locks, 'usageWarnings') as { logged: Set<string> };
-    usage.logged.clear();
+    const usage = Reflect.get(this.locks, 'usageWarnings') as { logged: { ids: Set<string> } };
+    usage.logged.ids.clear();
     const value = { handler: new Added(), saga: new AddedForSaga() }[argument] ?? argument;
     const call = Reflect.get(this.stock, method) as (value: unknown) => Promise<void>;
     const callers = DEADLOCKING.includes(method) ? 1 : CALLERS;

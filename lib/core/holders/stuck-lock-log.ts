@@ -1,5 +1,5 @@
 /** Logs stuck locks and deadlocks, throttled per hold and in total. */
-import { evictOldest } from '../../common/evict-oldest.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import type { Blocker } from './blocker.js';
 import { detailsOf, type ClusterView } from './cluster-view.js';
 import { countText, describeDeadlock, describeHolder, durationText, printedKey } from './holder-text.js';
@@ -12,7 +12,6 @@ const MAX_REPEAT_MS = 900_000;
 const MAX_LINES_PER_MINUTE = 10;
 /** Beyond those lines, this many methods still get one each. */
 const MAX_METHODS_PER_MINUTE = 100;
-const MAX_REMEMBERED_DEADLOCKS = 1_000;
 
 /** The CLI prints it too. */
 export const STUCK_ADVICE =
@@ -21,7 +20,7 @@ export const STUCK_ADVICE =
 export class StuckLockLog {
   /** By the record of a hold, so that the next holder of the key starts afresh. */
   private readonly repeats = new WeakMap<object, { readonly atMs: number; readonly intervalMs: number }>();
-  private readonly deadlocks = new Set<string>();
+  private readonly deadlocks = new WarnOnce('forget-oldest');
   private minute = { startMs: -Infinity, lines: 0, methods: new Set<string>() };
 
   constructor(private readonly warn: (message: string) => void) {}
@@ -43,14 +42,13 @@ export class StuckLockLog {
   }
 
   hasLogged(cycle: readonly { readonly owner: string }[]): boolean {
-    return this.deadlocks.has(idOf(cycle));
+    return this.deadlocks.isSuppressed(idOf(cycle));
   }
 
   addDeadlock(deadlock: Deadlock, nowMs: number): void {
     const methods = deadlock.cycle.map(({ details }) => details.site ?? '').sort();
     if (this.hasLogged(deadlock.cycle) || !this.takeLine(`deadlock ${methods.join()}`, nowMs)) return;
-    this.deadlocks.add(idOf(deadlock.cycle));
-    evictOldest(this.deadlocks, MAX_REMEMBERED_DEADLOCKS);
+    this.deadlocks.admit(idOf(deadlock.cycle));
     this.warn(
       `${describeDeadlock(deadlock)} It lasts until a wait times out or one of these locks is released. Acquire all keys in one call by passing an array.`,
     );

@@ -3,11 +3,10 @@ import { systemClock, type Clock } from '../../common/clock.js';
 import { unquote } from '../../common/option-values.js';
 import { quote } from '../../common/errors.js';
 import { redact } from '../../common/redact.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import { probableMonths, probableSeconds } from './duration-units.js';
 import { describeFlaw, flawOf, type KeyFlaw } from './key-flaws.js';
 
-/** Keys may come from clients, who must not be able to flood the log. */
-const MAX_WARNINGS = 200;
 /** Options whose values are options. */
 const NESTED: ReadonlySet<string> = new Set(['retry', 'dedupe']);
 /** The word that starts a key such as `order:7`, which stands for the code that builds it. */
@@ -31,7 +30,7 @@ export function inputWarningsOf({ clock, log = {} }: InputOwner): InputWarnings 
 
 /** Logs each mistake once. No method throws, and invalid values are left to the validation. */
 export class InputWarnings {
-  private readonly logged = new Set<string>();
+  private readonly logged = new WarnOnce();
 
   constructor(
     private readonly log: NonNullable<InputOwner['log']>,
@@ -91,14 +90,12 @@ export class InputWarnings {
   /** Reports a template's literal text at startup, so that its calls need not. */
   warnOfTemplate(pattern: string | undefined, message: string): void {
     this.log.warn?.(message);
-    if (pattern !== undefined) this.logged.add(idOf(pattern, { kind: 'placeholder', text: '' }));
+    if (pattern !== undefined) this.logged.admit(idOf(pattern, { kind: 'placeholder', text: '' }));
   }
 
   /** @param id names the mistake; not derived from a call's values */
   once(id: string, message: () => string): void {
-    if (this.logged.has(id) || this.logged.size >= MAX_WARNINGS) return;
-    this.logged.add(id);
-    this.log.warn?.(message());
+    if (this.logged.admit(id)) this.log.warn?.(message());
   }
 }
 

@@ -1,18 +1,15 @@
 import type { LockEvents } from '../telemetry/events.js';
 import type { ResolvedLockOptions } from './options.js';
-
-const MAX_SITES = 1_000;
+import { WarnOnce } from '../../common/warn-once.js';
 
 /** Logs unsafe usage once per call site. */
 export class UsageWarnings {
-  private readonly logged = new Set<string>();
+  private readonly logged = new WarnOnce();
 
   constructor(private readonly events: LockEvents) {}
 
   once(id: string, message: string): void {
-    if (this.logged.has(id) || this.logged.size >= MAX_SITES) return;
-    this.logged.add(id);
-    this.events.log?.warn?.(message);
+    if (this.logged.admit(id)) this.events.log?.warn?.(message);
   }
 }
 

@@ -2,6 +2,7 @@
 import { callerContext } from '../../core/boundaries/caller-context.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { onDriverBegin } from './drivers.js';
+import { WarnOnce } from '../../common/warn-once.js';
 
 /** The libraries, their folders in a stack trace, and the usual name of their client. */
 const LIBRARY_FRAMES = [
@@ -18,7 +19,7 @@ const LIBRARY_FRAMES = [
 const SAMPLE_SIZE = 100;
 
 const tracked = new Set<string>();
-const warned = new Set<string>();
+const warned = new WarnOnce();
 let hasAnnounced = false;
 let untrackedBegins = 0;
 
@@ -47,8 +48,7 @@ function checkBegin(): void {
   const stack = String(new Error().stack).replaceAll('\\', '/');
   const [library, , client] =
     LIBRARY_FRAMES.find(([, folder]) => stack.includes(`/node_modules/${folder}/`)) ?? [];
-  if (library === undefined || tracked.has(library) || warned.has(library)) return;
-  warned.add(library);
+  if (library === undefined || tracked.has(library) || !warned.admit(library)) return;
   nestLogSink('LockModule').warn(
     `${library} began a transaction on a client that LockModule has not found, so a lock inside it is released before the commit. Add trackTransactionsOf(${client}) where you create the client.`,
   );

@@ -6,6 +6,7 @@
  */
 import { LockConfigurationError, quote, show } from '../../common/errors.js';
 import { evictOldest } from '../../common/evict-oldest.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import { activeTransactions } from '../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
@@ -39,7 +40,7 @@ interface Calls {
 export class JobTransactions {
   private readonly calls = new WeakMap<object, Calls>();
   /** The methods that have warned. */
-  private readonly warned = new Set<string>();
+  private readonly warned = new WarnOnce();
 
   constructor(
     private readonly context: RuntimeContext,
@@ -129,8 +130,7 @@ export class JobTransactions {
   }
 
   private warnOfMissingOption(method: string, job: string): void {
-    if (this.warned.has(method)) return;
-    this.warned.add(method);
+    if (!this.warned.admit(method)) return;
     this.context.log.warn(
       `JobService.${method}(${show(job)}) was called inside a transaction, but takes effect at once, so a rollback will not undo it. Pass transaction: true, or transaction: false if that is intended.`,
     );

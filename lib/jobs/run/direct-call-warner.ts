@@ -1,4 +1,5 @@
 import { quote } from '../../common/errors.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
 import { wallNowMs } from '../wall-clock.js';
@@ -8,7 +9,7 @@ const MIN_INTERVAL_MS = 5_000;
 
 /** Warns once per job when the application calls a once-per-tick method itself, and the call does nothing. */
 export class DirectCallWarner {
-  private readonly warned = new Set<string>();
+  private readonly warned = new WarnOnce();
   private readonly createdMs = wallNowMs();
   /** By job, for intervals. */
   private readonly lastSkipsMs = new Map<string, number>();
@@ -18,9 +19,9 @@ export class DirectCallWarner {
   /** Call when a call that no cron timer has made is skipped. */
   onSkipped({ site, schedule, settings: { job } }: TickCall, why: string): void {
     const { log, shutdown } = this.context;
-    if (this.warned.has(job) || shutdown.closing.aborted) return;
+    if (this.warned.isSuppressed(job) || shutdown.closing.aborted) return;
     if (schedule.kind === 'interval' && !this.isTooEarly(job, schedule.everyMs)) return;
-    this.warned.add(job);
+    this.warned.admit(job);
     log.warn(
       `${site} was called directly and did not run: @OncePerTick counts such a call as the latest tick, and ${why}. To run it now, call JobService.trigger(${quote(job)}).`,
     );

@@ -1,10 +1,8 @@
 /** Refuses, corrects or warns about valid patterns that may not mean what their author intended. */
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { evictOldest } from '../../common/evict-oldest.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import { withDaysOfCron } from './cron-days.js';
 import { foreignReadingOf } from './foreign-patterns.js';
-
-const MAX_REMEMBERED = 1_000;
 
 /** Whether {@link patternToStore} depends on the patterns that the job already has. */
 export function isRefusedOrRewritten(pattern: string): boolean {
@@ -36,18 +34,15 @@ export function foreignPatternWarning(job: string, pattern: string): string | un
 
 /** Logs each doubtful pattern once, however many jobs have it. */
 export class PatternWarnings {
-  private readonly seen = new Set<string>();
+  private readonly warned = new WarnOnce('forget-oldest');
 
   constructor(private readonly warn: (message: string) => void) {}
 
   /** @param isInRow whether a stored job has the pattern in its row */
   check(job: string, pattern: string, isInRow = false): void {
-    if (this.seen.has(pattern)) return;
+    if (this.warned.isSuppressed(pattern)) return;
     const warning = foreignPatternWarning(job, pattern) ?? (isInRow ? daysWarning(job, pattern) : undefined);
-    if (warning === undefined) return;
-    this.seen.add(pattern);
-    evictOldest(this.seen, MAX_REMEMBERED);
-    this.warn(warning);
+    if (warning !== undefined && this.warned.admit(pattern)) this.warn(warning);
   }
 }
 

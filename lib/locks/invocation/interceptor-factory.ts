@@ -14,6 +14,7 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { Keys } from '../../common/key.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import type { GuardOptions } from '../../core/input/options.js';
 import type { GuardedCall } from './guarded-call.js';
 import type { GuardedCallRunner, RuntimeOwner } from '../service-runtime.js';
@@ -62,7 +63,7 @@ export function createInterceptor(
 
   @Injectable()
   class ConfiguredLockInterceptor extends base {
-    private readonly warned = new Set<string>();
+    private readonly warned = new WarnOnce();
 
     constructor(@Optional() @Inject(lockServiceToken(locks)) private readonly service?: RuntimeOwner) {
       super();
@@ -92,9 +93,7 @@ export function createInterceptor(
     }
 
     private warnOnce(message: string): void {
-      if (this.warned.has(message)) return;
-      this.warned.add(message);
-      nestLogSink('LockService').warn(message);
+      if (this.warned.admit(message)) nestLogSink('LockService').warn(message);
     }
   }
   recordLockInterceptor(ConfiguredLockInterceptor.prototype, lock);

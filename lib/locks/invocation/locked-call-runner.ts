@@ -3,6 +3,7 @@ import { from, isObservable, Observable } from 'rxjs';
 import { CombinedSignal } from '../../common/abort.js';
 import { errorMessage, LockError, LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
 import type { Keys } from '../../common/key.js';
+import { WarnOnce } from '../../common/warn-once.js';
 import { errorOf, type AcquireFailure, type AcquireReply } from '../../core/acquire/acquire-failure.js';
 import { currentScope } from '../../core/context/context.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
@@ -47,7 +48,7 @@ export interface LockSteps {
 /** Runs calls under the locks of one service. A body never runs without its lock. */
 export class LockedCallRunner {
   private readonly hangs: HangDetector;
-  private readonly warned = new Set<string>();
+  private readonly warned = new WarnOnce();
 
   /** @param jobs for calls that bring no tracker of their own */
   constructor(
@@ -201,9 +202,7 @@ export class LockedCallRunner {
 
   /** @param id not derived from a call's values */
   protected warnOnce(id: string, message: () => string): void {
-    if (this.warned.has(id)) return;
-    this.warned.add(id);
-    this.context.log.warn(message());
+    if (this.warned.admit(id)) this.context.log.warn(message());
   }
 
   /** @param place where the application should settle the message */

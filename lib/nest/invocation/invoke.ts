@@ -7,6 +7,7 @@ import { runAsBoundary } from './boundary.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
 import { nestLogSink } from '../logging/log-sink.js';
+import { WarnOnce } from '../../common/warn-once.js';
 
 /** Describes how a decorator treats a result whose work starts only when it is consumed. */
 export interface Invocation {
@@ -22,7 +23,7 @@ export interface Invocation {
   readonly until?: AbortSignal | undefined;
 }
 
-const warned = new WeakSet<Method>();
+const warned = new WarnOnce<Method>();
 
 /**
  * Calls a user's method for a decorator. Lazy work either runs under the decorator's guarantee or is reported. The call
@@ -48,8 +49,7 @@ async function settle(
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });
-  } else if (lazy !== 'hold' && needsReader(result) && !warned.has(method)) {
-    warned.add(method);
+  } else if (lazy !== 'hold' && needsReader(result) && warned.admit(method)) {
     nestLogSink('LockService').warn(
       `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
     );

@@ -68,7 +68,7 @@ export class LockEventLogger implements EventLog {
       case 'skipped':
         return this.logger.debug(`${event.site} was skipped (${quote(event.key)}): ${event.why}.`);
       case 'renewed-late':
-        return this.warnOnce(
+        return this.warnThrottled(
           'renewed-late',
           `The event loop was blocked for ${Math.round(event.lagMs)} ms, so the lock ${quote(event.key)} was renewed late; after its ttl of ${event.ttlMs} ms it would be lost. Move long computations into a worker thread, or increase ttl.${unitHint(event.ttlMs)}`,
         );
@@ -131,7 +131,7 @@ export class LockEventLogger implements EventLog {
 
   listenerThrew(error: unknown): void {
     const message = `A listener of events$ threw and remains subscribed: ${errorMessage(error)}`;
-    this.warnOnce(message, message);
+    this.warnThrottled(message, message);
   }
 
   /** @param why the evidence that other instances exist */
@@ -144,12 +144,13 @@ export class LockEventLogger implements EventLog {
   private writeError(error: Error): void {
     const { message } = error;
     // a denial is a server response, not an outage
-    if (!(error instanceof BackendError) || error.certainty === 'denied') this.warnOnce(message, message);
+    if (!(error instanceof BackendError) || error.certainty === 'denied')
+      this.warnThrottled(message, message);
     else this.outage.broken(error);
   }
 
   /** Suppresses repeats for `REPEAT_INTERVAL_MS`. */
-  private warnOnce(id: string, message: string): void {
+  private warnThrottled(id: string, message: string): void {
     const atMs = this.clock.now();
     const loggedAtMs = this.lastLogged.get(id);
     if (loggedAtMs !== undefined && atMs - loggedAtMs < REPEAT_INTERVAL_MS) return;

@@ -4,6 +4,7 @@ import type { RunRecorder } from '../run-recorder.js';
 import { replicaName } from '../state/job-state.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { groupMemberOf, type UnrecordedRuns } from './unrecorded-runs.js';
+import { WarnOnce } from '../../../common/warn-once.js';
 
 /** How long the leader may lack a job before the warning, if it declares jobs that this instance does not have. */
 const OTHER_APPLICATION_MS = 30_000;
@@ -24,7 +25,7 @@ interface Election {
 export class ForeignLeaderDetector {
   /** By the key of the leader lock. */
   private readonly elections = new Map<string, Election>();
-  private readonly warned = new WeakSet<JobDefinition>();
+  private readonly warned = new WarnOnce<JobDefinition>();
 
   constructor(
     private readonly host: SupervisorHost,
@@ -35,7 +36,7 @@ export class ForeignLeaderDetector {
   /** Call after each heartbeat. */
   async check(): Promise<void> {
     const jobs = this.host.registry.all.filter(
-      (job) => job.election !== undefined && job.plan.pattern !== 'once' && !this.warned.has(job),
+      (job) => job.election !== undefined && job.plan.pattern !== 'once' && !this.warned.isSuppressed(job),
     );
     for (const key of new Set(jobs.flatMap(({ groupKey }) => groupKey ?? []))) {
       const waiting = jobs.filter((job) => job.groupKey === key && job.isStarted() && !job.isMine());
@@ -67,7 +68,7 @@ export class ForeignLeaderDetector {
     if (lackingMs < OTHER_APPLICATION_MS || !membership.isSettled) return;
     if (lackingMs < DEPLOYMENT_MS && !(await this.declaresOtherJobs(candidates))) return;
     for (const job of lacking) {
-      this.warned.add(job);
+      this.warned.admit(job);
       this.host.context.log.warn(
         `${job.name} runs on no instance: ${leader} leads "${job.election}" and does not have this job. Unless a deployment is replacing that instance, two applications share the election; give each its own group name in @LeaderOnly, @OnElected and LeaderGuard.`,
       );

@@ -3,6 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { Backoff } from '../../../common/backoff.js';
 import { errorMessage } from '../../../common/errors.js';
 import { PollLoop } from '../../../common/poll-loop.js';
+import { WarnOnce } from '../../../common/warn-once.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { serverMessageIn } from '../../../spi/renamed-members.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
@@ -34,7 +35,6 @@ const REJECTION_BACKOFF = { initialMs: HEARTBEAT_MS, maxMs: 3_600_000 };
 /** A failed heartbeat is repeated this soon while runs may depend on its lease. */
 const RENEWAL_RETRY_MS = HEARTBEAT_MS / 10;
 const MIN_POLL_DELAY_MS = 10;
-const MAX_LOGGED_WARNINGS = 100;
 /** Most jobs need no request, so a pass yields to the event loop after this many. */
 const JOBS_PER_TURN = 1_000;
 
@@ -67,7 +67,7 @@ export class JobSupervisor {
   /** The last configuration warning of each job. */
   private readonly warnings = new WeakMap<JobDefinition, string | undefined>();
   /** Warnings that were already logged. */
-  private readonly logged = new Set<string>();
+  private readonly logged = new WarnOnce('forget-oldest');
   private dependencies: ReadonlySet<string> = new Set();
   private readonly loop: PollLoop;
   private readonly backoff = new Backoff(REJECTION_BACKOFF);
@@ -160,11 +160,9 @@ export class JobSupervisor {
   /** Outages go to the throttled outage log; other errors are logged once. */
   private warn(what: string, error: unknown): void {
     const message = `Could not monitor ${what}; retrying: ${errorMessage(error)}`;
-    const isUnreachable = isOutage(error);
-    if (!isUnreachable && this.logged.has(message)) return;
-    if (this.logged.size >= MAX_LOGGED_WARNINGS) this.logged.clear();
-    this.logged.add(message);
-    this.host.context.log.warn(message, isUnreachable ? error : undefined);
+    const { log } = this.host.context;
+    if (isOutage(error)) log.warn(message, error);
+    else if (this.logged.admit(message)) log.warn(message);
   }
 
   /** Returns the delay until the next poll. */
