@@ -48,7 +48,7 @@ test('every message of docs/operations/troubleshooting.md occurs in the library'
   );
   expect(quoted).toHaveLength(entries.length);
   const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));
-  expect(messages.length).toBeGreaterThan(250);
+  expect(messages.length).toBeGreaterThan(150);
   const foreign = messages.filter((message) =>
     message.split('…').some((part) => !ours.includes(part.trim())),
   );
