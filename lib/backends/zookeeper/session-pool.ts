@@ -108,25 +108,19 @@ export class SessionPool {
 
   anySession(): Promise<PooledSession> {
     const [first] = this.open;
-    return first ? Promise.resolve(first) : this.for(DEFAULT_TTL_MS);
+    return first ? Promise.resolve(first) : this.sessionFor(DEFAULT_TTL_MS);
   }
 
   /** Returns a session that expires soon after such a lease and never before, if the server allows that timeout. */
-  for(leaseMs: number): Promise<PooledSession> {
-    const ttlMs = Math.min(leaseMs, this.isTooLong(leaseMs) ? DEFAULT_TTL_MS : Infinity, this.maxTtlMs);
-    for (const pooled of this.open) {
-      if (pooled.registry.isFull || !this.suits(pooled, ttlMs)) continue;
-      pooled.usedAtMs = this.context.clock.now();
-      return Promise.resolve(pooled);
-    }
-    const timeoutMs = this.timeoutFor(ttlMs);
-    let opening = this.opening.get(timeoutMs);
-    if (!opening) {
-      opening = this.create(timeoutMs).finally(() => this.opening.delete(timeoutMs));
-      this.opening.set(timeoutMs, opening);
-    }
-    // opening a session can reveal other server limits than were assumed
-    return opening.then((pooled) => (pooled && this.allows(pooled, ttlMs) ? pooled : this.for(ttlMs)));
+  sessionFor(leaseMs: number): Promise<PooledSession> {
+    const ttlMs = this.ttlToCover(leaseMs);
+    const reused = this.reuse(ttlMs);
+    if (reused) return Promise.resolve(reused);
+    return this.openShared(this.timeoutFor(ttlMs)).then((opened) => {
+      if (opened && this.allows(opened, ttlMs)) return opened;
+      // The attempt has revealed other server limits than were assumed, so choose again with those.
+      return this.sessionFor(ttlMs);
+    });
   }
 
   /** Whether the session is safe for this TTL. */
@@ -174,6 +168,31 @@ export class SessionPool {
 
   private get maxTtlMs(): number {
     return Math.floor(this.maxTimeoutMs - this.marginMs);
+  }
+
+  /** A lease that is too long for any session uses a timed node, for which the default session is enough. */
+  private ttlToCover(leaseMs: number): number {
+    return this.isTooLong(leaseMs) ? Math.min(DEFAULT_TTL_MS, this.maxTtlMs) : leaseMs;
+  }
+
+  /** Returns a suitable open session with room for a claim, and marks it as used. */
+  private reuse(ttlMs: number): PooledSession | undefined {
+    for (const pooled of this.open) {
+      if (pooled.registry.isFull || !this.suits(pooled, ttlMs)) continue;
+      pooled.usedAtMs = this.context.clock.now();
+      return pooled;
+    }
+    return undefined;
+  }
+
+  /** Opens one session for all concurrent callers that need this timeout. */
+  private openShared(timeoutMs: number): Promise<PooledSession | undefined> {
+    let opening = this.opening.get(timeoutMs);
+    if (!opening) {
+      opening = this.create(timeoutMs).finally(() => this.opening.delete(timeoutMs));
+      this.opening.set(timeoutMs, opening);
+    }
+    return opening;
   }
 
   private suits(pooled: PooledSession, ttlMs: number): boolean {

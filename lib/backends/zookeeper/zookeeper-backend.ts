@@ -148,8 +148,8 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
       const { modes, whyNoOthers = '' } = this.traits;
       if (!modes.includes(claim.mode))
         throw new BackendError(`This backend does not support ${claim.mode} locks. ${whyNoOthers}`, 'denied');
-      let { registry } = pool.of(claim) ?? (await pool.for(claim.ttlMs));
-      while (!registry.accepts(claim)) ({ registry } = await pool.for(claim.ttlMs));
+      let { registry } = pool.of(claim) ?? (await pool.sessionFor(claim.ttlMs));
+      while (!registry.accepts(claim)) ({ registry } = await pool.sessionFor(claim.ttlMs));
       if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
       const state = registry.getOrCreate(claim);
       try {
@@ -222,7 +222,7 @@ function groupBySession(
     const { claim } = grant;
     const home = pool.of(claim);
     const state = home?.registry.find(claim);
-    const session = home && pool.allows(home, claim.ttlMs) ? home : pool.for(claim.ttlMs);
+    const session = home && pool.allows(home, claim.ttlMs) ? home : pool.sessionFor(claim.ttlMs);
     const leave = (renewedIn: PooledSession): void => {
       if (home && state && renewedIn !== home) home.registry.forget(state);
     };

@@ -16,11 +16,14 @@ const REFUSED_RETRY_MS = 10_000;
 const MIN_BACKGROUND_ATTEMPT_MS = 30_000;
 /** The last connection attempt starts this long before `startTimeout` expires. */
 const LAST_ATTEMPT_MS = 100;
+/** Leaves no time for retries. */
+const SINGLE_ATTEMPT = 0;
 
-/** A connection attempt that follows a failed one. */
-interface Retry {
-  readonly error: Error;
-  readonly isLast: boolean;
+/** The state of one start, which may continue after its caller has timed out. */
+interface StartProgress {
+  isAwaited: boolean;
+  /** Set while the connection is being retried, so that a timeout can name the previous attempt's error. */
+  retry?: { readonly error: Error; readonly isLast: boolean } | undefined;
 }
 
 /** Callbacks for backend startup and shutdown. */
@@ -98,13 +101,13 @@ export class BackendLifecycle {
   start(waitMs = 0): Promise<void> {
     if (this.stopping) return Promise.reject(shutdownError());
     if (this.absence) return this.awaitArrival(waitMs);
-    return (this.starting ??= this.startNow());
+    return (this.starting ??= this.startNow(this.settings.startTimeoutMs));
   }
 
   /** Starts with the application. With `startWithoutServer`, rejects only if the server refuses the first attempt. */
   boot(): Promise<void> {
     if (!this.settings.startWithoutServer || this.stopping) return this.start();
-    return (this.booting ??= (this.starting ??= this.startNow(false)).catch((error: unknown) => {
+    return (this.booting ??= (this.starting ??= this.startNow(SINGLE_ATTEMPT)).catch((error: unknown) => {
       if (this.stopping || !isTransient(error)) throw error;
       this.retryInBackground(asError(error), 0);
     }));
@@ -145,44 +148,46 @@ export class BackendLifecycle {
       this.context.report(new BackendError(message, isTransient(error) ? 'unknown' : 'denied'));
     this.absence = error;
     const attempt = (): void => {
-      this.starting = this.startNow(false);
+      this.starting = this.startNow(SINGLE_ATTEMPT);
       this.starting.catch((next: unknown) => this.retryInBackground(asError(next), retries + 1));
     };
     const delayMs = isTransient(error) ? backoffMs(CONNECT_BACKOFF, retries) : REFUSED_RETRY_MS;
     this.retryTimer = this.settings.clock.setTimer(attempt, delayMs);
   }
 
-  /** @param retries false for a single attempt */
-  private async startNow(retries = true): Promise<void> {
-    const { backend } = this;
+  /** Waits until the backend has started, the time limit expires or the service stops. */
+  private async startNow(retryForMs: number): Promise<void> {
     const { clock, startTimeoutMs } = this.settings;
-    let awaited = true;
-    let previous: Retry | undefined;
-    const start = async (): Promise<void> => {
-      await this.connect(clock.now() + (retries ? startTimeoutMs : 0), (retry) => (previous = retry)).finally(
-        // Only a timeout, which comes before this, lacks a cause of its own.
-        () => (previous = undefined),
-      );
-      if (this.stopping) await backend.stop();
-      else if (awaited) this.running = true;
-      // Stopping now could close what the newer start opened.
-      else if (this.starting) this.extraStarts++;
-      // No caller awaits this start, so it would stay open forever.
-      else await backend.stop();
-    };
+    const progress: StartProgress = { isAwaited: true };
     // a short `startTimeout` must not keep a background attempt from ever completing
     const limitMs = this.absence ? Math.max(startTimeoutMs, MIN_BACKGROUND_ATTEMPT_MS) : startTimeoutMs;
-    const outcome = await outcomeOf(clock, limitMs, () => this.unlessStopped(start()));
+    const outcome = await outcomeOf(clock, limitMs, () =>
+      this.unlessStopped(this.open(retryForMs, progress)),
+    );
     if (outcome.ok) return this.onStarted();
-    awaited = false;
+    progress.isAwaited = false;
     this.starting = undefined;
+    throw this.startError(outcome.error, progress);
+  }
+
+  /** Connects, and ensures a matching stop if that succeeds too late. */
+  private async open(retryForMs: number, progress: StartProgress): Promise<void> {
+    await this.connect(retryForMs, progress).finally(() => (progress.retry = undefined));
+    if (this.stopping) await this.backend.stop();
+    else if (progress.isAwaited) this.running = true;
+    // Stopping now could close what the newer start opened.
+    else if (this.starting) this.extraStarts++;
+    // No caller awaits this start, so it would stay open forever.
+    else await this.backend.stop();
+  }
+
+  private startError(error: Error, { retry }: StartProgress): Error {
     // The last attempt is too short for its timeout to mean anything.
-    const cause = previous?.isLast && !this.stopping ? previous.error : outcome.error;
-    if (cause instanceof LockError) throw cause;
-    const detail =
-      previous?.isLast === false ? `. The previous attempt failed: ${previous.error.message}` : '';
-    const message = `The lock backend "${backend.traits.name}" did not start: ${cause.message}${detail}`;
-    throw new LockUnavailableError(message, { cause });
+    const cause = retry?.isLast && !this.stopping ? retry.error : error;
+    if (cause instanceof LockError) return cause;
+    const detail = retry && !retry.isLast ? `. The previous attempt failed: ${retry.error.message}` : '';
+    const message = `The lock backend "${this.backend.traits.name}" did not start: ${cause.message}${detail}`;
+    return new LockUnavailableError(message, { cause });
   }
 
   private onStarted(): void {
@@ -199,10 +204,10 @@ export class BackendLifecycle {
   }
 
   /** Retries the connection, because the server may be starting as part of the same deployment. */
-  private async connect(untilMs: number, onRetry: (retry: Retry) => void): Promise<void> {
+  private async connect(retryForMs: number, progress: StartProgress): Promise<void> {
     const { backend, context } = this;
     const { clock } = this.settings;
-    let isLast = false;
+    const untilMs = clock.now() + retryForMs;
     for (let retries = 0; ; retries++) {
       try {
         return await backend.start(context);
@@ -210,9 +215,8 @@ export class BackendLifecycle {
         const leftMs = untilMs - LAST_ATTEMPT_MS - clock.now();
         const delayMs = Math.min(backoffMs(CONNECT_BACKOFF, retries), leftMs);
         const isRetryable = error instanceof BackendError && error.certainty === 'unknown';
-        if (!isRetryable || this.stopping || isLast || leftMs <= 0) throw error;
-        isLast = delayMs === leftMs;
-        onRetry({ error, isLast });
+        if (!isRetryable || this.stopping || progress.retry?.isLast || leftMs <= 0) throw error;
+        progress.retry = { error, isLast: delayMs === leftMs };
         if (retries === 0) context.report(error);
         await sleep(clock, delayMs);
       }

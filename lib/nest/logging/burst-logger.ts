@@ -47,10 +47,11 @@ export class BurstLogger {
 
   add({ source, name = source, kind = '' }: BurstLine, write: () => void): void {
     this.timer ??= this.clock.setTimer(() => this.endWindow(), FIRST_WINDOW_MS, true);
-    const isKnown = this.sources.has(source) || this.earlierSources.has(source);
-    const isWritten = this.linesLeft-- > 0 || (!isKnown && this.newSourcesLeft-- > 0);
-    if ((isKnown || isWritten) && this.sources.size < MAX_REMEMBERED_SOURCES) this.sources.add(source);
-    if (isWritten) write();
+    const hadLine = this.sources.has(source) || this.earlierSources.has(source);
+    const getsLine = this.takeLine(hadLine);
+    // A source that has never had a line stays new, so that it can get one in the next window.
+    if (hadLine || getsLine) this.remember(source);
+    if (getsLine) write();
     else this.omit(kind, name);
   }
 
@@ -64,6 +65,21 @@ export class BurstLogger {
     this.sources = new Set();
     this.earlierSources = new Set();
     for (const [kind, omitted] of this.omitted) this.writeSummary(kind, omitted);
+  }
+
+  /** Spends one of the lines for any source, or else one of those reserved for new sources. False if none is left. */
+  private takeLine(hadLine: boolean): boolean {
+    if (this.linesLeft > 0) {
+      this.linesLeft--;
+      return true;
+    }
+    if (hadLine || this.newSourcesLeft === 0) return false;
+    this.newSourcesLeft--;
+    return true;
+  }
+
+  private remember(source: string): void {
+    if (this.sources.size < MAX_REMEMBERED_SOURCES) this.sources.add(source);
   }
 
   private omit(kind: string, name: string): void {

@@ -248,7 +248,7 @@ describe('a renewal', () => {
     const kept = granted(await backend.claim(fixture.claim()));
     const moving = { ...kept, claim: fixture.claim({ key: `${fixture.key}:other` }) };
     const opening = jest
-      .spyOn(SessionPool.prototype, 'for')
+      .spyOn(SessionPool.prototype, 'sessionFor')
       .mockRejectedValue(new Error('too many connections'));
 
     const outcomes = await backend.renew([moving, kept]).finally(() => opening.mockRestore());

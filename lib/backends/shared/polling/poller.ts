@@ -10,6 +10,8 @@ import type { WakeupListener, CurrentHolder, WakeupSource } from './wakeup-sourc
 const MAX_ENTRIES = 1_000;
 /** Queues due within this time join the current poll. */
 const SOON_MS = 2;
+/** The digit of a claim that may succeed now. */
+const SHOULD_RETRY = 1;
 
 export interface PolledServer {
   readonly clock: Clock;
@@ -59,7 +61,7 @@ export class Poller implements PollerState, WakeupListener {
     const [entry, second] = queue?.candidates() ?? [];
     const isAlone = queue && entry && !another && !second;
     if (holder) this.deliverHandoff(holder);
-    if (isAlone) return applyPosition(entry, queue, 1, nowMs);
+    if (isAlone) return applyPosition(entry, queue, SHOULD_RETRY, nowMs);
     // Before polling, so that a release that the poll misses still wakes this process.
     this.resume();
     for (const each of this.queues.values()) each.dueAtMs = nowMs;
@@ -114,7 +116,7 @@ export class Poller implements PollerState, WakeupListener {
   deliverHandoff({ key, owner, fence }: CurrentHolder): void {
     const queue = this.queues.get(key);
     const successor = queue?.find(owner);
-    if (queue && successor) applyPosition(successor, queue, 1, this.server.clock.now(), { fence });
+    if (queue && successor) applyPosition(successor, queue, SHOULD_RETRY, this.server.clock.now(), { fence });
   }
 
   private readonly resume = (): boolean => this.server.wakeups?.resume() === true;
@@ -138,34 +140,37 @@ export class Poller implements PollerState, WakeupListener {
     this.arm(dueAtMs);
   }
 
+  /** Reads the positions of the waiters that are due, notifies those that should retry, and arms the next poll. */
   private async poll(): Promise<void> {
-    const { clock } = this.server;
     this.armedForMs = Infinity;
-    const soonMs = clock.now() + SOON_MS;
+    const due = this.takeDueEntries();
+    // The waiters that were due have left.
+    if (due.size === 0) return this.armForNext();
+    const followsWakeup = this.hasWakeup;
+    this.hasWakeup = false;
+
+    this.isPolling = true;
+    const positions = await this.fetchPositions([...due.keys()].map(({ claim }) => claim));
+    this.isPolling = false;
+    if (this.closed) return;
+
+    const isAnyAvailable = positions.includes(String(SHOULD_RETRY));
+    // The releaser sent no wake-up: it was a shared holder, runs another release, or lacks the privilege.
+    if (isAnyAvailable && !followsWakeup) this.wasWoken = false;
+    updateQueues(due, positions, this.server.clock.now());
+    this.armForNext();
+  }
+
+  /** Selects the entries of one poll. Their queues are no longer due until they are scheduled again. */
+  private takeDueEntries(): Map<PolledEntry, PolledQueue> {
+    const soonMs = this.server.clock.now() + SOON_MS;
     const due = new Map<PolledEntry, PolledQueue>();
     for (const queue of this.queues.values()) {
       if (queue.dueAtMs > soonMs || due.size >= MAX_ENTRIES) continue;
       for (const entry of queue.candidates().slice(0, MAX_ENTRIES - due.size)) due.set(entry, queue);
       queue.dueAtMs = Infinity;
     }
-    // The waiters that were due have left.
-    if (due.size === 0) return this.armForNext();
-    this.isPolling = true;
-    const { hasWakeup } = this;
-    this.hasWakeup = false;
-    const positions = await this.fetchPositions([...due.keys()].map(({ claim }) => claim));
-    this.isPolling = false;
-    if (this.closed) return;
-    // The releaser sent no wake-up: it was a shared holder, runs another release, or lacks the privilege.
-    if (!hasWakeup && positions.includes('1')) this.wasWoken = false;
-    const nowMs = clock.now();
-    [...due].forEach(([entry, queue], nth) => {
-      const digit = positions[nth];
-      // The result is stale for a waiter that has since claimed again or left.
-      if (digit !== undefined && queue.has(entry)) applyPosition(entry, queue, Number(digit), nowMs);
-    });
-    for (const queue of new Set(due.values())) queue.scheduleNext(nowMs);
-    this.armForNext();
+    return due;
   }
 
   /** Returns '' on failure; waiters then learn their state from heartbeats. */
@@ -176,6 +181,16 @@ export class Poller implements PollerState, WakeupListener {
       return '';
     }
   }
+}
+
+/** Applies a reply, which has one digit per polled entry, and schedules the next poll of each queue. */
+function updateQueues(polled: ReadonlyMap<PolledEntry, PolledQueue>, positions: string, nowMs: number): void {
+  [...polled].forEach(([entry, queue], nth) => {
+    const digit = positions[nth];
+    // The result is stale for a waiter that has since claimed again or left.
+    if (digit !== undefined && queue.has(entry)) applyPosition(entry, queue, Number(digit), nowMs);
+  });
+  for (const queue of new Set(polled.values())) queue.scheduleNext(nowMs);
 }
 
 /** @param digit from {@link PolledServer.positions} */
@@ -189,7 +204,7 @@ function applyPosition(
   const ahead = Math.max(0, digit - 1);
   // 9 means nine or more.
   queue.updatePosition(entry, digit === 9 ? Math.max(ahead, entry.ahead) : ahead, nowMs);
-  if (digit !== 1 || entry.isNotified) return;
+  if (digit !== SHOULD_RETRY || entry.isNotified) return;
   entry.isNotified = true;
   entry.waiter.notify(handoff);
 }

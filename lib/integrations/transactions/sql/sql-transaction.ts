@@ -168,16 +168,28 @@ export class SqlTransaction {
 
   private afterResponse(statements: readonly Statement[], failure: Failure | undefined): void {
     if (!failure) return statements.forEach((statement) => this.apply(statement));
-    const last = statements.at(-1)?.kind;
-    if (statements.length === 1 && (last === 'commit' || last === 'rollback')) return void this.end(failure);
+    const onlyKind = statements.length === 1 ? statements[0]?.kind : undefined;
+    // A COMMIT or ROLLBACK that was sent alone ends the transaction even if it fails.
+    if (onlyKind === 'commit' || onlyKind === 'rollback') return void this.end(failure);
+    this.applyFailed(statements, failure);
+    if (!this.hasServerStatus) this.inferStatus(failure);
+  }
 
-    // The error does not say how many statements ran before the one that failed.
-    const isStillRunning = isDriverTimeout(failure.error);
-    const mayHaveRun = isStillRunning || last === 'unreadable' ? statements : statements.slice(0, -1);
-    for (const statement of mayHaveRun) this.applyUnconfirmed(statement);
-    if (last === 'commit') this.mayBePartlyUndone = true;
-    if (this.hasServerStatus) return;
-    if (isStillRunning) this.mayBePartlyUndone = true;
+  /** Accounts for the statements of a failed query, whose error does not say how many of them ran. */
+  private applyFailed(statements: readonly Statement[], { error }: Failure): void {
+    const lastKind = statements.at(-1)?.kind;
+    // The last one failed or was not reached, unless it is still running, or is unreadable and so may be several.
+    const lastMayHaveRun = isDriverTimeout(error) || lastKind === 'unreadable';
+    const unconfirmed = lastMayHaveRun ? statements : statements.slice(0, -1);
+    for (const statement of unconfirmed) this.applyUnconfirmed(statement);
+    // If the COMMIT itself failed, it has undone the writes.
+    if (lastKind === 'commit') this.mayBePartlyUndone = true;
+  }
+
+  /** Derives from an error whether the server has aborted the transaction, for a driver that does not report it. */
+  private inferStatus(failure: Failure): void {
+    // The statement is still running, and may yet fail unnoticed.
+    if (isDriverTimeout(failure.error)) this.mayBePartlyUndone = true;
     if (this.dialect === 'postgres') this.isAborted ||= isPostgresError(failure.error);
     if (this.dialect === 'mysql' && isMysqlRollback(failure.error)) void this.endTracked(failure);
   }
