@@ -77,6 +77,13 @@ describe('test:changed', () => {
     expect(selectedBy(path)).not.toContain('test/conformance/etcd.spec.ts');
   });
 
+  it.each(['lib/core/locks.ts', 'lib/locks/lock.service.ts', 'lib/backends/redis/redis-backend.ts'])(
+    'selects the call budget for %s',
+    (path) => {
+      expect(selectedBy(path)).toContain('test/locks/call-cost/call-cost.spec.ts');
+    },
+  );
+
   it.each(['package.json', 'lib/new-feature/index.ts', 'lib/backends/new/index.ts', 'test/new/helper.ts'])(
     'selects everything for %s, which has no row',
     (path) => {

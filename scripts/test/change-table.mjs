@@ -44,7 +44,10 @@ const APPLICATIONS = ['test/e2e/*', 'test/locks/**/*'];
 /** @type {readonly Row[]} */
 export const TABLE = [
   // backends, with their Lua scripts and SQL routines
-  { paths: 'lib/backends/redis/**', tests: backend('redis', 'test/conformance/redlock') },
+  {
+    paths: 'lib/backends/redis/**',
+    tests: backend('redis', 'test/conformance/redlock', 'test/locks/call-cost/*'),
+  },
   { paths: 'lib/backends/redlock/**', tests: backend('redlock') },
   { paths: 'lib/backends/postgres/**', tests: backend('postgres', ...SQL) },
   { paths: 'lib/backends/mysql/**', tests: backend('mysql', ...SQL) },
