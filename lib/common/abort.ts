@@ -49,6 +49,27 @@ export class CombinedSignal {
   }
 }
 
+/** Runs the work with a signal that aborts when any of the given ones does. */
+export function withAnySignal<T>(
+  signals: readonly (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const sources = signals.filter((signal) => signal !== undefined);
+  const [first] = sources;
+  return first && sources.length === 1 ? work(first) : withCombined(new CombinedSignal(sources), work);
+}
+
+async function withCombined<T>(
+  combined: CombinedSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  try {
+    return await work(combined.signal);
+  } finally {
+    combined.end();
+  }
+}
+
 /** Settles like the promise, or resolves with undefined if the signal aborts first. */
 export function unlessAborted<T>(
   signal: AbortSignal | undefined,

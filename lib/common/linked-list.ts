@@ -14,11 +14,7 @@ export interface Link<T> {
 export class LinkedList<T extends Link<T>> {
   first: T | undefined;
   last: T | undefined;
-  private count = 0;
-
-  get size(): number {
-    return this.count;
-  }
+  size = 0;
 
   add(link: T): void {
     const { last } = this;
@@ -26,7 +22,7 @@ export class LinkedList<T extends Link<T>> {
     if (last) last.after = link;
     else this.first = link;
     this.last = link;
-    this.count++;
+    this.size++;
   }
 
   /** Returns false if the node is not in the list. */
@@ -39,7 +35,7 @@ export class LinkedList<T extends Link<T>> {
     else this.last = before;
     link.before = undefined;
     link.after = undefined;
-    this.count--;
+    this.size--;
     return true;
   }
 

@@ -4,16 +4,11 @@ import { LinkedList, type Link } from './linked-list.js';
 import { TIMEOUT_DEFERRAL_MS } from './timeouts.js';
 
 /** The entry of one request. */
-export class QueuedTimeout implements Link<QueuedTimeout> {
-  before: QueuedTimeout | undefined;
-  after: QueuedTimeout | undefined;
-  isInSecondHalf = false;
-
-  constructor(
-    readonly onTimeout: () => void,
-    /** The end of the current half. */
-    public dueAtMs: number,
-  ) {}
+export interface QueuedTimeout extends Link<QueuedTimeout> {
+  readonly onTimeout: () => void;
+  /** The end of the current half. */
+  dueAtMs: number;
+  isInSecondHalf: boolean;
 }
 
 /**
@@ -34,7 +29,8 @@ export class TimeoutQueue {
 
   /** @param nowMs a recent clock reading */
   add(onTimeout: () => void, nowMs: number): QueuedTimeout {
-    const timeout = new QueuedTimeout(onTimeout, nowMs + this.halfMs);
+    const dueAtMs = nowMs + this.halfMs;
+    const timeout = { onTimeout, dueAtMs, isInSecondHalf: false, before: undefined, after: undefined };
     this.pending.add(timeout);
     this.timer ??= this.clock.setTimer(this.wake, this.halfMs, true);
     return timeout;

@@ -3,7 +3,7 @@ import type { Observable } from 'rxjs';
 import type { LockBackend, NodeHealth } from '../spi/lock-backend.js';
 import type { Census } from './telemetry/census.js';
 import { Acquirer } from './acquire/acquirer.js';
-import { AcquirePipeline, assertHandoffSupported, assertModeSupported } from './acquire/acquire-pipeline.js';
+import { AcquirePipeline, assertSupported } from './acquire/acquire-pipeline.js';
 import { Adoption } from './lease/adoption.js';
 import { BackendLifecycle } from './server/backend-lifecycle.js';
 import { openScope, runInScope } from './context/context.js';
@@ -12,9 +12,9 @@ import { LockEvents, type EventLog, type LockEvent, type LockMessage } from './t
 import { HealthChecker, type HealthOptions, type LockHealth } from './health/health-checker.js';
 import { CallSiteSampler } from './holders/call-site-sampler.js';
 import type { HolderMonitor } from './holders/holder-monitor.js';
-import { acquireChain, LockCall } from './holders/lock-call.js';
+import { CallRecord } from './holders/call-record.js';
 import type { ForceReleaseOptions, LockContention, LockInfo } from './holders/lock-info.js';
-import type { EntryPoint } from './holders/lock-source.js';
+import { LockSource, type EntryPoint } from './holders/lock-source.js';
 import type { Keys } from '../common/key.js';
 import { assertNeverLost, HeldLease, type Lease } from './lease/lease.js';
 import { RunningWork } from './lease/running-work.js';
@@ -28,13 +28,9 @@ import {
   type LockOptions,
   type ResolvedLockOptions,
 } from './input/options.js';
-import {
-  errorOf,
-  leaseOf,
-  rejecting,
-  type AcquireFailure,
-  type AcquireReply,
-} from './acquire/acquire-failure.js';
+import { errorOf, leaseOf, type AcquireResult } from './acquire/acquire-failure.js';
+import { OptionsCache } from '../common/options-cache.js';
+import { rejecting } from '../common/rejecting.js';
 import { optionNames } from '../common/option-names.js';
 import { RootClock } from '../common/root-clock.js';
 import { OnceMarkers } from './server/once-markers.js';
@@ -44,9 +40,8 @@ import type { LockTracer } from './telemetry/tracer.js';
 import { needsReader, needsSubscriber } from './lease/lazy-result.js';
 import { LeaseSharing } from './boundaries/lease-sharing.js';
 import { findRunningScope, RequestScope } from './boundaries/request-scope.js';
-import { siteOf, UsageWarnings, withCallSite } from './input/usage-warnings.js';
+import { UsageWarnings } from './input/usage-warnings.js';
 import { inputWarningsOf, type InputWarnings } from './input/input-warnings.js';
-import { mayBeFlawed } from './input/key-flaws.js';
 
 /** Bounds how long a health probe's lock survives a lost release. */
 const PROBE_TTL_MS = 10_000;
@@ -67,11 +62,11 @@ export class Locks {
   private readonly usageWarnings: UsageWarnings;
   private readonly input: InputWarnings;
   private readonly callSites: CallSiteSampler;
-  /** The keys of every call since the service was last idle; undefined if they differ. */
-  private onlyKeys: Keys | undefined;
   private readonly acquirer: Acquirer;
-  private readonly usualTerms: ResolvedLockOptions;
-  private readonly pipeline: AcquirePipeline;
+  private readonly defaultOptions: ResolvedLockOptions;
+  private readonly optionsCache: OptionsCache<GuardOptions, ResolvedLockOptions>;
+  /** @internal */
+  protected readonly pipeline: AcquirePipeline;
   private readonly healthChecks: HealthChecker;
   private readonly nodes: NodeHealthMonitor;
   protected readonly life: BackendLifecycle;
@@ -94,12 +89,13 @@ export class Locks {
     logOf?: EventLogFactory,
   ) {
     this.settings = resolveSettings(settings, backend.traits.failoverMs);
-    assertHandoffSupported(backend, this.settings.localHandoffMs);
+    assertSupported(backend, this.settings);
     this.events = new LockEvents(logOf?.(this.settings), this.about, (event) => this.nodes.notice(event));
     this.usageWarnings = new UsageWarnings(this.events);
     this.input = inputWarningsOf({ clock: this.settings.clock, log: this.events.log });
     this.events$ = this.events.stream;
-    this.usualTerms = resolveLockOptions(undefined, this.settings);
+    this.defaultOptions = resolveLockOptions(undefined, this.settings);
+    this.optionsCache = new OptionsCache((given) => resolveLockOptions(given, this.settings));
     this.callSites = new CallSiteSampler(this.settings.clock);
     this.acquirer = new Acquirer(backend, this.settings, this.events);
     this.work = new RunningWork(this.settings.clock, this.acquirer.held, this.events$);
@@ -109,6 +105,7 @@ export class Locks {
       this.acquirer,
       (waitMs) => (this.life.isAbsent ? this.life.start(waitMs) : this.start()),
       new LeaseSharing(this, this.settings, this.acquirer, this.usageWarnings),
+      this.input,
     );
     this.nodes = new NodeHealthMonitor(this.events, new RootClock(this.settings.clock), () =>
       this.healthChecks.checkServers({ maxAge: 0 }),
@@ -180,13 +177,12 @@ export class Locks {
    *   during the wait
    */
   acquire(keys: Keys, options?: LockOptions): Promise<Lease> {
-    const call = new LockCall();
-    const lease = rejecting(() => {
-      const terms = { ...this.termsOfCall('acquire()', options), call };
-      return this.request(keys, terms).then((reply) => this.admit(leaseOf(reply)));
-    });
-    this.callSites.record(call.source, keys, ENTRY_POINTS.acquire);
-    call.continueInCaller();
+    const record = recordOf(this, 'acquire');
+    const lease = rejecting(() =>
+      this.pipeline.acquire(keys, this.optionsOfCall('acquire()', options), { record }).then(this.admit),
+    );
+    this.callSites.record(record.source, keys);
+    record.continueInCaller();
     return lease;
   }
 
@@ -200,15 +196,13 @@ export class Locks {
     if (options !== undefined && 'wait' in options) {
       throw new LockConfigurationError('tryAcquire never waits, so it has no option wait; use acquire.');
     }
-    const call = new LockCall();
-    const terms = this.termsOfCall('tryAcquire()', { ...options, wait: 0 });
-    const attempt = this.obtain(keys, { ...terms, call, expectsBusy: true });
-    this.callSites.record(call.source, keys, ENTRY_POINTS.tryAcquire);
-    call.continueInCaller();
+    const record = recordOf(this, 'tryAcquire');
+    const resolved = this.optionsOfCall('tryAcquire()', { ...options, wait: 0 });
+    const attempt = this.pipeline.acquire(keys, resolved, { record, expectsBusy: true });
+    this.callSites.record(record.source, keys);
+    record.continueInCaller();
     const result = await attempt;
-    if (result instanceof HeldLease) return this.admit(result);
-    if (result.verdict.kind !== 'busy') throw errorOf(result);
-    return null;
+    return result instanceof HeldLease || result.verdict.kind !== 'busy' ? this.admit(result) : null;
   }
 
   /**
@@ -227,13 +221,13 @@ export class Locks {
   ): Promise<T> {
     const [options, body] =
       typeof optionsOrBody === 'function' ? [undefined, optionsOrBody] : [optionsOrBody, lastBody];
-    const call = new LockCall();
+    const record = recordOf(this, 'using');
     const result = rejecting(() => {
       if (typeof body !== 'function')
         throw new LockConfigurationError('using has nothing to run; pass a function as its last argument.');
-      return this.runLocked(keys, options, call, body);
+      return this.runLocked(keys, options, record, body);
     });
-    this.callSites.record(call.source, keys, ENTRY_POINTS.using);
+    this.callSites.record(record.source, keys);
     return result;
   }
 
@@ -257,15 +251,15 @@ export class Locks {
     options: GuardOptions = {},
   ): (...args: A) => Promise<T> {
     if (typeof fn !== 'function') throw new LockConfigurationError('wrap has no function to wrap.');
-    this.termsOfCall('using() or wrap()', options);
+    this.optionsOfCall('using() or wrap()', options);
     const { source } = this.recordCall(key, ENTRY_POINTS.wrap);
     return (...args) => {
-      const call = new LockCall();
-      call.source.copySiteOf(source);
+      const record = new CallRecord(new LockSource());
+      record.source.copySiteOf(source);
       const body = (): Promise<T> | T => fn(...args);
       return Promise.resolve()
         .then(() => (typeof key === 'function' ? key(...args) : key))
-        .then((keys) => this.runLocked(keys, options, call, body));
+        .then((keys) => this.runLocked(keys, options, record, body));
     };
   }
 
@@ -331,11 +325,12 @@ export class Locks {
    */
   async adopt(handle: string, options: AdoptOptions = {}): Promise<Lease> {
     const { once, ...rest } = readOptions('option of adopt', options, ADOPT_OPTIONS);
-    const terms = { ...this.terms(rest), call: new LockCall() };
-    terms.call.source.captureCallerOf(ENTRY_POINTS.adopt);
+    const resolved = this.terms(rest);
+    const record = recordOf(this, 'adopt');
+    record.source.captureCaller();
     const lease = await (flag('once', once, false)
-      ? this.adoption.adoptOnce(handle, terms)
-      : this.adoption.adopt(handle, terms));
+      ? this.adoption.adoptOnce(handle, resolved, { record })
+      : this.adoption.adopt(handle, resolved, { record }));
     // never refused, because that would release a lock that another instance can still adopt
     this.work.admit(lease, false);
     return lease;
@@ -375,19 +370,24 @@ export class Locks {
   }
 
   /**
-   * Resolves options against the settings of this service.
+   * Resolves options against the settings of this service. Subclasses rely on its name.
    *
    * @throws LockConfigurationError if an option is invalid
    */
   protected terms(options: GuardOptions | undefined): ResolvedLockOptions {
-    return options === undefined ? this.usualTerms : resolveLockOptions(options, this.settings);
+    return options === undefined ? this.defaultOptions : this.optionsCache.of(options);
   }
 
-  /** Runs the body in the scope of the lease, and ends both. */
+  /**
+   * Runs the body in the scope of the lease, and ends both.
+   *
+   * @param endsWithCallback whether the lock is released although an Observable or stream that the body returns has not run
+   */
   protected async guard<T>(
     lease: HeldLease,
-    terms: ResolvedLockOptions,
+    options: ResolvedLockOptions,
     body: (lease: Lease) => Promise<T> | T,
+    endsWithCallback = false,
   ): Promise<T> {
     const scope = openScope(lease, this);
     try {
@@ -395,16 +395,15 @@ export class Locks {
       lease.assertFresh();
       const { tracer } = this.pipeline;
       const result = await (tracer
-        ? tracer.holding(lease, () => runInScope(scope, () => body(lease)))
-        : runInScope(scope, () => body(lease)));
-      // decorators, which have a site, keep the lock for such results
-      if (!terms.site && terms.holdUntil !== 'request' && (needsSubscriber(result) || needsReader(result))) {
+        ? tracer.holding(lease, () => runInScope(scope, body))
+        : runInScope(scope, body));
+      if (endsWithCallback && (needsSubscriber(result) || needsReader(result))) {
         this.usageWarnings.once(
-          `lazy ${terms.pattern} ${String(body)}`,
+          `lazy ${options.pattern} ${String(body)}`,
           `The callback of using() or wrap() for ${quote(lease.key)} returned an Observable or a stream, which runs after the lock is released. Await it inside the callback, with lastValueFrom() or pipeline().`,
         );
       }
-      if (terms.onLost === 'throw') {
+      if (options.onLost === 'throw') {
         scope.open = false;
         await assertNeverLost(lease);
       }
@@ -419,7 +418,7 @@ export class Locks {
   async within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T> {
     const scope = openScope(lease, this);
     try {
-      return await runInScope(scope, () => body(lease));
+      return await runInScope(scope, body);
     } finally {
       scope.open = false;
     }
@@ -439,15 +438,14 @@ export class Locks {
   }
 
   /**
-   * @internal Resolves options as a call would.
+   * @internal Resolves options as a call would. Other loaded releases call it by this name.
    *
    * @throws LockConfigurationError if the backend does not support them
    */
   supportedTerms(options: GuardOptions): ResolvedLockOptions {
-    const terms = this.terms(options);
-    assertModeSupported(this.backend, terms);
-    assertHandoffSupported(this.backend, terms.localHandoffMs);
-    return terms;
+    const resolved = this.terms(options);
+    assertSupported(this.backend, resolved);
+    return resolved;
   }
 
   /** @internal */
@@ -461,62 +459,40 @@ export class Locks {
     return { name: this.name, prefix, identity, backend: this.backend.traits.name };
   }
 
-  /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
-  protected obtain(keys: Keys, terms: ResolvedLockOptions): Promise<HeldLease | AcquireFailure> {
-    return this.request(keys, terms).then((reply) => reply.take());
-  }
-
-  /** @internal Like `obtain`, for hot paths: the promise does not retain the result. */
-  protected request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply> {
-    if (typeof keys !== 'string' || mayBeFlawed(keys))
-      this.input.checkLockKeys(keys, terms.pattern, () => siteOf(withCallSite(terms, this)));
-    this.noteOverlap(keys);
-    const { site } = terms;
-    const needsCall = site !== undefined && !terms.call && !terms.lasting;
-    return this.pipeline.obtain(
-      keys,
-      needsCall ? { ...terms, call: new LockCall(site, terms.atMostMs) } : terms,
-    );
-  }
-
   /** @internal Records the caller of a running entry point whose acquisition starts later. */
-  protected recordCall(keys: unknown, entryPoint: EntryPoint): LockCall {
-    const call = new LockCall();
-    this.callSites.record(call.source, keys, entryPoint);
-    return call;
+  protected recordCall(keys: unknown, entryPoint: EntryPoint): CallRecord {
+    const record = new CallRecord(new LockSource(entryPoint));
+    this.callSites.record(record.source, keys);
+    return record;
   }
 
   private runLocked<T>(
     keys: Keys,
-    options: GuardOptions | undefined,
-    call: LockCall,
+    given: GuardOptions | undefined,
+    record: CallRecord,
     body: (lease: Lease) => Promise<T> | T,
   ): Promise<T> {
-    const terms = { ...this.termsOfCall('using() or wrap()', options), call };
-    return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
+    const options = this.optionsOfCall('using() or wrap()', given);
+    return this.pipeline
+      .acquire(keys, options, { record })
+      .then((result) => this.guard(leaseOf(result), options, body, options.holdUntil !== 'request'));
   }
 
-  /** Callers that all want the same key cannot deadlock, so they leave the chain of `acquire` calls paused. */
-  private noteOverlap(keys: Keys): void {
-    if (this.acquirer.isIdle) this.onlyKeys = keys;
-    if (keys === this.onlyKeys) return;
-    this.onlyKeys = undefined;
-    acquireChain.noteOverlap();
+  /** Also warns of likely mistakes. Decorators have their options checked at startup instead. */
+  private optionsOfCall(method: string, given: GuardOptions | undefined): ResolvedLockOptions {
+    const options = this.terms(given);
+    if (given !== undefined) this.input.checkDurations(method, given);
+    return options;
   }
 
-  /** The terms of a call of the public API. Decorators have their options checked at startup instead. */
-  private termsOfCall(method: string, options: GuardOptions | undefined): ResolvedLockOptions {
-    const terms = this.terms(options);
-    if (options !== undefined) this.input.checkDurations(method, options);
-    return terms;
-  }
-
-  private admit(lease: HeldLease): Lease | Promise<never> {
+  /** Gives a caller of `acquire` its lease, unless the service is shutting down. */
+  private readonly admit = (result: AcquireResult): Lease | Promise<never> => {
+    const lease = leaseOf(result);
     if (this.work.admit(lease, false)) return lease;
     return lease[Symbol.asyncDispose]().then(() => {
       throw refusalOf(lease);
     });
-  }
+  };
 
   private onNodes(nodes: readonly NodeHealth[]): void {
     this.nodes.update(nodes);
@@ -552,15 +528,15 @@ export class Locks {
   private async tryLock(): Promise<void> {
     // A backend may reject a TTL above the default one.
     const ttlMs = Math.min(PROBE_TTL_MS, this.settings.ttlMs);
-    const terms = {
-      ...this.usualTerms,
+    const options = {
+      ...this.defaultOptions,
       ttlMs,
       waitMs: 0,
       reentrant: false,
       holdUntil: 'return',
       pattern: 'health',
     } as const;
-    const result = await this.obtain(this.acquirer.requests.probeKey, terms);
+    const result = await this.pipeline.acquire(this.acquirer.requests.probeKey, options, {});
     if (result instanceof HeldLease) await result.release();
     else if (result.verdict.kind !== 'busy') throw errorOf(result);
   }
@@ -569,6 +545,12 @@ export class Locks {
 /** The methods whose callers are recorded as holders. A subclass or a spy may replace those of an instance. */
 const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'wrap' | 'adopt', EntryPoint>> =
   Locks.prototype;
+
+function recordOf(locks: Locks, method: keyof typeof ENTRY_POINTS): CallRecord {
+  const source = new LockSource(ENTRY_POINTS[method]);
+  source.isOverridden = locks[method] !== ENTRY_POINTS[method];
+  return new CallRecord(source);
+}
 
 function refusalOf({ key }: Lease): unknown {
   return errorOf({ name: key, waitedMs: 0, verdict: { kind: 'closed' } });

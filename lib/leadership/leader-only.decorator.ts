@@ -73,7 +73,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     });
     const observable = returnsObservable(method, target, property);
 
-    const lazy = observable ? 'subscribe' : 'observe';
+    const lazy = observable ? 'hold' : 'observe';
     const wrapper = wrapMethod(method, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);

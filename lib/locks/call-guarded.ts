@@ -1,27 +1,32 @@
 /** Chooses the form in which a method with `@Locked` or `@OncePerKey` returns its result. */
 import { defer } from 'rxjs';
-import { rejecting } from '../core/acquire/acquire-failure.js';
+import { rejecting } from '../common/rejecting.js';
 import { isRequestStream } from '../nest/internals/grpc.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { lateObservable } from '../nest/invocation/late-observable.js';
 import { runWithDeferredRelease } from './invocation/deferred-release.js';
 import type { GuardedCall } from './invocation/guarded-call.js';
 import type { ServiceRuntime } from './service-runtime.js';
+import type { Invocation } from '../nest/invocation/invoke.js';
 
-/**
- * Returns an Observable, a Promise, or one that is both. Never throws, not even if `runtime` does.
- *
- * @param isObservable whether the declared return type is Observable; undefined if it is unknown
- */
+/** The facts about a decorated method that are known when its class is defined. */
+export interface DeclaredMethod extends Invocation {
+  /** Whether the declared return type is Observable; undefined if it is unknown. */
+  readonly isObservable: boolean | undefined;
+  readonly runtimeOf: (self: object) => Pick<ServiceRuntime, 'calls' | 'context'>;
+}
+
+/** Returns an Observable, a Promise, or one that is both. Never throws, not even if the instance has no runtime. */
 export function callGuarded(
-  runtime: () => Pick<ServiceRuntime, 'calls' | 'context'>,
+  method: DeclaredMethod,
   call: GuardedCall,
-  isObservable: boolean | undefined,
+  self: object,
   args: readonly unknown[],
   scheduled?: ScheduledCall,
 ): unknown {
+  const { isObservable, runtimeOf } = method;
   // Unless it gets a Promise, `@GrpcStreamMethod` delivers its messages at once, before the method has its lock.
-  if (isObservable && !isRequestStream(args[0])) return defer(() => runtime().calls.observe(call));
-  const result = rejecting(() => runWithDeferredRelease(runtime(), call, scheduled));
+  if (isObservable && !isRequestStream(args[0])) return defer(() => runtimeOf(self).calls.observe(call));
+  const result = rejecting(() => runWithDeferredRelease(runtimeOf(self), call, method, scheduled));
   return isObservable === false ? result : lateObservable(result);
 }

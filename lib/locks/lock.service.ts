@@ -11,7 +11,6 @@ import { optionNames } from '../common/option-names.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import type { Lease } from '../core/lease/lease.js';
 import type { OnceStatus } from '../core/server/once-markers.js';
-import { refuseGenerator } from '../nest/invocation/guarded-method.js';
 import { createJobTracker, NO_JOBS, type JobHooks } from '../nest/invocation/shared-jobs.js';
 import type { EntryPoint } from '../core/holders/lock-source.js';
 import { Locks } from '../core/locks.js';
@@ -21,14 +20,14 @@ import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
-import { leaseOf, type AcquireReply } from '../core/acquire/acquire-failure.js';
+import { leaseOf, type AcquireResult } from '../core/acquire/acquire-failure.js';
 import { ServerAccess } from '../core/server/server-access.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { GracefulShutdown } from '../runtime/shutdown.js';
 import { DeferredStartup } from '../runtime/startup.js';
-import { LockedCallRunner, type LockSteps } from './invocation/locked-call-runner.js';
+import { LockedCallRunner } from './invocation/locked-call-runner.js';
 import { runWithDeferredRelease } from './invocation/deferred-release.js';
 import type { FallbackResult, UnavailableCall } from './invocation/fallback.js';
 import { OnceCallRunner } from './once/once-call-runner.js';
@@ -42,6 +41,9 @@ import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/o
 import { StartupWaits } from '../runtime/startup-waits.js';
 import { describeLockWait } from './describe-lock-wait.js';
 import type { ServiceParts } from './service-parts.js';
+import type { LockSteps } from './lock-steps.js';
+import { OptionsCache } from '../common/options-cache.js';
+import { rejecting } from '../common/rejecting.js';
 
 /** The options of `clearOnce`. */
 export interface ClearOnceOptions {
@@ -50,6 +52,11 @@ export interface ClearOnceOptions {
 }
 
 const CLEAR_ONCE_OPTIONS = optionNames<ClearOnceOptions>({ force: true });
+const ONCE = 'once()';
+const ONCE_CALLBACK = { decorator: ONCE, site: 'a callback' };
+const oncePolicies = new OptionsCache(
+  (options: OnceOptions) => new OncePolicy(ONCE, options, undefined, ONCE_OPTION_NAMES),
+);
 
 /**
  * Distributed locks on the backend configured in `LockModule`. Unless `startWithoutServer` is set, the
@@ -79,10 +86,14 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     super(backend, settings, name, ({ clock }) => new LockEventLogger(clock, logContext));
     this.log = this.events.log as LockEventLogger;
     this.startupWaits = new StartupWaits(this.settings.clock, (message) => this.log.warn(message));
+    this.pipeline.onAcquire = (keys, result) => {
+      if (this.startupWaits.isStarting)
+        void this.startupWaits.watch(result, () => describeLockWait(keys, (key) => this.inspect(key)));
+    };
     const steps: LockSteps = {
-      terms: (options) => this.terms(options),
-      request: (keys, terms) => this.request(keys, terms),
-      guard: (lease, terms, body) => this.guard(lease, terms, body),
+      resolve: this.terms.bind(this),
+      acquire: this.pipeline.acquire.bind(this.pipeline),
+      guard: this.guard.bind(this),
     };
     const jobHooks = { ...NO_JOBS };
     this[RUNTIME] = this.createRuntime(steps, jobHooks, parts);
@@ -101,7 +112,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
    * @example
    * await locks.once(`reminder:${id}`, { within: '1h' }, () => send(id));
    */
-  async once<
+  once<
     T,
     Duplicate extends 'skip' | 'throw' = 'skip',
     DuplicateResult = never,
@@ -117,17 +128,17 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   ): Promise<
     T | FallbackResult<Duplicate, DuplicateResult> | FallbackResult<Unavailable, UnavailableResult>
   > {
-    const site = 'once()';
-    const policy = new OncePolicy(site, options, undefined, ONCE_OPTION_NAMES);
-    if (typeof work !== 'function')
-      throw new LockConfigurationError('once has nothing to run; pass a function as its last argument.');
-    const runtime = onceRuntimeOf(this, policy);
-    inputWarningsOf(runtime.context).checkDurations(site, options);
-    const body = async (lease: Lease): Promise<unknown> =>
-      refuseGenerator(site, await work(lease), 'a callback');
-    const origin = this.recordCall(key, ENTRY_POINTS.once);
-    const call = { ...policy.describe([], []), site, origin, keys: () => key, body };
-    return (await runWithDeferredRelease(runtime, call, undefined)) as T;
+    const record = this.recordCall(key, ENTRY_POINTS.once);
+    return rejecting(() => {
+      const policy = oncePolicies.of(options);
+      if (typeof work !== 'function')
+        throw new LockConfigurationError('once has nothing to run; pass a function as its last argument.');
+      const runtime = onceRuntimeOf(this[RUNTIME], policy);
+      inputWarningsOf(runtime.context).checkDurations(ONCE, options);
+      const body = (lease: Lease): unknown => work(lease);
+      const call = { site: ONCE, record, keys: () => key, body, ...policy.describe([], []) };
+      return runWithDeferredRelease(runtime, call, ONCE_CALLBACK) as Promise<T>;
+    });
   }
 
   /**
@@ -219,11 +230,9 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return Promise.all([...closers].map((close) => close())).then(() => super.stop());
   }
 
-  /** @internal */
-  protected override request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply> {
-    const reply = super.request(keys, terms);
-    if (!this.startupWaits.isStarting || terms.lasting) return reply;
-    return this.startupWaits.watch(reply, () => describeLockWait(keys, (key) => this.inspect(key)));
+  /** For subclasses: acquires all keys or none. Throws for invalid arguments, never for a busy key. */
+  protected obtain(keys: Keys, options: ResolvedLockOptions): Promise<AcquireResult> {
+    return this.pipeline.acquire(keys, options, {});
   }
 
   private createRuntimeContext({ featureClock, shutdown }: ServiceParts): RuntimeContext {
@@ -249,12 +258,9 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     const context = Object.freeze(this.createRuntimeContext(parts));
     const jobs = createJobTracker(context, jobHooks);
     const leases: LeaseSource = {
-      acquire: async (key, options, extras = {}) => {
-        const { identity = context.identity, renewEveryMs = Infinity } = extras;
-        const terms = this.terms({ ...options, reentrant: false });
-        return leaseOf(
-          await this.request(key, { ...terms, ...extras, identity, renewEveryMs, lasting: true }),
-        );
+      acquire: async (key, given, { onQueued, ...lasting } = {}) => {
+        const options = { ...this.terms(given), reentrant: false, localHandoffMs: 0 };
+        return leaseOf(await this.pipeline.acquire(key, options, { onQueued, lasting }));
       },
       within: (lease, body) => this.within(lease, body),
       inspect: (key) => this.onServer.snapshot(key),

@@ -9,11 +9,10 @@ import {
 } from './invocation/guarded-call.js';
 import { applyFallback } from './invocation/fallback.js';
 import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
-import { callGuarded } from './call-guarded.js';
-import type { ServiceRuntime } from './service-runtime.js';
+import { callGuarded, type DeclaredMethod } from './call-guarded.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { returnsObservable } from '../nest/invocation/late-observable.js';
-import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
+import { keyOfClass, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { currentHandlerCall } from '../nest/requests/handler-call.js';
@@ -23,7 +22,7 @@ import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 import type { JobTracker } from '../nest/invocation/job-tracker.js';
 import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
-import { injectedLocks, runtimeOf } from './runtime-of.js';
+import { runtimeFinder } from './runtime-of.js';
 import { recordDeclaration } from '../nest/discovery/declared-options.js';
 
 const DECORATOR = "@Locked('key')";
@@ -88,7 +87,13 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     const { options: lock, onBusy, onUnavailable, locks, atMostMs } = splitOptions(site, options, key);
     const keyFactory = methodKeys(key, method, target, property, site);
-    const observable = returnsObservable(method, target, property);
+    const declared: DeclaredMethod = {
+      decorator: DECORATOR,
+      site,
+      lazy: 'hold',
+      isObservable: returnsObservable(method, target, property),
+      runtimeOf: runtimeFinder(locks, site),
+    };
     injectLockService(target, locks);
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
@@ -109,30 +114,21 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       const isClaimed =
         schedule !== undefined && [self, target].some((owner) => hasClaimedRuns(owner, property));
       const busy = onBusy ?? (schedule && !isClaimed ? 'skip' : 'throw');
-      const body = (): unknown =>
-        invoke({ decorator: DECORATOR, site, lazy: observable ? 'subscribe' : 'hold' }, method, self, args);
       const call: GuardedCall = {
         site,
         skips: busy === 'skip',
         hasOnBusy: onBusy !== undefined,
-        keys: () => keysOf(keyFactory, args, self, site),
+        keys: () => keyFactory(args, self),
         options: schedule && lock.wait === undefined ? withJobWait(lock, isClaimed) : lock,
         atMostMs,
         jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
-        body,
+        body: () => invoke(declared, method, self, args),
         request: currentHandlerCall(site, property),
         response: () => HandlerResponse.ofMethod(target, property, args),
         whenBusy: (error) => applyFallback(busy, { error, args }, self),
-        outage: outageHandlerOf(onUnavailable, args, self),
+        outage: onUnavailable && outageHandlerOf(onUnavailable, args, self),
       };
-      const runtime = (): ServiceRuntime => runtimeOf(injectedLocks(self, locks, site));
-      return callGuarded(
-        runtime,
-        call,
-        observable,
-        args,
-        schedule && { site, self, guard: wrapper, schedule },
-      );
+      return callGuarded(declared, call, self, args, schedule && { site, self, guard: wrapper, schedule });
     });
     Object.assign(descriptor, { value: wrapper });
   };

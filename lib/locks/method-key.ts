@@ -36,7 +36,7 @@ export function methodKeys(
   site: string,
 ): KeyFactory {
   if (typeof source === 'function') {
-    return (args, self) => Reflect.apply(source, self, args) as Keys;
+    return (args, self) => checkKeys(Reflect.apply(source, self, args), site);
   }
   const texts = typeof source === 'string' ? [source] : source;
   if (!Array.isArray(texts) || texts.length === 0 || texts.some((text) => typeof text !== 'string')) {
@@ -186,11 +186,6 @@ export function keyOfClass(
 ): ((prototype: object) => string) | undefined {
   if (!subject.includes(CLASS_PLACEHOLDER) || keyParamsOf(target, property).has('class')) return undefined;
   return (prototype) => subject.replaceAll(CLASS_PLACEHOLDER, String(classNameOf(prototype)));
-}
-
-/** Computes the keys of one call. */
-export function keysOf(keyFactory: KeyFactory, args: readonly unknown[], self: object, site: string): Keys {
-  return checkKeys(keyFactory(args, self), site);
 }
 
 /** @throws LockKeyError unless the result of a user's key function is a key or a list */

@@ -31,6 +31,14 @@ export function injectedLocks(instance: unknown, name: string | undefined, site:
   );
 }
 
+/** Returns a function that finds the runtime for the calls of a decorated method, or throws like {@link injectedLocks}. */
+export function runtimeFinder(name: string | undefined, site: string): (instance: unknown) => ServiceRuntime {
+  const token = lockServiceToken(name);
+  return (instance) =>
+    (serviceOf(instance, token) as RuntimeOwner | undefined)?.[RUNTIME] ??
+    runtimeOf(injectedLocks(instance, name, site));
+}
+
 function findRuntime(locks: RuntimeOwner): ServiceRuntime | undefined {
   return locks[RUNTIME] ?? runtimeOfOldRelease(locks);
 }

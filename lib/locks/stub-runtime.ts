@@ -46,7 +46,7 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     shutdown: new GracefulShutdown(clock, shutdownTimeoutMs),
   };
   const jobs = createJobTracker(context, NO_JOBS);
-  const calls = new LockedCallRunner(context, { terms: refuse, request: refuse, guard: refuse }, jobs);
+  const calls = new LockedCallRunner(context, { resolve: refuse, acquire: refuse, guard: refuse }, jobs);
   return {
     context,
     leases: { acquire: async () => refuse(), within: refuse, inspect: (key) => mock.inspect(key) },

@@ -25,8 +25,8 @@ export class OtherInstance extends Locks {
     settle: () => Promise<void>,
   ): Promise<SimulatedCall> {
     const ttl = Math.min(ttlMs, this.settings.ttlMs);
-    const terms = this.terms({ ttl, wait: 0, reentrant: false, holdUntil: 'return' });
-    const lease = leaseOf(await this.request(key, { ...terms, namespace }));
+    const options = this.terms({ ttl, wait: 0, reentrant: false, holdUntil: 'return' });
+    const lease = leaseOf(await this.pipeline.acquire(key, options, { namespace }));
     const end = async (): Promise<void> => {
       await lease[Symbol.asyncDispose]();
       await settle();

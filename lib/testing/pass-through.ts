@@ -46,7 +46,7 @@ class PassThroughService extends LockService {
   /** Validates the options as the real service does. */
   protected override terms(options: GuardOptions | undefined): ResolvedLockOptions {
     // The application may be strict, so an early release in its transactions deserves no warning.
-    const { holdUntil = 'return', ...terms } = super.terms(options);
-    return { ...terms, holdUntil, mode: 'shared', take: 1, of: 0, minHoldMs: 0 };
+    const { holdUntil = 'return', ...resolved } = super.terms(options);
+    return { ...resolved, holdUntil, mode: 'shared', take: 1, of: 0, minHoldMs: 0 };
   }
 }

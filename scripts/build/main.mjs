@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
 import { asciiOnly } from './ascii-only.mjs';
+import { plainExports } from './plain-exports.mjs';
 import { entries } from './entries.mjs';
 import { buildPage, embedPage } from './console-page.mjs';
 import embedScripts from './embed-scripts.mjs';
@@ -73,7 +74,10 @@ async function bundle(compiled, files, from, to, output) {
     external: (id) => !/^([./]|tslib$)/.test(id),
     resolve: { alias: { tslib: join(compiled, 'tslib.mjs') } },
     platform: 'node',
-    plugins: from === 'd.ts' ? [dts({ dtsInput: true, emitDtsOnly: true, tsconfig: false })] : [asciiOnly],
+    plugins:
+      from === 'd.ts'
+        ? [dts({ dtsInput: true, emitDtsOnly: true, tsconfig: false })]
+        : [asciiOnly, plainExports],
     // a comment names the source of each part, relative to this folder
     cwd: compiled,
     optimization: { inlineConst: false },

@@ -1,4 +1,4 @@
-import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
+import { AsyncResource } from 'node:async_hooks';
 import { describe, expect, it, jest, afterEach, beforeEach } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
@@ -317,36 +317,16 @@ describe('a deadlock', () => {
     expect((await web.inspect('x'))?.holders[0]?.details?.waitsFor).toEqual([]);
   });
 
-  it('is named after a hot loop, whose single locks stop entering an async context', async () => {
+  it.each([
+    ['many keys', (n: number) => `row:${n}`],
+    ['one key', () => 'x'],
+  ])('is named right after a hot loop over %s', async (_, keyOf) => {
     const [a, b] = [await instance('a'), await instance('b')];
-    const cycles = async (count: number): Promise<void> => {
-      for (let n = 0; n < count; n++) await (await a.acquire(`row:${n}`)).release();
-    };
-    await cycles(1_001);
-    const enterWith = jest.spyOn(AsyncLocalStorage.prototype, 'enterWith');
-    await cycles(10);
-    expect(enterWith).not.toHaveBeenCalled();
-
-    await a.using('outer', () => a.using('inner', () => undefined));
-    await cycles(1_001);
+    for (let n = 0; n < 5_000; n++) await (await a.acquire(keyOf(n))).release();
     void failureOf(TRANSFERS.acquire(a, 'x', 'y'));
     void failureOf(TRANSFERS.acquire(b, 'y', 'x'));
     await clock.advance(3_000);
     expect((await a.contention()).deadlocks).toHaveLength(1);
-  });
-
-  it('is not looked for among the callers of one hot key, which stop entering an async context', async () => {
-    const a = await instance('a');
-    const contend = (cycles: number): Promise<unknown> =>
-      Promise.all(
-        Array.from({ length: 4 }, async () => {
-          for (let n = 0; n < cycles; n++) await (await a.acquire('hot')).release();
-        }),
-      );
-    await contend(1_001);
-    const enterWith = jest.spyOn(AsyncLocalStorage.prototype, 'enterWith').mockClear();
-    await contend(10);
-    expect(enterWith).not.toHaveBeenCalled();
   });
 
   it('includes a semaphore only if none of its holders can finish', async () => {

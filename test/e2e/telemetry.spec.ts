@@ -18,7 +18,6 @@ import {
   type LockTelemetryOptions,
 } from 'nestjs-interlock/opentelemetry';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
-import type { ResolvedLockOptions } from '../../lib/core/input/options.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { LockSpans } from '../../lib/integrations/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
@@ -507,7 +506,7 @@ describe('the module', () => {
   it('recognizes a lease from a copy loaded in another module format', async () => {
     const spans = new LockSpans(tracer, {}, false);
     const lease = { fences: new Map([['k', 1n]]), held: true } as unknown as HeldLease;
-    const terms = { mode: 'exclusive', pattern: undefined } as unknown as ResolvedLockOptions;
+    const terms = { mode: 'exclusive', pattern: undefined } as const;
     expect(await spans.acquiring([{ key: 'p:k', name: 'k' }], terms, async () => lease, undefined)).toBe(
       lease,
     );

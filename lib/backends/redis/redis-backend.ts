@@ -43,6 +43,7 @@ import { lockName } from './operations/key-names.js';
 import { scanKeys, scanLocks } from './operations/lock-scan.js';
 import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
 import { ScriptKeys } from './operations/script-keys.js';
+import { rejecting } from '../../common/rejecting.js';
 
 /** How long late claims of an abandoned owner, and resent evictions, are ignored. */
 const TOMBSTONE_TTL_MS = '60000';
@@ -125,7 +126,7 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
   }
 
   claim(claim: Claim): Promise<Grant | PendingClaim> {
-    return rejectOnThrow(() => this.ask(claim));
+    return rejecting(() => this.opened.claims.claim(claim));
   }
 
   async abandon(claim: Claim): Promise<void> {
@@ -136,7 +137,7 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
   }
 
   renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
-    return rejectOnThrow(() => {
+    return rejecting(() => {
       const { keepAlive } = this.opened;
       this.releases.flush();
       return keepAlive.renew(grants);
@@ -144,7 +145,7 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
   }
 
   heartbeatWaiters(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
-    return rejectOnThrow(() => {
+    return rejecting(() => {
       const { keepAlive } = this.opened;
       this.releases.flush();
       return keepAlive.heartbeat(claims, nextMs);
@@ -158,23 +159,23 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
 
   release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
     const { claim } = grant;
-    const send = (): Promise<'released' | 'gone'> =>
-      rejectOnThrow(() => this.opened.claims.release(grant, lingerMs));
-    return followed && claim.mode === 'exclusive' && lingerMs === 0
-      ? this.releases.defer(claim, send)
-      : send();
+    if (followed && claim.mode === 'exclusive' && lingerMs === 0)
+      return this.releases.defer(claim, () => this.release(grant));
+    return rejecting(() => this.opened.claims.release(grant, lingerMs));
   }
 
   tryKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
-    return rejectOnThrow(() => this.opened.claims.applyKeyBatch(entries));
+    return rejecting(() => this.opened.claims.applyKeyBatch(entries));
   }
 
   reserve(grant: Grant, count: number): Promise<bigint | undefined> {
-    return rejectOnThrow(() => this.opened.claims.reserve(grant, count));
+    return rejecting(() => this.opened.claims.reserve(grant, count));
   }
 
-  async inspect(key: string): Promise<LockSnapshot | null> {
-    return this.run('inspect', { key }, inspectScript, (reply) => readSnapshot(key, reply as string[]));
+  inspect(key: string): Promise<LockSnapshot | null> {
+    return rejecting(() =>
+      this.run('inspect', { key }, inspectScript, (reply) => readSnapshot(key, reply as string[])),
+    );
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
@@ -290,16 +291,6 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
   private get opened(): Running {
     if (this.running) return this.running;
     throw notRunning();
-  }
-}
-
-/** Turns a synchronous exception into a rejection. */
-function rejectOnThrow<T>(operation: () => Promise<T>): Promise<T> {
-  try {
-    return operation();
-  } catch (error) {
-    const cause = error as Error;
-    return Promise.reject(cause);
   }
 }
 

@@ -59,7 +59,8 @@ export class PendingReleases {
   /** Returns a release that can be combined with the claim. Any other release is sent now. */
   takeFor(claim: Claim): PendingRelease | undefined {
     const release = this.pending;
-    if (!release?.canCombineWith(claim)) {
+    if (!release) return undefined;
+    if (!release.canCombineWith(claim)) {
       this.flush();
       return undefined;
     }

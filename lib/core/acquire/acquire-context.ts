@@ -11,14 +11,12 @@ import type { AcquireFailure } from './acquire-failure.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
 import type { Heartbeat } from './heartbeat.js';
 import type { LocalWaitQueue } from './local-wait-queue.js';
-import type { AcquireResult } from './acquire-result.js';
+import type { Granted, Refused } from './verdict.js';
+import type { LockCall } from '../input/lock-call.js';
+import type { OwnerIds } from '../lease/owner.js';
 
 /** Receives the result for one key. */
-export interface AcquireListener {
-  /** When the wait began, if other keys were acquired first. */
-  readonly sinceMs?: number | undefined;
-  onResult(result: HeldLock | AcquireFailure, options: ResolvedLockOptions): void;
-}
+export type AcquireListener = (result: HeldLock | AcquireFailure) => void;
 
 /** A pending acquisition of one key, as the `Acquirer` sees it. */
 export interface AcquireRequest extends Link<AcquireRequest> {
@@ -26,8 +24,11 @@ export interface AcquireRequest extends Link<AcquireRequest> {
   readonly mode: LockMode;
   readonly pattern: string | undefined;
   readonly options: ResolvedLockOptions;
+  readonly call: LockCall;
   readonly waitQueue: LocalWaitQueue;
   readonly startMs: number;
+  /** When the caller's wait began; before `startMs` if other keys were acquired first. */
+  readonly sinceMs: number;
   readonly listener: AcquireListener;
   /** Whether it has queued behind a holder or another waiter. */
   readonly hadToWait: boolean;
@@ -47,12 +48,11 @@ export interface AcquireContext {
   readonly requests: RequestMonitor;
   /** Absent if the backend's tokens need not increase. */
   readonly fences: FenceMonitor | undefined;
-  /** Creates a claim with a new owner ID for a caller that has waited since `sinceMs`. */
-  claimOf(key: string, options: ResolvedLockOptions, queue: boolean, sinceMs: number): Claim;
+  readonly owners: OwnerIds;
   /** Schedules the removal of any server state that the claim may have left. */
   abandon(name: string, claim: Claim): void;
   /** Called once per acquisition when the server first reports the key as busy. */
   onWaiting(request: AcquireRequest): void;
   /** Called once per acquisition with its result. */
-  onSettled(request: AcquireRequest, verdict: AcquireResult): void;
+  onSettled(request: AcquireRequest, verdict: Granted | Refused): void;
 }

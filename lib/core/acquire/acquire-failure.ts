@@ -4,14 +4,17 @@ import type { LockEvent } from '../telemetry/events.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { HolderDetails } from '../holders/lock-info.js';
 import { identityOf } from '../lease/owner.js';
-import type { AcquireResult } from './acquire-result.js';
+import type { Refused } from './verdict.js';
 import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
+
+/** The result of an acquisition, at every step. A busy key is no exception, because many callers expect it. */
+export type AcquireResult = HeldLease | AcquireFailure;
 
 /** Why a request for a key was not granted. */
 export interface AcquireFailure {
   readonly name: string;
   readonly waitedMs: number;
-  readonly verdict: Exclude<AcquireResult, { kind: 'granted' }>;
+  readonly verdict: Refused;
   /** The holder, if it has described itself. `deadlock` has the keys of its cycle. */
   readonly holder?: {
     readonly owner: string;
@@ -26,25 +29,6 @@ export interface AcquireFailure {
   readonly blockedBy?: 'emitter' | 'suspended-transaction' | 'manual-transaction';
   /** Whether a transaction of this process held or awaited the key, or was opened under it. */
   readonly involvesTransaction?: boolean;
-}
-
-/**
- * Wraps a result so that it can be read once and then collected. A promise retains its value, and one that waited long
- * has moved to V8's old generation, which only a full collection frees.
- */
-export class AcquireReply {
-  constructor(private result: HeldLease | AcquireFailure | undefined) {}
-
-  take(): HeldLease | AcquireFailure {
-    const { result } = this;
-    if (!result) throw new Error('This result was already consumed.');
-    this.result = undefined;
-    return result;
-  }
-}
-
-export function replyOf(result: HeldLease | AcquireFailure): AcquireReply {
-  return new AcquireReply(result);
 }
 
 export function eventOf(
@@ -90,7 +74,7 @@ function remedy(certainty: 'denied' | 'unknown'): string {
 
 function timeoutError(
   failure: AcquireFailure,
-  verdict: Extract<AcquireResult, { kind: 'busy' }>,
+  verdict: Extract<Refused, { kind: 'busy' }>,
 ): LockTimeoutError {
   const { name, waitedMs, heldLocally } = failure;
   const { unsent } = verdict;
@@ -150,19 +134,8 @@ function timeoutAdvice({ name, heldLocally, blockedBy, callerHolds = [] }: Acqui
   return 'Increase wait, or handle this error (with onBusy on @Locked).';
 }
 
-/** Turns a synchronous throw into a rejection. An async function would retain its locals throughout the wait. */
-export function rejecting<T>(call: () => Promise<T>): Promise<T> {
-  try {
-    return call();
-  } catch (error) {
-    const cause = error as Error;
-    return Promise.reject(cause);
-  }
-}
-
 /** @throws the error of a failed acquisition */
-export function leaseOf(reply: AcquireReply): HeldLease {
-  const result = reply.take();
+export function leaseOf(result: AcquireResult): HeldLease {
   if (result instanceof HeldLease) return result;
   throw errorOf(result);
 }

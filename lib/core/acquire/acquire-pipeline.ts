@@ -1,26 +1,34 @@
 import { BackendError } from '../../spi/backend-error.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
+import type { LockBackend, LockMode } from '../../spi/lock-backend.js';
 import { LockConfigurationError, LockError } from '../../common/errors.js';
 import { KeyResolver, type Keys, type KeyList } from '../../common/key.js';
-import { CombinedSignal, unlessAborted } from '../../common/abort.js';
+import { unlessAborted, withAnySignal } from '../../common/abort.js';
 import { limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease } from '../lease/lease.js';
-import type { ResolvedLockOptions } from '../input/options.js';
+import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
-import { replyOf, type AcquireFailure, type AcquireReply } from './acquire-failure.js';
+import type { AcquireResult } from './acquire-failure.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { LockTracer } from '../telemetry/tracer.js';
 import type { Acquirer } from './acquirer.js';
 import type { LeaseSharing } from '../boundaries/lease-sharing.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
+import { unscopedManualTransactions } from '../boundaries/manual-transaction.js';
+import { isNested } from '../context/scope-storage.js';
+import type { InputWarnings } from '../input/input-warnings.js';
+import { mayBeFlawed } from '../input/key-flaws.js';
+import { siteOf, type LockCall } from '../input/lock-call.js';
+import type { Refused } from './verdict.js';
 
 /**
- * Prepares every acquisition: validates its keys and mode, ties it to enclosing leases, traces it and waits for the
- * backend to start.
+ * Validates every acquisition, and passes it to the acquirer. Four steps may lie between, in this order: the limits of
+ * enclosing work, tracing, the wait for the backend to start, and sharing.
  */
 export class AcquirePipeline {
   tracer: LockTracer | undefined;
+  /** Learns of the acquisitions that could delay the application's startup. */
+  onAcquire: ((keys: Keys, result: Promise<unknown>) => void) | undefined;
   private readonly keyResolver: KeyResolver;
 
   /** @param start resolves when the backend is ready; waits that long for a server that was absent at startup */
@@ -30,76 +38,84 @@ export class AcquirePipeline {
     private readonly acquirer: Acquirer,
     private readonly start: (waitMs: number) => Promise<void>,
     private readonly sharing: LeaseSharing,
+    private readonly input: InputWarnings,
   ) {
     this.keyResolver = new KeyResolver(settings.prefix);
   }
 
   /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
-  obtain(keys: Keys, options: ResolvedLockOptions): Promise<AcquireReply> {
-    const wanted = this.keyResolver.resolve(keys, options.namespace);
-    assertModeSupported(this.backend, options);
-    assertHandoffSupported(this.backend, options.localHandoffMs);
-    const enclosing = limitedLeases();
-    if (options.call) options.call.source.timeLimit ??= enclosingTimeLimit(enclosing);
-    const abandoned = options.lasting ? undefined : findRequestScope()?.signal;
-    if (enclosing.length === 0 && !abandoned) return this.obtainTraced(wanted, options);
-    return this.obtainWithin(enclosing, abandoned, wanted, options);
+  acquire(keys: Keys, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
+    if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
+    const wanted = this.keyResolver.resolve(keys, call.namespace);
+    assertSupported(this.backend, options);
+    const hasContext =
+      isNested() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
+    const result =
+      hasContext || this.tracer || !this.isReady(options)
+        ? this.applyLimits(wanted, options, call)
+        : this.acquirer.acquire(wanted, options, call);
+    if (!call.lasting) this.onAcquire?.(keys, result);
+    return result;
+  }
+
+  private isReady({ signal }: ResolvedLockOptions): boolean {
+    return this.acquirer.isOpen && !signal?.aborted;
+  }
+
+  private warnOfFlawedKeys(keys: Keys, { pattern }: ResolvedLockOptions, call: LockCall): void {
+    this.input.checkLockKeys(keys, pattern, () => {
+      call.record?.source.captureCaller();
+      return siteOf(call);
+    });
   }
 
   /**
    * Inside a leadership term or an `atMost` limit, both the wait and the new lease abort when that ends. An abandoned
    * request scope cancels only the wait.
    */
-  private async obtainWithin(
-    enclosing: readonly HeldLease[],
-    abandoned: AbortSignal | undefined,
-    wanted: KeyList,
-    options: ResolvedLockOptions,
-  ): Promise<AcquireReply> {
+  private applyLimits(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
+    const enclosing = limitedLeases();
+    if (call.record) call.record.source.timeLimit ??= enclosingTimeLimit(enclosing);
     const signals = enclosing.map(({ signal }) => signal);
+    const abandoned = call.lasting ? undefined : findRequestScope()?.signal;
     if (abandoned) signals.push(abandoned);
+    if (signals.length === 0) return this.trace(wanted, options, call);
     // Limits that have already ended are ignored, so that cleanup code can still lock.
     const ends = signals.filter(({ aborted }) => !aborted);
-    const combined = new CombinedSignal(options.signal ? [options.signal, ...ends] : ends);
-    try {
-      const reply = await this.obtainTraced(wanted, { ...options, signal: combined.signal });
-      const result = reply.take();
+    return withAnySignal([options.signal, ...ends], async (signal) => {
+      const result = await this.trace(wanted, { ...options, signal }, call);
       if (result instanceof HeldLease) result.endWith(enclosing);
-      return replyOf(result);
-    } finally {
-      combined.end();
-    }
+      return result;
+    });
   }
 
-  private obtainTraced(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
-    const { tracer, backend } = this;
-    if (!tracer) return this.obtainUntraced(wanted, options);
+  private trace(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
+    const { tracer, backend, sharing } = this;
+    const next = (): Promise<AcquireResult> =>
+      this.isReady(options)
+        ? sharing.shareOrAcquire(wanted, options, call)
+        : this.awaitStart(wanted, options, call);
+    if (!tracer) return next();
     const [server, ...others] = new Set(wanted.map(({ key }) => backend.serverOf?.(key)));
-    const acquire = (): Promise<HeldLease | AcquireFailure> =>
-      this.obtainUntraced(wanted, options).then((reply) => reply.take());
-    return tracer.acquiring(wanted, options, acquire, others.length === 0 ? server : undefined).then(replyOf);
-  }
-
-  private obtainUntraced(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
-    if (this.acquirer.isOpen && !options.signal?.aborted) return this.sharing.obtain(wanted, options);
-    return this.obtainWhenStarted(wanted, options);
+    const subject = { mode: options.mode, pattern: options.pattern, call: call.record };
+    return tracer.acquiring(wanted, subject, next, others.length === 0 ? server : undefined);
   }
 
   /** Startup time counts towards `wait`. */
-  private async obtainWhenStarted(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+  private async awaitStart(
+    wanted: KeyList,
+    options: ResolvedLockOptions,
+    call: LockCall,
+  ): Promise<AcquireResult> {
     const { clock, callTimeoutMs } = this.settings;
-    const { signal, waitMs, failsFast } = options;
+    const { signal, waitMs } = options;
+    const { failsFast } = call;
     const [{ name }] = wanted;
-    if (signal?.aborted)
-      return replyOf({
-        name,
-        waitedMs: 0,
-        verdict: { kind: 'aborted', reason: signal.reason as unknown },
-      });
+    if (signal?.aborted) return { name, waitedMs: 0, verdict: { kind: 'aborted', reason: signal.reason } };
     const startMs = clock.now();
     const limitMs = waitMs === 0 ? callTimeoutMs : waitMs;
-    const fail = (verdict: AcquireFailure['verdict']): Promise<AcquireReply> =>
-      this.acquirer.fail([], { name, waitedMs: clock.now() - startMs, verdict }, options).then(replyOf);
+    const fail = (verdict: Refused): Promise<AcquireResult> =>
+      this.acquirer.fail([], { name, waitedMs: clock.now() - startMs, verdict }, options);
     // Always with a signal, because a call without one would resume a microtask sooner and overtake earlier calls.
     const outcome = await unlessAborted(
       signal ?? new AbortController().signal,
@@ -107,8 +123,8 @@ export class AcquirePipeline {
     );
     if (outcome === undefined) return fail({ kind: 'aborted', reason: signal?.reason as unknown });
     if (outcome.ok) {
-      const leftMs = waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - clock.now());
-      return this.sharing.obtain(wanted, { ...options, waitMs: leftMs });
+      const leftMs = remainingWaitMs(clock, startMs, options);
+      return this.sharing.shareOrAcquire(wanted, { ...options, waitMs: leftMs }, call);
     }
     const isExplained = outcome.error instanceof LockError;
     const error = isExplained
@@ -121,22 +137,17 @@ export class AcquirePipeline {
   }
 }
 
-/** @throws LockConfigurationError if `localHandoff` is set but the backend cannot reserve fencing tokens */
-export function assertHandoffSupported(
-  { reserve, traits: { name } }: LockBackend,
-  localHandoffMs: number,
+/** @throws LockConfigurationError if the backend lacks the mode, or cannot reserve fencing tokens for `localHandoff` */
+export function assertSupported(
+  { reserve, traits: { name, modes, whyNoOthers = '' } }: LockBackend,
+  { mode, localHandoffMs }: { readonly mode?: LockMode; readonly localHandoffMs: number },
 ): void {
-  if (localHandoffMs === 0 || reserve) return;
-  throw new LockConfigurationError(
-    `The backend "${name}" cannot reserve fencing tokens, so it does not support localHandoff (${localHandoffMs} ms); remove the option.`,
-  );
-}
-
-/** @throws LockConfigurationError if the backend lacks the mode */
-export function assertModeSupported(backend: LockBackend, { mode }: ResolvedLockOptions): void {
-  const { modes, name, whyNoOthers = '' } = backend.traits;
-  if (modes.includes(mode)) return;
-  throw new LockConfigurationError(
-    `The backend "${name}" has no ${mode} locks, only ${modes.join(', ')}; use one of these, or another backend. ${whyNoOthers}`.trimEnd(),
-  );
+  if (mode && !modes.includes(mode))
+    throw new LockConfigurationError(
+      `The backend "${name}" has no ${mode} locks, only ${modes.join(', ')}; use one of these, or another backend. ${whyNoOthers}`.trimEnd(),
+    );
+  if (localHandoffMs > 0 && !reserve)
+    throw new LockConfigurationError(
+      `The backend "${name}" cannot reserve fencing tokens, so it does not support localHandoff (${localHandoffMs} ms); remove the option.`,
+    );
 }

@@ -14,7 +14,7 @@ import { LinkedList } from '../../common/linked-list.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { CallRunner } from '../requests/outcome.js';
 import { OwnerIds } from '../lease/owner.js';
-import { eventOf, replyOf, type AcquireFailure, type AcquireReply } from './acquire-failure.js';
+import { eventOf, type AcquireFailure, type AcquireResult } from './acquire-failure.js';
 import { RequestMonitor } from '../health/request-monitor.js';
 import { RootClock } from '../../common/root-clock.js';
 import type { ResolvedSettings } from '../input/settings.js';
@@ -23,7 +23,8 @@ import type { AcquireContext, AcquireListener, AcquireRequest } from './acquire-
 import { PendingAcquire } from './pending-acquire.js';
 import { Heartbeat } from './heartbeat.js';
 import { LocalWaitQueues } from './local-wait-queue.js';
-import type { Granted, AcquireResult } from './acquire-result.js';
+import type { Granted, Refused } from './verdict.js';
+import type { LockCall } from '../input/lock-call.js';
 
 /** The longest that a failed multi-key acquisition waits for the release of its earlier keys. */
 const ROLLBACK_MS = 40;
@@ -91,31 +92,20 @@ export class Acquirer {
         backend.traits.fence === 'none'
           ? undefined
           : new FenceMonitor((error) => events.alert({ type: 'backend-error', error })),
-      claimOf: (key, options, queue, sinceMs) => {
-        const { mode, take, of, ttlMs, renew, lasting, keyAgeMs, standby } = options;
-        const owner = this.owners.next(options.identity);
-        const claim = { key, owner, mode, take, of, ttlMs, queue, firm: !renew || lasting === true, sinceMs };
-        if (standby) return { ...claim, standby };
-        return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
-      },
+      owners: this.owners,
       abandon: (name, claim) => cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
       onWaiting: (request) => {
-        const { name: key, mode, pattern, options } = request;
+        const { name: key, mode, pattern, call } = request;
         this.monitor.onWaiting(request);
-        options.onQueued?.();
+        call.onQueued?.();
         if (events.observed) events.emit({ type: 'waiting', key, mode, pattern });
       },
-      onSettled: (request, verdict) => this.onSettled(request, verdict),
+      onSettled: this.onSettled.bind(this),
     };
   }
 
   get isOpen(): boolean {
     return this.state === 'open';
-  }
-
-  /** @internal Whether it neither holds nor awaits a lock. */
-  get isIdle(): boolean {
-    return this.held.size === 0 && this.context.pending.size === 0;
   }
 
   get gauges(): { readonly held: number; readonly waiting: number; readonly pendingCleanups: number } {
@@ -152,10 +142,19 @@ export class Acquirer {
   }
 
   /** Acquires all keys in their order, or none. */
-  obtain(wanted: KeyList, options: ResolvedLockOptions, share?: Share): Promise<AcquireReply> {
-    if (wanted.length > 1 || share) return this.obtainAll(wanted, options, share).then(replyOf);
+  acquire(
+    wanted: KeyList,
+    options: ResolvedLockOptions,
+    call: LockCall,
+    share?: Share,
+  ): Promise<AcquireResult> {
+    if (wanted.length > 1 || share) return this.acquireInOrder(wanted, options, call, share);
     return new Promise((resolve) => {
-      this.acquireKey(wanted[0], options, this.settings.clock.now(), new SingleKeyListener(this, resolve));
+      this.acquireKey(wanted[0], options, call, (result) =>
+        resolve(
+          result instanceof HeldLock ? this.held.leaseOn([result], options) : this.fail([], result, options),
+        ),
+      );
     });
   }
 
@@ -167,6 +166,7 @@ export class Acquirer {
     parts: readonly [HandlePart, ...HandlePart[]],
     sentAtMs: number,
     options: ResolvedLockOptions,
+    call: LockCall,
   ): HeldLease | undefined {
     const nowMs = this.settings.clock.now();
     const isExpired = parts.some(({ grant }) => nowMs >= deadlineOf(sentAtMs, grant.claim.ttlMs));
@@ -176,19 +176,27 @@ export class Acquirer {
       waitQueue.granted(grant.claim);
       // The handle does not record whether a claim of that owner is still in flight.
       const granted: Granted = { kind: 'granted', grant: { ...grant, sentAtMs }, uncertain: true };
-      const hold = this.held.add(name, waitQueue, granted, { ...options, minHoldMs: lingerMs }, sentAtMs);
+      const request = {
+        name,
+        waitQueue,
+        options: { ...options, minHoldMs: lingerMs },
+        call,
+        sinceMs: sentAtMs,
+      };
+      const hold = this.held.add(request, granted);
       hold.wasPassedOn = wasPassedOn;
-      this.monitor.onHold(hold, options);
+      this.monitor.onHold(hold, call);
       return hold;
     });
     return new HeldLease(this.held, holds as [HeldLock, ...HeldLock[]]);
   }
 
-  private async obtainAll(
+  private async acquireInOrder(
     wanted: KeyList,
     options: ResolvedLockOptions,
+    call: LockCall,
     share: Share | undefined,
-  ): Promise<HeldLease | AcquireFailure> {
+  ): Promise<AcquireResult> {
     const { clock } = this.settings;
     const startMs = clock.now();
     const holds: HeldLock[] = [];
@@ -198,7 +206,7 @@ export class Acquirer {
         const result =
           (shared instanceof HeldLock || !shared ? shared : await shared) ??
           (await new Promise<HeldLock | AcquireFailure>((onResult) => {
-            this.acquireKey(one, options, clock.now(), { sinceMs: startMs, onResult });
+            this.acquireKey(one, options, call, onResult, startMs);
           }));
         if (!(result instanceof HeldLock)) return await this.fail(holds, result, options);
         holds.push(result);
@@ -217,45 +225,46 @@ export class Acquirer {
     return this.held.leaseOn(holds as [HeldLock, ...HeldLock[]], options);
   }
 
-  /** Acquires one key from the server. */
+  /**
+   * Acquires one key from the server.
+   *
+   * @param sinceMs when the wait began, if other keys were acquired first
+   */
   private acquireKey(
     { key, name }: NamedKey,
     options: ResolvedLockOptions,
-    nowMs: number,
+    call: LockCall,
     listener: AcquireListener,
+    sinceMs?: number,
   ): void {
-    const { sinceMs = nowMs } = listener;
-    const earlyFailure = this.earlyFailure(key, options);
-    if (earlyFailure)
-      return listener.onResult({ name, waitedMs: nowMs - sinceMs, verdict: earlyFailure }, options);
-    // An exhausted wait must not become 0, which means one attempt with the full call timeout.
-    const waitMs = options.waitMs === 0 ? 0 : sinceMs + options.waitMs - nowMs || -1;
-    new PendingAcquire(this.context, this.waitQueues.of(key), name, options, nowMs, waitMs, listener).start();
+    const nowMs = this.settings.clock.now();
+    sinceMs ??= nowMs;
+    const verdict = this.earlyFailure(key, options, call);
+    if (verdict) return listener({ name, waitedMs: nowMs - sinceMs, verdict });
+    const waitQueue = this.waitQueues.of(key);
+    new PendingAcquire(this.context, waitQueue, name, options, call, nowMs, sinceMs, listener).start();
   }
 
-  private onSettled(request: AcquireRequest, verdict: AcquireResult): void {
-    const { listener, startMs, name, waitQueue, options } = request;
-    this.monitor.onSettled(request, verdict);
-    const { sinceMs = startMs } = listener;
+  private onSettled(request: AcquireRequest, verdict: Granted | Refused): void {
+    const { listener, sinceMs, name, options, call } = request;
+    if (request.hadToWait || verdict.kind === 'busy') this.monitor.onWaitEnd(request, verdict);
     if (verdict.kind !== 'granted') {
       const waitedMs = this.settings.clock.now() - sinceMs;
-      return listener.onResult(
-        { name, waitedMs, verdict, ...this.monitor.explain(request, verdict) },
-        options,
-      );
+      return listener({ name, waitedMs, verdict, ...this.monitor.explain(request, verdict) });
     }
-    const hold = this.held.add(name, waitQueue, verdict, options, sinceMs);
-    this.monitor.onHold(hold, options);
+    const hold = this.held.add(request, verdict);
+    this.monitor.onHold(hold, call);
     // A delayed earlier claim would reset the server's lease to its own TTL.
     if (verdict.uncertain) hold.stragglerTtlMs = options.ttlMs;
-    listener.onResult(hold, options);
+    listener(hold);
   }
 
   /** Returns the reason to fail without contacting the server, if any. */
   private earlyFailure(
     key: string,
-    { signal, failsFast }: ResolvedLockOptions,
-  ): AcquireFailure['verdict'] | undefined {
+    { signal }: ResolvedLockOptions,
+    { failsFast }: LockCall,
+  ): Refused | undefined {
     if (this.state !== 'open') return { kind: 'closed' };
     if (signal?.aborted) return { kind: 'aborted', reason: signal.reason as unknown };
     const error = failsFast ? this.limiters.knownOutage(key) : undefined;
@@ -294,22 +303,5 @@ export class Acquirer {
   private async rollBack(holds: readonly HeldLock[]): Promise<void> {
     if (holds.length === 0) return;
     await this.calls.outcome(() => this.held.releaseAll(holds), ROLLBACK_MS);
-  }
-}
-
-/** Receives the result of a single-key acquisition. */
-class SingleKeyListener implements AcquireListener {
-  constructor(
-    private readonly acquirer: Acquirer,
-    private readonly resolve: (reply: AcquireReply | Promise<AcquireReply>) => void,
-  ) {}
-
-  onResult(result: HeldLock | AcquireFailure, options: ResolvedLockOptions): void {
-    const { acquirer } = this;
-    this.resolve(
-      result instanceof HeldLock
-        ? replyOf(acquirer.held.leaseOn([result], options))
-        : acquirer.fail([], result, options).then(replyOf),
-    );
   }
 }

@@ -2,7 +2,7 @@
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
 import type { Failure } from '../requests/outcome.js';
-import { WaiterList } from './waiter-list.js';
+import { WaiterList, type Entry } from './waiter-list.js';
 
 /**
  * While this process holds the key, the next local waiter delays its claim by this long. Most holders finish sooner;
@@ -26,8 +26,11 @@ export type WaiterRole = 'parked' | 'probing' | 'claiming';
 /** A waiter, as its local wait queue sees it. */
 export interface LocalWaiter {
   readonly mode: LockMode;
-  readonly options: Pick<Claim, 'take' | 'of'> & { readonly failsFast?: boolean | undefined };
+  readonly options: Pick<Claim, 'take' | 'of'>;
+  readonly call: { readonly failsFast?: boolean };
   readonly role: WaiterRole;
+  /** Belongs to the list of followers. */
+  listEntry: Entry<LocalWaiter> | undefined;
   /** True if it has an entry in the server's wait queue, or its last request failed. */
   readonly isBlocked: boolean;
   /** The blocking holder according to the last response. */
@@ -104,7 +107,7 @@ export class LocalWaitQueue {
   /** Created on demand: most keys are uncontended. */
   private followers: WaiterList<LocalWaiter> | undefined;
   /** Pending acquisitions of this key, including single attempts, which do not queue. */
-  private pending = 0;
+  claimants = 0;
   /** The sum of `take` over the local holders. */
   private held = 0;
   /** The latest local grant. */
@@ -128,14 +131,9 @@ export class LocalWaitQueue {
     return (this.head ? 1 : 0) + (this.followers?.size ?? 0);
   }
 
-  /** How many callers are acquiring the key, including single attempts. */
-  get claimants(): number {
-    return this.pending;
-  }
-
   /** Whether a holder is the key's only user in this process. */
   isSoleUser({ take }: Claim): boolean {
-    return this.pending === 0 && this.held <= take;
+    return this.claimants === 0 && this.held <= take;
   }
 
   get isAwaited(): boolean {
@@ -148,7 +146,7 @@ export class LocalWaitQueue {
   }
 
   get isIdle(): boolean {
-    return this.pending === 0 && this.held === 0;
+    return this.claimants === 0 && this.held === 0;
   }
 
   /** Whether the head has to wait, so that no follower may keep permits. */
@@ -176,7 +174,7 @@ export class LocalWaitQueue {
   }
 
   enter(): void {
-    this.pending++;
+    this.claimants++;
   }
 
   /** Appends a waiter, and returns its role. A parked one is resumed by `becomeHead` or `admit`. */
@@ -187,7 +185,7 @@ export class LocalWaitQueue {
     }
     const followers = (this.followers ??= new WaiterList());
     const isContended = followers.add(waiter);
-    if (waiter.options.failsFast) this.mayHaveFailFastFollowers = true;
+    if (waiter.call.failsFast) this.mayHaveFailFastFollowers = true;
     if (isContended) this.registry.onContention(this.key, this.size);
     if (this.isBlocked || followers.size > MAX_CONCURRENT_FOLLOWERS) return 'parked';
     const compatible = this.compatibleFollowers();
@@ -197,8 +195,8 @@ export class LocalWaitQueue {
 
   /** Call exactly once for each `enter`. */
   leave(waiter: LocalWaiter): void {
-    this.pending--;
-    if (this.head === waiter) this.advance(this.status);
+    this.claimants--;
+    if (this.head === waiter) this.advance();
     else this.followers?.delete(waiter);
     this.resetIfIdle();
   }
@@ -270,8 +268,8 @@ export class LocalWaitQueue {
     });
   }
 
-  private advance(status: WaitStatus): void {
-    this.lastStatus = this.held > 0 ? NO_STATUS : status;
+  private advance(): void {
+    this.lastStatus = this.held > 0 ? NO_STATUS : this.status;
     this.head = undefined;
     for (let next = this.followers?.first; next; next = this.followers?.first) {
       // Otherwise a burst of expired waiters would each send one more claim, serially.

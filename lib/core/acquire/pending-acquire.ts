@@ -28,7 +28,8 @@ import { failureOf, type Call, type Failure, type Outcome } from '../requests/ou
 import type { Batch, GroupCommit } from '../requests/group-commit.js';
 import type { Waiter } from './heartbeat.js';
 import { RetryBackoff } from './retry-backoff.js';
-import type { AcquireResult } from './acquire-result.js';
+import type { Granted, Refused } from './verdict.js';
+import type { LastingLease, LockCall } from '../input/lock-call.js';
 
 /** How long after the deadline the response to a first claim is still accepted. */
 const GRACE_MS = 200;
@@ -53,8 +54,12 @@ const POLLS_PER_REFRESH = 10;
 export class PendingAcquire
   implements AcquireRequest, LocalWaiter, Call<Grant | PendingClaim>, QueuedRequest, Waiter
 {
+  readonly mode: LockMode;
+  /** The rest of the caller's wait at `startMs`. */
+  private readonly waitMs: number;
   failure: Failure | undefined;
   role: WaiterRole = 'claiming';
+  listEntry: LocalWaiter['listEntry'];
   wasSkipped = false;
   hadToWait = false;
   /** Set after the first attempt, and behind a local waiter. */
@@ -93,15 +98,15 @@ export class PendingAcquire
     readonly waitQueue: LocalWaitQueue,
     readonly name: string,
     readonly options: ResolvedLockOptions,
+    readonly call: LockCall,
     readonly startMs: number,
-    private readonly waitMs: number,
+    readonly sinceMs: number,
     readonly listener: AcquireListener,
   ) {
+    this.mode = options.mode;
+    // An exhausted wait must not become 0, which means one attempt with the full call timeout.
+    this.waitMs = options.waitMs === 0 ? 0 : sinceMs + options.waitMs - startMs || -1;
     this.limiter = this.server = context.limiters.of(waitQueue.key);
-  }
-
-  get mode(): LockMode {
-    return this.options.mode;
   }
 
   get pattern(): string | undefined {
@@ -115,9 +120,23 @@ export class PendingAcquire
 
   /** Created on first use, because thousands of waiters may never send one. */
   get claim(): Claim {
-    const { context, waitQueue, options, startMs } = this;
-    this.cachedClaim ??= context.claimOf(waitQueue.key, options, this.queues, startMs);
-    return this.cachedClaim;
+    if (this.cachedClaim) return this.cachedClaim;
+    const { mode, take, of, ttlMs, renew } = this.options;
+    const { key } = this.waitQueue;
+    const { lasting } = this.call;
+    const owner = this.context.owners.next(lasting?.identity);
+    const claim = {
+      key,
+      owner,
+      mode,
+      take,
+      of,
+      ttlMs,
+      queue: this.queues,
+      firm: !renew,
+      sinceMs: this.startMs,
+    };
+    return (this.cachedClaim = lasting ? lastingClaim(claim, lasting) : claim);
   }
 
   /** Whether its claim joins the server's wait queue. */
@@ -142,7 +161,15 @@ export class PendingAcquire
     }
     this.waitQueue.enter();
     this.context.pending.add(this);
-    this.enter();
+    if (this.waitMs === 0) return this.attempt(this.startMs);
+    this.role = this.waitQueue.join(this);
+    if (this.role === 'parked') return this.park();
+    const windowMs =
+      this.options.localHandoffMs > 0 && this.waitQueue.isHeld ? handoffWindowMs(this.options) : 0;
+    if (windowMs === 0) return this.attempt(this.startMs);
+    // A local handoff may deliver the key sooner than the server.
+    this.armDeadline(this.startMs);
+    this.retryIn(windowMs);
   }
 
   becomeHead(delayMs: number): void {
@@ -190,7 +217,7 @@ export class PendingAcquire
   }
 
   onHeadFailure({ error }: Failure): void {
-    if (this.options.failsFast && this.role === 'parked')
+    if (this.call.failsFast && this.role === 'parked')
       this.settle({ kind: 'unavailable', certainty: 'denied', error });
   }
 
@@ -241,7 +268,7 @@ export class PendingAcquire
   private selectLimiter(): Limiter {
     const { limiters } = this.context;
     const { waitQueue } = this;
-    const isOneOfMany = this.claimsConcurrently && waitQueue.claimants > 1;
+    const isOneOfMany = waitQueue.claimants > 1 && this.claimsConcurrently;
     return isOneOfMany || limiters.isLimiting(waitQueue.key) ? limiters.ofKey(waitQueue.key) : this.server;
   }
 
@@ -275,45 +302,31 @@ export class PendingAcquire
 
   reject(failure: Failure): void {
     this.ticket = undefined;
-    this.handleOutcome(failure);
+    this.onResponse(failure);
   }
 
   onOutcome(outcome: Outcome<Grant | PendingClaim>): void {
-    this.limiter.leave(this.isOwnTimeout(outcome) ? undefined : outcome);
+    this.limiter.leave(!outcome.ok && this.isOwnTimeout(outcome) ? undefined : outcome);
     this.onResponse(outcome);
   }
 
   private onResponse(outcome: Outcome<Grant | PendingClaim>): void {
     // Callers that abort before the call timeout must not hide an unresponsive server.
     if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
-    this.handleOutcome(outcome);
-  }
-
-  private handleOutcome(outcome: Outcome<Grant | PendingClaim>): void {
     this.inFlight = false;
     if (this.settled) return;
     if (!outcome.ok) return this.onFailure(outcome);
     if (!isClaimResponse(outcome.value)) return this.onFailure(INVALID_RESPONSE);
     this.failure = undefined;
     if (!isGrant(outcome.value)) this.onPlace(outcome.value);
-    else if (this.mayOvertake) this.withhold(outcome.value);
+    else if (this.role === 'probing' && this.mayOvertake) this.withhold(outcome.value);
     else this.onGrant(outcome.value);
   }
 
-  private enter(): void {
-    if (this.waitMs === 0) return this.attempt(this.startMs);
-    this.role = this.waitQueue.join(this);
-    if (this.role === 'parked') {
-      this.isContended = this.hadToWait = true;
-      this.armDeadline(this.startMs);
-      if (this.waitQueue.headFailure) this.onHeadFailure(this.waitQueue.headFailure);
-    } else if (this.waitQueue.isHeld && handoffWindowMs(this.options) > 0) {
-      // A local handoff may deliver the key sooner than the server.
-      this.armDeadline(this.startMs);
-      this.retryIn(this.options.localHandoffMs);
-    } else {
-      this.attempt(this.startMs);
-    }
+  private park(): void {
+    this.isContended = this.hadToWait = true;
+    this.armDeadline(this.startMs);
+    if (this.waitQueue.headFailure) this.onHeadFailure(this.waitQueue.headFailure);
   }
 
   /** Deferred until waiting is certain: most acquisitions succeed on the first call, which has its own timeout. */
@@ -330,7 +343,7 @@ export class PendingAcquire
     }
     this.inFlight = true;
     const grant = this.place?.takeOver && takeDeliveredGrant(this.place);
-    if (grant) return this.handleOutcome({ ok: true, value: grant });
+    if (grant) return this.onResponse({ ok: true, value: grant });
     if (this.ticket) return;
     const { retryTimer } = this;
     this.limiter = this.selectLimiter();
@@ -348,15 +361,15 @@ export class PendingAcquire
   }
 
   /** A request that only its caller's deadline has cut short shows no outage, and must not fail other callers. */
-  private isOwnTimeout(outcome: Outcome<unknown>): boolean {
-    if (outcome.ok || outcome.certainty !== 'unknown') return false;
+  private isOwnTimeout({ certainty }: Failure): boolean {
+    if (certainty !== 'unknown') return false;
     const { clock, callTimeoutMs } = this.context;
     return clock.now() >= this.deadlineMs && this.timeoutMs(this.sentAtMs) < callTimeoutMs;
   }
 
-  /** Whether its grant may consist of permits that an earlier local waiter needs. */
+  /** Whether the grant of its probe may consist of permits that an earlier local waiter needs. */
   private get mayOvertake(): boolean {
-    return this.role === 'probing' && this.mode === 'permits' && !this.waitQueue.isHead(this);
+    return this.mode === 'permits' && !this.waitQueue.isHead(this);
   }
 
   /** Nothing renews a withheld grant, so it is returned when its first renewal would be due. */
@@ -474,7 +487,7 @@ export class PendingAcquire
     if (failure.certainty === 'unknown') this.uncertain = true;
     const isExpired = this.context.clock.now() >= this.deadlineMs;
     if (!this.isOwnTimeout(failure)) this.waitQueue.failed(this, failure);
-    if (this.waitMs === 0 || isExpired || failure.isFinal || this.options.failsFast)
+    if (this.waitMs === 0 || isExpired || failure.isFinal || this.call.failsFast)
       return this.settleUnavailable(failure);
     this.armDeadline();
     this.waitQueue.refused(this);
@@ -503,7 +516,7 @@ export class PendingAcquire
     this.settle({ kind: 'unavailable', certainty, error });
   }
 
-  private settle(result: AcquireResult): void {
+  private settle(result: Granted | Refused): void {
     if (this.settled) return;
     this.settled = true;
     this.deadlineTimer?.clear();
@@ -525,4 +538,9 @@ export class PendingAcquire
     this.context.onSettled(this, result);
     if (this.waitMs !== 0) this.waitQueue.proceed(this, result.kind === 'granted');
   }
+}
+
+function lastingClaim(claim: Claim, { standby, keyAgeMs }: LastingLease): Claim {
+  if (standby) return { ...claim, firm: true, standby };
+  return { ...claim, firm: true, ...(keyAgeMs !== undefined && { keyAgeMs }) };
 }

@@ -4,18 +4,17 @@ import { LinkedList, type Link } from '../../common/linked-list.js';
 /** With this many local waiters, some may never get the lock. */
 const CONTENTION_THRESHOLD = 1_000;
 
-interface Entry<T> extends Link<Entry<T>> {
+export interface Entry<T> extends Link<Entry<T>> {
   readonly member: T;
 }
 
 /** Linked, because each iteration of a `Set` would rescan the slots of its deleted entries. */
-export class WaiterList<T> {
+export class WaiterList<T extends { listEntry: Entry<T> | undefined }> {
   private readonly order = new LinkedList<Entry<T>>();
-  private readonly entries = new Map<T, Entry<T>>();
   private threshold = CONTENTION_THRESHOLD;
 
   get size(): number {
-    return this.entries.size;
+    return this.order.size;
   }
 
   get first(): T | undefined {
@@ -24,18 +23,15 @@ export class WaiterList<T> {
 
   /** @returns true when the size reaches the contention threshold, which then doubles */
   add(member: T): boolean {
-    const entry: Entry<T> = { member, before: undefined, after: undefined };
-    this.order.add(entry);
-    if (this.entries.set(member, entry).size < this.threshold) return false;
+    member.listEntry = { member, before: undefined, after: undefined };
+    this.order.add(member.listEntry);
+    if (this.order.size < this.threshold) return false;
     this.threshold *= 2;
     return true;
   }
 
   delete(member: T): void {
-    const entry = this.entries.get(member);
-    if (!entry) return;
-    this.entries.delete(member);
-    this.order.delete(entry);
+    if (member.listEntry) this.order.delete(member.listEntry);
   }
 
   /** Returns up to `count` leading waiters, ending before the first that fails the test. */

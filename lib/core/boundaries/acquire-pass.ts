@@ -118,7 +118,7 @@ export class AcquirePass {
    * allowed, an admitted pass is recorded as an owner, so that later calls find the lock in use.
    */
   private tryEnter({ key, name }: NamedKey, hold: HeldLock): boolean {
-    const { caller, options } = this;
+    const { caller } = this;
     const outerCalls = caller.callsHolding(key);
     const [parent] = outerCalls;
     const policy = this.overlapPolicy(key, hold, parent);
@@ -128,7 +128,7 @@ export class AcquirePass {
     owners.addCalls(outerCalls);
     if (owners.excludes(parent, caller.boundaries)) {
       if (policy === 'wait') return false;
-      this.context.warnings.overlap(name, options);
+      this.context.warnings.overlap(name, caller.call);
     }
     owners.add(this, outerCalls);
     this.entered.add(owners);

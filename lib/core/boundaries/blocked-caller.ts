@@ -5,7 +5,7 @@
 import { CombinedSignal } from '../../common/abort.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { KeyList, NamedKey } from '../../common/key.js';
-import type { AcquireFailure } from '../acquire/acquire-failure.js';
+import type { AcquireFailure, AcquireResult } from '../acquire/acquire-failure.js';
 import { keysHeldByCaller } from '../context/context.js';
 import { HeldLease } from '../lease/lease.js';
 import type { ResolvedLockOptions } from '../input/options.js';
@@ -17,10 +17,8 @@ import type { Transaction } from './transaction.js';
 /** How long a listener with an unlimited `wait` waits for an emitter that may be waiting for it. */
 const AWAITED_EMITTER_MS = 5_000;
 
-type Result = HeldLease | AcquireFailure;
-
 /**
- * Runs `obtain`, and fails it as busy if the caller is a listener that would wait forever for a key of its emitter.
+ * Runs `acquire`, and fails it as busy if the caller is a listener that would wait forever for a key of its emitter.
  * The check runs every few seconds instead of at once, because the `await` may be in background work of the emitter.
  *
  * @example
@@ -33,12 +31,12 @@ export async function limitListenerWait(
   clock: Clock,
   wanted: KeyList,
   caller: Caller,
-  obtain: (options: ResolvedLockOptions) => Promise<Result>,
-): Promise<Result> {
+  acquire: (options: ResolvedLockOptions) => Promise<AcquireResult>,
+): Promise<AcquireResult> {
   const { options } = caller;
   const isInEmitAsync = emittersOf(caller).some(({ state }) => state !== undefined);
   // A finite wait ends by itself, and only `emitAsync` lets an emitter wait for its listeners.
-  if (options.waitMs !== Infinity || !isInEmitAsync) return obtain(options);
+  if (options.waitMs !== Infinity || !isInEmitAsync) return acquire(options);
   const startMs = clock.now();
   const deadlock = new AbortController();
   let blocked: NamedKey | undefined;
@@ -53,7 +51,7 @@ export async function limitListenerWait(
   timer = clock.setTimer(check, AWAITED_EMITTER_MS, true);
   const signal = new CombinedSignal([deadlock.signal, ...(options.signal ? [options.signal] : [])]);
   try {
-    const result = await obtain({ ...options, signal: signal.signal });
+    const result = await acquire({ ...options, signal: signal.signal });
     if (!blocked || result instanceof HeldLease) return result;
     // The abort came from `check`, not from the application, so the failure is reported as a busy lock.
     const verdict = { kind: 'busy', busy: {} } as const;

@@ -7,6 +7,7 @@ import { ManualTransaction } from './manual-transaction.js';
 import { findRequestScope, enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
+import type { LockCall } from '../input/lock-call.js';
 
 /**
  * The locked calls and boundaries around one acquisition. They are captured from the async context when the
@@ -34,6 +35,7 @@ export class Caller {
   constructor(
     private readonly service: object,
     readonly options: ResolvedLockOptions,
+    readonly call: LockCall,
     isStrict: boolean,
   ) {
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];

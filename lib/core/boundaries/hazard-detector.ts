@@ -1,7 +1,7 @@
 import type { KeyList } from '../../common/key.js';
 import { setImmediate } from '../../common/native-scheduling.js';
 import type { HeldLease } from '../lease/lease.js';
-import type { ResolvedLockOptions } from '../input/options.js';
+import type { LockCall } from '../input/lock-call.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { AcquirePass } from './acquire-pass.js';
 import { Boundary } from './boundary.js';
@@ -27,10 +27,10 @@ const COMMIT_GRACE_MS = 250;
  */
 export class HazardDetector {
   /** The running nested calls of each lease. */
-  private readonly children = new WeakMap<HeldLease, Map<HeldLease, ResolvedLockOptions>>();
+  private readonly children = new WeakMap<HeldLease, Map<HeldLease, LockCall>>();
 
-  /** The leases whose release needs no check, or no further one. */
-  private readonly exempt = new WeakSet<HeldLease>();
+  /** The leases whose release is already being checked for an escaped statement. */
+  private readonly escaped = new WeakSet<HeldLease>();
   /** The decorated method of each lease. A warning names it, because the stack of a queued statement shows no caller. */
   private readonly methods = new WeakMap<HeldLease, string>();
 
@@ -44,27 +44,26 @@ export class HazardDetector {
 
   /** Without `strict`, warns if a listener shares its emitter's lock or request. Call when an acquisition starts. */
   checkCall(wanted: KeyList, caller: Caller): void {
-    const { options, request } = caller;
+    const { options, call, request } = caller;
     const emitter = caller.context?.emitter;
     if (this.settings.strict || !emitter) return;
     for (const { key, name } of options.reentrant ? wanted : []) {
       const [parent] = caller.callsHolding(key);
       // The listener reenters a lock of the code that emitted the event. Only an exclusive lock forbids that overlap.
       if (parent && emitter.scopes.includes(parent) && parent.holds?.get(key)?.mode === 'exclusive')
-        this.warnings.listenerShares(name, options);
+        this.warnings.listenerShares(name, call);
     }
     // The emitter does not await this listener, so the request may end and release the lock before the listener commits.
-    if (request && emitter.boundary === request) this.warnings.listenerBoundary(wanted[0].name, options);
+    if (request && emitter.boundary === request) this.warnings.listenerBoundary(wanted[0].name, call);
   }
 
   /** Starts all checks of a new lease. Call in the caller's async context, before any boundary retains the lease. */
   watchLease(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
     // A `serial` parent is the subscriber of a locked Observable, which cannot await its calls.
     for (const { lease: parent, open, serial } of pass.parents)
-      if (open && !serial) this.watchNestedCall(parent, lease, caller.options);
-    // With `holdUntil: 'return'`, the caller has asked for a release before the commit.
-    if (caller.options.holdUntil === 'return') return void this.exempt.add(lease);
-    if (caller.options.site !== undefined) this.methods.set(lease, caller.options.site);
+      if (open && !serial) this.watchNestedCall(parent, lease, caller.call);
+    if (lease.endsOnReturn) return;
+    if (caller.call.site !== undefined) this.methods.set(lease, caller.call.site);
     this.checkSnapshots(lease, pass, caller);
     this.watchRelease(lease, caller);
     this.checkParallelHelpers(lease, caller);
@@ -73,10 +72,10 @@ export class HazardDetector {
   }
 
   /** Warns if a nested call is still running when the call around it ends, which means that it was not awaited. */
-  private watchNestedCall(parent: HeldLease, child: HeldLease, childOptions: ResolvedLockOptions): void {
+  private watchNestedCall(parent: HeldLease, child: HeldLease, childCall: LockCall): void {
     const known = this.children.get(parent);
-    const running = known ?? new Map<HeldLease, ResolvedLockOptions>();
-    running.set(child, childOptions);
+    const running = known ?? new Map<HeldLease, LockCall>();
+    running.set(child, childCall);
     child.onEnd(() => running.delete(child));
     // The parent's first child has installed the check already.
     if (known) return;
@@ -84,7 +83,7 @@ export class HazardDetector {
     parent.onEnd(() => {
       // Deferred, because a stream or Observable that both calls return ends them in no fixed order.
       if (running.size > 0)
-        setImmediate(() => running.forEach((options, { key }) => this.warnings.outlivedParent(key, options)));
+        setImmediate(() => running.forEach((call, { key }) => this.warnings.outlivedParent(key, call)));
     });
   }
 
@@ -98,13 +97,13 @@ export class HazardDetector {
   private checkSnapshots(lease: HeldLease, pass: AcquirePass, caller: Caller): void {
     for (const transaction of caller.transactions) {
       const name = this.keyAfterSnapshot(transaction, pass);
-      if (name) this.warnings.staleSnapshot(name, caller.options);
+      if (name) this.warnings.staleSnapshot(name, caller.call);
     }
     // A helper's transaction matters only if the call uses it, which is known when the lease ends.
     for (const { transaction } of caller.inferred.candidates) {
       const name = this.keyAfterSnapshot(transaction, pass);
       if (name)
-        lease.onEnd(() => transaction.isUsedBy(lease) && this.warnings.staleSnapshot(name, caller.options));
+        lease.onEnd(() => transaction.isUsedBy(lease) && this.warnings.staleSnapshot(name, caller.call));
     }
   }
 
@@ -119,7 +118,7 @@ export class HazardDetector {
   }
 
   /** Warns if the lock becomes free while a transaction that the call used, or may have used, is still open. */
-  private watchRelease(lease: HeldLease, { options, request, inferred, context }: Caller): void {
+  private watchRelease(lease: HeldLease, { call, request, inferred, context }: Caller): void {
     const { strict } = this.settings;
     // With `strict`, the transactions in the async context retain the lock, so they need no check.
     const inContext = strict ? [] : (context?.transactions.filter(({ isActive }) => isActive) ?? []);
@@ -131,13 +130,13 @@ export class HazardDetector {
     const check = (): void => {
       const name = releasedKeyOf(lease);
       if (name === undefined) return;
-      if (inContext.some(({ isOpen }) => isOpen)) this.warnings.releasedEarly(name, options);
+      if (inContext.some(({ isOpen }) => isOpen)) this.warnings.releasedEarly(name, call);
       for (const manual of ofHelpers.filter(({ transaction }) => transaction.isOpen)) {
         // `releasedEarly` recommends `strict`. Where that is set or would not help, the other warning recommends `scope()`.
         const warn = (): void =>
           strict || unscoped.includes(manual)
             ? this.warnings.unprotectedHelper(name, manual.site)
-            : this.warnings.releasedEarly(name, options);
+            : this.warnings.releasedEarly(name, call);
         // Without a statement under the lock, only a commit by the same handler links the transaction to this call.
         if (manual.transaction.isUsedBy(lease)) warn();
         else manual.warnIfCommittedBy(handler, warn);
@@ -152,9 +151,9 @@ export class HazardDetector {
    * lock becomes free before that transaction ends.
    */
   private watchEscaped(lease: HeldLease, transaction: Transaction): void {
-    if (this.exempt.has(lease)) return;
+    if (lease.endsOnReturn || this.escaped.has(lease)) return;
     // One check per lease is enough, however many statements follow.
-    this.exempt.add(lease);
+    this.escaped.add(lease);
     const site = this.methods.get(lease) ?? new CallSite();
     // Other transactions around the call may keep the lock longer. Those of an older copy of the package never do.
     const outerTransactions = activeTransactions().filter((one) => one instanceof Boundary);
@@ -214,14 +213,14 @@ export class HazardDetector {
     );
     // The call may use a callback transaction instead, whose statements are not attributed to leases.
     const areAllManual = caller.transactions.every((transaction) => ManualTransaction.of(transaction));
-    const findUsed = watchUse(manuals, lease, caller.options);
+    const findUsed = watchUse(manuals, lease, caller.call);
     lease.onEnd(() => {
       const usedTransactions = findUsed();
       // Later calls are checked against the keys of this one.
       for (const manual of usedTransactions)
         for (const [key] of exclusive) manual.usedKeysOf(this.service).add(key);
       if (reusedKey && areAllManual && usedTransactions.length === 0)
-        this.warnings.parallelBranch(reusedKey.name, reusedKey.began, caller.options);
+        this.warnings.parallelBranch(reusedKey.name, reusedKey.began, caller.call);
     });
   }
 
@@ -238,8 +237,8 @@ export class HazardDetector {
 }
 
 /** Returns a function that lists the transactions in which the lease's call has run a statement. */
-function watchUse(manuals: ManualTransaction[], lease: HeldLease, { call }: ResolvedLockOptions) {
-  if (call?.hasCallback !== false) return () => manuals.filter((one) => one.transaction.isUsedBy(lease));
+function watchUse(manuals: ManualTransaction[], lease: HeldLease, { record }: LockCall) {
+  if (record?.hasCallback !== false) return () => manuals.filter((one) => one.transaction.isUsedBy(lease));
   // A lease from `acquire()` has no async context, so every statement from now on counts.
   const countsBefore = manuals.map(({ statements }) => statements);
   return () => manuals.filter(({ statements }, index) => statements !== countsBefore[index]);

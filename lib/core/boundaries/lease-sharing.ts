@@ -1,12 +1,12 @@
 import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
 import type { KeyList } from '../../common/key.js';
-import { replyOf, type AcquireFailure, type AcquireReply } from '../acquire/acquire-failure.js';
+import type { AcquireResult } from '../acquire/acquire-failure.js';
 import type { Acquirer } from '../acquire/acquirer.js';
-import { currentScope, holdInScope } from '../context/context.js';
+import { currentScope, holdInScope, type Scope } from '../context/context.js';
 import { HeldLease } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
-import { withCallSite, type UsageWarnings } from '../input/usage-warnings.js';
+import type { UsageWarnings } from '../input/usage-warnings.js';
 import { AcquirePass, type PassContext } from './acquire-pass.js';
 import { explainFailure, limitListenerWait } from './blocked-caller.js';
 import { callerContext } from './caller-context.js';
@@ -17,8 +17,7 @@ import { ManualTransaction, unscopedManualTransactions } from './manual-transact
 import { enclosingRequestScopes, findRunningScope } from './request-scope.js';
 import { SharingWarnings } from './sharing-warnings.js';
 import { contains, type AnyBoundary } from './transaction-boundaries.js';
-
-type Result = HeldLease | AcquireFailure;
+import type { LockCall } from '../input/lock-call.js';
 
 /**
  * Acquires keys for callers inside a locked call or a boundary: lets callers take turns at the locks held there, and
@@ -45,16 +44,16 @@ export class LeaseSharing {
   }
 
   /** Acquires the keys. A call outside any lock, request and transaction goes straight to the acquirer. */
-  obtain(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+  shareOrAcquire(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     const mayShare =
-      options.holdUntil !== undefined ||
+      options.holdUntil === 'request' ||
       currentScope() !== undefined || // in a locked call
       findRunningScope() !== undefined || // in a request, job or handler
       callerContext() !== undefined || // in a transaction or listener
       unscopedManualTransactions().length > 0; // perhaps in a transaction that a helper began
-    // A `lasting` lock, such as a leadership, outlives the code that acquires it, so it is neither shared nor retained.
-    if (!mayShare || options.lasting) return this.acquirer.obtain(wanted, options);
-    return this.obtainInside(wanted, this.needsSite(wanted) ? withCallSite(options, this.service) : options);
+    if (!mayShare || call.lasting) return this.acquirer.acquire(wanted, options, call);
+    if (this.needsSite(wanted)) call.record?.source.captureCaller();
+    return this.acquireFor(new Caller(this.service, options, call, this.settings.strict), wanted);
   }
 
   /** Whether the call is in a transaction or listener, or is nested. Only then can a warning need its costly call site. */
@@ -63,13 +62,13 @@ export class LeaseSharing {
     return enclosingRequestScopes().some(({ manualTransactions }) => manualTransactions?.size);
   }
 
-  /** Captures the calls and boundaries around the caller, acquires the keys, and explains a failure. */
-  private async obtainInside(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+  /** Checks the calls and boundaries around the caller, acquires the keys, and explains a failure. */
+  private async acquireFor(caller: Caller, wanted: KeyList): Promise<AcquireResult> {
     const { service } = this;
     const { clock, strict } = this.settings;
-    const caller = new Caller(service, options, strict);
+    const { options, call } = caller;
     // Holder reports show which locks a waiting call already has.
-    if (options.call) options.call.enclosing = caller;
+    if (call.record) call.record.enclosing = caller;
     // `holdUntil: 'request'` needs a request or, failing that, a transaction.
     if (options.holdUntil === 'request' && caller.retainers.length + caller.inferred.boundaries.length === 0)
       throw noRequestScope(wanted[0].name);
@@ -80,7 +79,7 @@ export class LeaseSharing {
     this.hazards.checkCall(wanted, caller);
     const acquire = this.runPasses.bind(this, wanted, caller);
     const result = await limitListenerWait(service, clock, wanted, caller, acquire);
-    return replyOf(result instanceof HeldLease ? result : explainFailure(service, result, caller, strict));
+    return result instanceof HeldLease ? result : explainFailure(service, result, caller, strict);
   }
 
   /** Adds the keys to the caller's transactions, so that a timeout on one of the keys can name a transaction as a cause. */
@@ -91,7 +90,11 @@ export class LeaseSharing {
   }
 
   /** Runs passes over the keys until one ends without a restart. All passes together wait no longer than `waitMs`. */
-  private async runPasses(wanted: KeyList, caller: Caller, options: ResolvedLockOptions): Promise<Result> {
+  private async runPasses(
+    wanted: KeyList,
+    caller: Caller,
+    options: ResolvedLockOptions,
+  ): Promise<AcquireResult> {
     const { clock } = this.settings;
     const startMs = clock.now();
     for (let { waitMs } = options; ; waitMs = remainingWaitMs(clock, startMs, options)) {
@@ -99,7 +102,9 @@ export class LeaseSharing {
       this.restartWhenUnambiguous(pass, wanted, caller);
       try {
         const passOptions = { ...options, waitMs, signal: pass.signal };
-        const result = (await this.acquirer.obtain(wanted, passOptions, (key) => pass.share(key))).take();
+        const result = await this.acquirer.acquire(wanted, passOptions, caller.call, (key) =>
+          pass.share(key),
+        );
         if (result instanceof HeldLease) {
           // With shared locks and permits, a parallel call may have been granted the key at the same time.
           for (const { key } of pass.claimed) pass.restartIfShared(key);
@@ -163,18 +168,28 @@ export class LeaseSharing {
   private retain(boundary: AnyBoundary, lease: HeldLease, caller: Caller, grantedPass: AcquirePass): void {
     boundary.retain(this.service, lease);
     for (const [key, hold] of lease.holdsByKey) {
-      const owners = LockOwners.of(hold);
-      // The boundary's other calls must not enter while the calls around this caller are using the lock.
-      const outerCalls = caller.callsHolding(key);
-      owners.addCalls(outerCalls);
-      // As an owner, the boundary keeps out the calls that are not inside it.
-      const aroundBoundary = outerCalls.filter((call) => !contains(boundary, call));
-      if (owners.add(boundary, aroundBoundary)) boundary.onRelease(() => owners.remove(boundary));
-      // The boundary's calls that wait at the server would otherwise wait for their own boundary.
-      for (const pass of this.context.atServer.get(boundary)?.get(key) ?? [])
-        if (pass !== grantedPass) pass.restartIfShared(key);
+      addOwner(LockOwners.of(hold), boundary, caller.callsHolding(key));
+      this.recallFromServer(boundary, key, grantedPass);
     }
   }
+
+  /** Restarts the boundary's other calls that wait for the key at the server, where they would wait for that boundary. */
+  private recallFromServer(boundary: AnyBoundary, key: string, grantedPass: AcquirePass): void {
+    for (const pass of this.context.atServer.get(boundary)?.get(key) ?? [])
+      if (pass !== grantedPass) pass.restartIfShared(key);
+  }
+}
+
+/**
+ * Makes the boundary an owner of a lock until the boundary ends, which keeps out the calls that are not inside it.
+ *
+ * @param outerCalls the running calls that hold the lock around the retained call
+ */
+function addOwner(owners: LockOwners, boundary: AnyBoundary, outerCalls: readonly Scope[]): void {
+  // The boundary's other calls can now reach the lock, and must wait for these calls too.
+  owners.addCalls(outerCalls);
+  const aroundBoundary = outerCalls.filter((call) => !contains(boundary, call));
+  if (owners.add(boundary, aroundBoundary)) boundary.onRelease(() => owners.remove(boundary));
 }
 
 /** Returns an error if the call has `holdUntil: 'request'`, and its request ended or was cancelled during the wait. */

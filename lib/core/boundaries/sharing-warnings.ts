@@ -1,6 +1,6 @@
 import { quote } from '../../common/errors.js';
-import type { ResolvedLockOptions } from '../input/options.js';
-import { siteOf, type UsageWarnings } from '../input/usage-warnings.js';
+import { siteOf, type LockCall } from '../input/lock-call.js';
+import type { UsageWarnings } from '../input/usage-warnings.js';
 import type { CallSite } from './call-site.js';
 
 /**
@@ -10,16 +10,16 @@ import type { CallSite } from './call-site.js';
 export class SharingWarnings {
   constructor(private readonly usage: UsageWarnings) {}
 
-  overlap(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  overlap(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `overlap ${site}`,
       `Two reentrant calls are inside the exclusive lock ${quote(name)} at the same time (${site}). Set reentrant: 'serial' on them or on LockModule to run them one at a time. That is the default with strict: true.`,
     );
   }
 
-  outlivedParent(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  outlivedParent(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `unawaited ${site}`,
       `A nested call for the lock ${quote(name)} outlived the call around it, so the two were not mutually exclusive (${site}). Await it, or start it with detached(); strict: true does that for event listeners.`,
@@ -27,32 +27,32 @@ export class SharingWarnings {
   }
 
   /** Uses the same ID as `outlivedParent`, so a listener that causes both warnings logs only the first. */
-  listenerShares(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  listenerShares(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `unawaited ${site}`,
       `An event listener shares the lock ${quote(name)} with its emitter, so both can run at the same time (${site}). Set strict: true on LockModule to make listeners wait.`,
     );
   }
 
-  listenerBoundary(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  listenerBoundary(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `boundary ${site}`,
       `An event listener holds the lock ${quote(name)} until its emitter's request ends, which may be before the listener commits (${site}). Wrap the listener's work in locks.scope(async () => …), or set strict: true on LockModule and use a tracked transaction.`,
     );
   }
 
-  releasedEarly(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  releasedEarly(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `transaction ${site}`,
       `The lock ${quote(name)} was released before its transaction ended, so the next holder can read stale data (${site}). Set strict: true on LockModule to hold it until the commit, or holdUntil: 'return' if this is intended.`,
     );
   }
 
-  staleSnapshot(name: string, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  staleSnapshot(name: string, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `snapshot ${site}`,
       `The lock ${quote(name)} was acquired inside a transaction that reads from a snapshot, which may predate the previous holder's commit (${site}). Acquire the lock first and open the transaction inside it.`,
@@ -80,8 +80,8 @@ export class SharingWarnings {
     );
   }
 
-  parallelBranch(name: string, began: CallSite, options: ResolvedLockOptions): void {
-    const site = siteOf(options);
+  parallelBranch(name: string, began: CallSite, call: LockCall): void {
+    const site = siteOf(call);
     this.usage.once(
       `branch ${site}`,
       `A call shared the lock ${quote(name)} with a manual transaction but ran none of its statements, so it may have read stale data (${site}). The transaction began ${String(began)}. If they run in parallel, wrap the transaction in locks.scope(async () => …). If the call needs no data of the transaction, set holdUntil: 'return' on it.`,

@@ -38,8 +38,8 @@ export function openScope(lease: HeldLease, service: object): Scope {
   return { lease, holds: undefined, service, outer: currentScope(), request: findRequestScope(), open: true };
 }
 
-export function runInScope<T>(scope: Scope, body: () => T): T {
-  return storage.run(scope, body);
+export function runInScope<T>(scope: Scope, body: (lease: Lease) => T): T {
+  return storage.run(scope, body, scope.lease);
 }
 
 export function currentScope(): Scope | undefined {

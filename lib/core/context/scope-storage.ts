@@ -22,6 +22,16 @@ export const callerStorage = sharedStorage<Caller | undefined>('caller-context')
 /** The job run around a caller, shared in the same way. */
 export const jobRunStorage = sharedStorage<object | undefined>('runs');
 
+/** False if no locked call, request, transaction, listener or job run is around the caller, not even an ended one. */
+export function isNested(): boolean {
+  return Boolean(
+    scopeStorage.getStore() ??
+    requestStorage.getStore() ??
+    callerStorage.getStore() ??
+    jobRunStorage.getStore(),
+  );
+}
+
 /**
  * Runs `fn` outside the caller's locks and request scope, so that it waits for a key like any other caller. Use it for
  * shared queues, event listeners and other work that the holder does not await. Other async context is preserved.

@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/clock.js';
-import type { EntryPoint, LockSource } from './lock-source.js';
+import type { LockSource } from './lock-source.js';
 
 /** Capturing a stack takes about 6 µs, a tenth of an uncontended lock on a local Redis. */
 const BURST = 1_000;
@@ -24,14 +24,14 @@ export class CallSiteSampler {
   constructor(private readonly clock: Clock) {}
 
   /** Call it from the entry point, after the claim has been sent, so that it overlaps the round trip. */
-  record(source: LockSource, keys: unknown, entryPoint: EntryPoint): void {
+  record(source: LockSource, keys: unknown): void {
     const nowMs = this.clock.now();
     const family = this.familyOf(Array.isArray(keys) ? keys[0] : keys, nowMs);
     family.captures = Math.min(BURST, family.captures + (nowMs - family.atMs) * CAPTURES_PER_MS);
     family.atMs = nowMs;
     if (family.captures < 1) return source.guessFrom(family.latest);
     family.captures--;
-    source.captureCallerOf(entryPoint);
+    source.captureCaller();
     family.latest = source;
   }
 

@@ -7,7 +7,7 @@ import { settledWithin } from '../../common/timeouts.js';
 import type { Busy, LockBackend } from '../../spi/lock-backend.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import { eventOf, type AcquireFailure } from '../acquire/acquire-failure.js';
-import type { AcquireResult } from '../acquire/acquire-result.js';
+import type { Granted, Refused } from '../acquire/verdict.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
@@ -25,6 +25,7 @@ import { ReportCache, ReportExchange } from './report-exchange.js';
 import { parseActivity, parseContention, parseWanted, type ActivityReport } from './report-formats.js';
 import { ReportPublisher } from './report-publisher.js';
 import { StuckLockLog } from './stuck-lock-log.js';
+import type { LockCall } from '../input/lock-call.js';
 
 const MIN_POLL_MS = 100;
 const POLL_MS = 1_000;
@@ -92,9 +93,9 @@ export class HolderMonitor {
   }
 
   /** On the path of every acquisition. */
-  onHold(hold: HeldLock, { call }: ResolvedLockOptions): void {
-    if (!call) return;
-    call.add(hold);
+  onHold(hold: HeldLock, { record }: LockCall): void {
+    if (!record) return;
+    record.add(hold);
     // A reader also enters beside one that hangs.
     if (this.blockers.size > 0 && hold.mode !== 'shared')
       this.blockers.onGrant(listedKey(this.settings.prefix, hold.grant.claim.key));
@@ -104,27 +105,29 @@ export class HolderMonitor {
   }
 
   onWaiting(request: AcquireRequest): void {
-    const { options, waitQueue } = request;
-    if (options.namespace === 'flight') this.flights.set(waitQueue.key, request);
-    if (options.call) this.loop.wakeWithin(lookupDelayMs(options.waitMs));
+    const { options, call, waitQueue } = request;
+    if (call.namespace === 'flight') this.flights.set(waitQueue.key, request);
+    if (call.record) this.loop.wakeWithin(lookupDelayMs(options.waitMs));
   }
 
   /** Counts a wait that has ended. */
-  onSettled(request: AcquireRequest, verdict: AcquireResult): void {
-    const { hadToWait, options, waitQueue, startMs } = request;
+  onWaitEnd(request: AcquireRequest, verdict: Granted | Refused): void {
+    const { hadToWait, options, call, waitQueue, startMs } = request;
     const isTimeout =
-      verdict.kind === 'busy' && !verdict.unsent && !(options.expectsBusy && options.waitMs === 0);
-    if (!(hadToWait || isTimeout) || !options.call) return;
-    if (options.namespace === 'flight') {
+      verdict.kind === 'busy' && !verdict.unsent && !(call.expectsBusy && options.waitMs === 0);
+    if (!(hadToWait || isTimeout) || !call.record) return;
+    if (call.namespace === 'flight') {
       this.flights.delete(waitQueue.key);
       // Its callers have left, and those that timed out have been counted.
       if (verdict.kind === 'aborted') return;
     }
-    const nowMs = this.clock.now();
+    const nowMs = verdict.kind === 'granted' && verdict.offer ? verdict.offer.atMs : this.clock.now();
     const waitedMs = nowMs - startMs;
     if (waitedMs === 0 && !isTimeout) return;
     const lock = awaitedKey(this.settings.prefix, waitQueue.key, request);
-    this.countWait(lock, options, waitedMs, isTimeout ? verdict.busy : undefined, nowMs);
+    // A single attempt with an `onBusy` makes no lock stuck, but its error still names the holder.
+    const makesStuck = !(call.hasOnBusy && options.waitMs === 0);
+    this.countWait(lock, waitedMs, isTimeout ? verdict.busy : undefined, makesStuck, nowMs);
   }
 
   /**
@@ -142,14 +145,14 @@ export class HolderMonitor {
     const key = namespacedKey(prefix, 'flight', name);
     const busy =
       loader === undefined ? (this.flights.get(key)?.waitQueue.status.busy ?? {}) : { holder: loader };
-    this.countWait(awaitedKey(prefix, key, { name, pattern: options.pattern }), options, waitedMs, busy);
+    this.countWait(awaitedKey(prefix, key, { name, pattern: options.pattern }), waitedMs, busy);
     if (this.events.observed)
       this.events.emit(eventOf({ name, waitedMs, verdict: { kind: 'busy', busy } }, options));
   }
 
   /** Returns what is already known of the holder that made a caller time out. Sends nothing. */
-  explain({ waitQueue, options }: AcquireRequest, verdict: AcquireResult): Pick<AcquireFailure, 'holder'> {
-    if (verdict.kind !== 'busy' || !options.call) return {};
+  explain({ waitQueue, call }: AcquireRequest, verdict: Refused): Pick<AcquireFailure, 'holder'> {
+    if (verdict.kind !== 'busy' || !call.record) return {};
     const { lastView } = this;
     const nowMs = this.clock.now();
     const key = listedKey(this.settings.prefix, waitQueue.key);
@@ -189,17 +192,16 @@ export class HolderMonitor {
   /** @param refusal set if the wait has timed out */
   private countWait(
     lock: AwaitedKey,
-    { hasOnBusy, waitMs }: ResolvedLockOptions,
     waitedMs: number,
     refusal: Busy | undefined,
+    makesStuck = true,
     nowMs = this.clock.now(),
   ): void {
     this.history.record(lock.key, lock.name, waitedMs, refusal !== undefined, nowMs);
     this.loop.wakeWithin(this.publisher.onHistoryChange(nowMs), nowMs);
     if (!refusal) return;
-    // A single attempt with an `onBusy` makes no lock stuck, but its error still names the holder.
     const blocker = this.blockers.meet(lock, refusal.holder, nowMs);
-    blocker?.onRefusal(!(hasOnBusy && waitMs === 0), nowMs);
+    blocker?.onRefusal(makesStuck, nowMs);
     this.loop.wakeWithin(blocker?.refusals === 2 ? MIN_POLL_MS : POLL_MS);
   }
 

@@ -3,7 +3,7 @@ import { listedKey, listedName } from '../../common/key.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import { LockOwners } from '../boundaries/lock-owners.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import type { CallHold } from './lock-call.js';
+import type { CallHold } from './call-record.js';
 import {
   clip,
   DEFAULT_HOLD_LIMIT_MS,
@@ -89,11 +89,11 @@ export class LocalActivity {
       });
     }
     for (const request of pending) {
-      const { hadToWait, options, waitQueue, startMs } = request;
-      if (!hadToWait || !options.call) continue;
+      const { hadToWait, options, call, waitQueue, startMs } = request;
+      if (!hadToWait || !call.record) continue;
       const ofKey = waiters.get(waitQueue.key) ?? waitersBehind(prefix, request);
       waiters.set(waitQueue.key, ofKey);
-      const followers = options.call.source.followers?.();
+      const followers = call.record.source.followers?.();
       ofKey.callers += followers?.count ?? 1;
       ofKey.hasUnlimitedWait ||= followers?.hasUnlimitedWait ?? options.waitMs === Infinity;
       if (this.isLong(startMs)) this.linkHolders(request, ofKey.lock);
@@ -161,8 +161,8 @@ export class LocalActivity {
     };
   }
 
-  private linkHolders({ options, waitQueue }: AcquireRequest, { key, name }: AwaitedKey): void {
-    for (const hold of options.call?.holdsWhileWaitingFor(waitQueue.key) ?? []) {
+  private linkHolders({ call, waitQueue }: AcquireRequest, { key, name }: AwaitedKey): void {
+    for (const hold of call.record?.holdsWhileWaitingFor(waitQueue.key) ?? []) {
       const keys = this.awaited.get(hold) ?? new Map<string, ReportedKey>();
       if (keys.size < MAX_AWAITED_KEYS) this.awaited.set(hold, keys.set(key, reportedKey(key, name)));
     }

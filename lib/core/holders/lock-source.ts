@@ -36,24 +36,34 @@ export class LockSource {
   declare followers?: () => Followers;
   /** Set when once-per-key work has returned, and its lock waits for a transaction. */
   declare awaitsCommit?: true;
+  /** Whether a subclass has overridden the entry point, so that the first frame is the same for all callers. */
+  isOverridden = false;
   private sample: LockSource | undefined;
   private trace: { stack?: unknown } | undefined;
+  private label: string | undefined;
+  /** Set until its caller is captured or guessed, which happens before it returns. */
+  private entryPoint: EntryPoint | undefined;
 
   /**
-   * @param label a decorated method
-   * @param atMostMs that method's own `atMost`, after which its lock may be stuck
+   * @param origin the label of a decorated method, or the running entry point
+   * @param atMostMs a decorated method's own `atMost`, after which its lock may be stuck
    */
   constructor(
-    private label?: string,
+    origin?: string | EntryPoint,
     readonly atMostMs?: number,
-  ) {}
+  ) {
+    if (typeof origin === 'string') this.label = origin;
+    else this.entryPoint = origin;
+  }
 
-  /** Records the caller of a running entry point. */
-  captureCallerOf(entryPoint: EntryPoint): void {
+  /** Records the caller of the entry point, unless it is already known. Costs microseconds. */
+  captureCaller(): void {
+    if (!this.entryPoint) return;
     const limit = Error.stackTraceLimit;
     Reflect.set(Error, 'stackTraceLimit', FRAMES);
-    Error.captureStackTrace((this.trace = {}), entryPoint);
+    Error.captureStackTrace((this.trace = {}), this.entryPoint);
     Reflect.set(Error, 'stackTraceLimit', limit);
+    this.entryPoint = undefined;
   }
 
   /** Takes the site of the `wrap` call that this one comes from. */
@@ -64,22 +74,37 @@ export class LockSource {
 
   /** Takes the site of a similar call, for one whose own is not recorded. */
   guessFrom(sample: LockSource | undefined): void {
-    this.sample = sample;
+    if (this.entryPoint) this.sample = sample;
+    this.entryPoint = undefined;
   }
 
-  /** @internal */
-  get isGuessed(): boolean {
-    return this.sample !== undefined;
-  }
-
+  /** The decorated method or the callers, in the short form of holder reports. */
   get site(): string | undefined {
     const guess = this.sample?.site;
     if (guess !== undefined) return `probably ${guess}`;
+    return (this.label ??= this.trace && this.frames().map(shorten).join(', called by ')) || undefined;
+  }
+
+  /** The caller with its path and column, which tells the call sites of warnings apart. */
+  get frame(): string | undefined {
+    return (
+      this.frames()
+        .at(this.isOverridden ? -1 : 0)
+        ?.trim() ?? this.site
+    );
+  }
+
+  /** The application's captured frames, or else the first one. */
+  private frames(): string[] {
     try {
-      return (this.label ??= this.trace && siteIn(String(this.trace.stack))) || undefined;
+      const frames = String(this.trace?.stack)
+        .split('\n')
+        .filter((line) => /^\s+at .*:\d+/.test(line));
+      const own = frames.filter((frame) => !FOREIGN_FRAME.test(frame));
+      return own.length > 0 ? own : frames.slice(0, 1);
     } catch {
       // The application's `Error.prepareStackTrace` has thrown.
-      return undefined;
+      return [];
     }
   }
 }
@@ -91,12 +116,6 @@ function activeTraceId(): string | undefined {
     ?.spanContext().traceId;
   // A span without an SDK has an ID of zeros.
   return traceId !== undefined && /[^0]/.test(traceId) ? traceId : undefined;
-}
-
-function siteIn(stack: string): string {
-  const frames = stack.split('\n').filter((line) => /^\s+at .*:\d+/.test(line));
-  const own = frames.filter((frame) => !FOREIGN_FRAME.test(frame));
-  return (own.length > 0 ? own : frames.slice(0, 1)).map(shorten).join(', called by ');
 }
 
 /** Turns `at async Cart.pay (/app/dist/cart.js:12:5)` into `Cart.pay (cart.js:12)`. */

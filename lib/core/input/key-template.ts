@@ -65,10 +65,10 @@ export class KeyTemplate {
   fill(lookup: Lookup): string {
     let key = this.literals[0] ?? '';
     const last = this.placeholders.length - 1;
-    this.placeholders.forEach((placeholder, index) => {
+    for (const [index, placeholder] of this.placeholders.entries()) {
       const value = this.stringify(placeholder, this.follow(placeholder, lookup(placeholder)));
       key += (index === last ? value : this.escape(value)) + (this.literals[index + 1] ?? '');
-    });
+    }
     return key;
   }
 

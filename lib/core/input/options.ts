@@ -1,11 +1,9 @@
 /** The options of an acquisition, with their validation and defaults. */
-import type { LockCall } from '../holders/lock-call.js';
 import { coerceOptions } from '../../common/option-values.js';
 import type { LockMode } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import { durationMs, type Duration, type DurationLimits } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import type { KeyNamespace } from '../../common/key.js';
 import { optionNames } from '../../common/option-names.js';
 
 const DAY_MS = 86_400_000;
@@ -93,7 +91,7 @@ export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
   readonly once?: boolean;
 }
 
-/** Validated options with defaults applied. */
+/** The user's options, validated and with defaults applied. Calls with the same options share one object. */
 export interface ResolvedLockOptions {
   readonly ttlMs: number;
   readonly waitMs: number;
@@ -106,38 +104,10 @@ export interface ResolvedLockOptions {
   readonly reentrant: boolean | 'serial';
   /** Undefined if the caller did not choose. */
   readonly holdUntil?: 'return' | 'request' | undefined;
-  /** The decorated method, for warnings. */
-  readonly site?: string | undefined;
-  /** Stack traces that locate any other caller, for warnings. */
-  readonly traces?: readonly { readonly stack?: string }[];
-  /** The call, for the details of holders. Absent for locks that are not reported, such as leaderships. */
-  readonly call?: LockCall | undefined;
-  /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
-  readonly expectsBusy?: boolean | undefined;
-  /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */
-  readonly hasOnBusy?: boolean | undefined;
-  /** The method's own `atMost`, for holder reports. */
-  readonly atMostMs?: number | undefined;
-  /** Called when the server has queued the request. */
-  readonly onQueued?: (() => void) | undefined;
   /** The local handoff window; 0 sends every acquisition to the server. */
   readonly localHandoffMs: number;
   readonly onLost: 'report' | 'throw';
   readonly pattern: string | undefined;
-  /** Keeps the key of a feature apart from the locks of the same name. */
-  readonly namespace?: KeyNamespace;
-  /** Whether a failed request or a known outage ends the wait, instead of being retried. */
-  readonly failsFast?: boolean | undefined;
-  /** Whether a long hold is intended, as for leadership. */
-  readonly lasting?: boolean;
-  /** Passed to the backend as `Claim.keyAgeMs`. */
-  readonly keyAgeMs?: number | undefined;
-  /** Passed to the backend as `Claim.standby`. */
-  readonly standby?: boolean | undefined;
-  /** The renewal interval, if shorter than a third of the TTL. */
-  readonly renewEveryMs?: number;
-  /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */
-  readonly identity?: string;
 }
 
 export interface LockDefaults {
@@ -196,13 +166,6 @@ export function resolveLockOptions(
     localHandoffMs: handoffMsOf(given.localHandoff, given.turns) ?? defaults.localHandoffMs,
     pattern: checkPattern(given.pattern),
     onLost: oneOf('onLost', given.onLost, ['report', 'throw']),
-    // Calls copy this object and set these. V8 is several times slower if the copy gains a property.
-    call: undefined,
-    site: undefined,
-    failsFast: undefined,
-    expectsBusy: undefined,
-    hasOnBusy: undefined,
-    atMostMs: undefined,
   };
 }
 

@@ -17,6 +17,7 @@ import { HeldLease } from './lease.js';
 import { createHash } from 'node:crypto';
 import { onceAborted } from '../../common/abort.js';
 import { errorOf } from '../acquire/acquire-failure.js';
+import type { LockCall } from '../input/lock-call.js';
 
 /** Takes over leases from their handles. A lease is adopted only after the server has renewed all of its locks. */
 export class Adoption {
@@ -31,14 +32,14 @@ export class Adoption {
    * Picks one adopter with a second lock, named after the grant. The marker is held as long as the lease and lingers for
    * one more TTL, so it also outlasts a release that the server never received.
    */
-  async adoptOnce(handle: string, options: ResolvedLockOptions): Promise<HeldLease> {
+  async adoptOnce(handle: string, options: ResolvedLockOptions, call: LockCall): Promise<HeldLease> {
     const parts = unpackHandle(handle);
     assertSamePrefix(parts, this.settings.prefix);
     await this.lifecycle.start();
     const ttlMs = Math.max(options.ttlMs, ...parts.map(({ grant }) => grant.claim.ttlMs));
-    const marker = await this.acquireMarker(parts[0], { ...options, ttlMs });
+    const marker = await this.acquireMarker(parts[0], { ...options, ttlMs }, call);
     try {
-      const lease = await this.adopt(handle, options);
+      const lease = await this.adopt(handle, options, call);
       const end = (): void => {
         for (const hold of marker.holdsByKey.values()) hold.lingerAtLeast(ttlMs);
         void marker[Symbol.asyncDispose]();
@@ -56,17 +57,14 @@ export class Adoption {
   private async acquireMarker(
     { name: key, grant }: HandlePart,
     options: ResolvedLockOptions,
+    call: LockCall,
   ): Promise<HeldLease> {
     const name = `adopted:${createHash('sha256').update(`${grant.claim.owner} ${grant.fence}`).digest('hex').slice(0, 32)}`;
-    const reply = await this.acquirer.obtain([{ name, key: canonicalKey(this.settings.prefix, name) }], {
-      ...options,
-      waitMs: 0,
-      localHandoffMs: 0,
-      renew: true,
-      lasting: true,
-      pattern: 'adopted',
-    });
-    const result = reply.take();
+    const result = await this.acquirer.acquire(
+      [{ name, key: canonicalKey(this.settings.prefix, name) }],
+      { ...options, waitMs: 0, localHandoffMs: 0, renew: true, pattern: 'adopted' },
+      { ...call, lasting: {} },
+    );
     if (result instanceof HeldLease) return result;
     if (result.verdict.kind !== 'busy' || result.verdict.unsent) throw errorOf(result);
     throw new LockTimeoutError(
@@ -75,7 +73,7 @@ export class Adoption {
     );
   }
 
-  async adopt(handle: string, options: ResolvedLockOptions): Promise<HeldLease> {
+  async adopt(handle: string, options: ResolvedLockOptions, call: LockCall): Promise<HeldLease> {
     const { clock, prefix } = this.settings;
     const parts = unpackHandle(handle);
     const [{ name }] = parts;
@@ -87,7 +85,7 @@ export class Adoption {
       await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants)),
     );
     assertRenewed(parts, outcomes);
-    const lease = this.acquirer.adopt(parts, sentAtMs, options);
+    const lease = this.acquirer.adopt(parts, sentAtMs, options, call);
     if (lease) return lease;
     throw new LockUnavailableError(`Could not adopt ${quote(name)}: the response arrived too late.`, {
       key: name,

@@ -13,11 +13,8 @@ const GROWTH = 3;
  * the server's response to the release.
  */
 export function handoffWindowMs(options: ResolvedLockOptions): number {
-  const { localHandoffMs, mode, onLost, renew, minHoldMs, lasting, identity, renewEveryMs } = options;
-  const isPlain = !lasting && identity === undefined && renewEveryMs === undefined;
-  return mode === 'exclusive' && onLost === 'report' && renew && minHoldMs === 0 && isPlain
-    ? localHandoffMs
-    : 0;
+  const { localHandoffMs, mode, onLost, renew, minHoldMs } = options;
+  return mode === 'exclusive' && onLost === 'report' && renew && minHoldMs === 0 ? localHandoffMs : 0;
 }
 
 /** The window in which a process hands a key off among its callers, with the reserved fencing tokens. */
@@ -67,7 +64,7 @@ export class HandoffOffer {
   constructor(
     private readonly previous: { readonly grant: Grant },
     readonly handoffWindow: HandoffWindow,
-    private readonly atMs: number,
+    readonly atMs: number,
     readonly taken: () => void,
   ) {}
 

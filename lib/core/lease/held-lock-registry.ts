@@ -9,8 +9,8 @@ import { outcomeOf, type CallRunner } from '../requests/outcome.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
 import { RootClock } from '../../common/root-clock.js';
 import type { ResolvedSettings } from '../input/settings.js';
-import type { LocalWaitQueue } from '../acquire/local-wait-queue.js';
-import type { Granted } from '../acquire/acquire-result.js';
+import type { AcquireRequest } from '../acquire/acquire-context.js';
+import type { Granted } from '../acquire/verdict.js';
 import { CleanupQueue } from './cleanup-queue.js';
 import { packHandle } from './handle.js';
 import { HeldLock, subjectOf } from './held-lock.js';
@@ -82,30 +82,29 @@ export class HeldLockRegistry implements LeaseHost {
     return this.cleanups.size + this.releaser.retrying;
   }
 
-  /** Registers a granted lock. `startMs` is when its caller began to wait. */
+  /** Registers a granted lock. */
   add(
-    name: string,
-    waitQueue: LocalWaitQueue,
+    request: Pick<AcquireRequest, 'name' | 'waitQueue' | 'options' | 'call' | 'sinceMs'>,
     { grant, uncertain, offer }: Granted,
-    options: ResolvedLockOptions,
-    startMs: number,
   ): HeldLock {
+    const { name, waitQueue, options, sinceMs } = request;
+    const { lasting } = request.call;
     const hold = new HeldLock(name, grant, options.renew, options.minHoldMs, this.settings.clock, waitQueue);
     hold.uncertain = uncertain;
     hold.pattern = options.pattern;
-    hold.isKnownToLast = options.lasting === true;
+    hold.isKnownToLast = lasting !== undefined;
     hold.wasPassedOn = offer !== undefined;
     const localHandoffMs = handoffWindowMs(options);
     if (localHandoffMs > 0)
       hold.handoffWindow =
         offer?.handoffWindow ??
         new HandoffWindow(grant.sentAtMs, this.settings.clock.now() + localHandoffMs, localHandoffMs);
-    if (options.renewEveryMs !== undefined) hold.renewAtLeastEvery(options.renewEveryMs);
+    if (lasting?.renewEveryMs !== undefined) hold.renewAtLeastEvery(lasting.renewEveryMs);
     this.renewer.add(hold);
     // Before the event, because a listener may shut the service down.
     offer?.taken();
     if (this.events.observed) {
-      const waitedMs = this.settings.clock.now() - startMs;
+      const waitedMs = this.settings.clock.now() - sinceMs;
       this.events.emit({ type: 'acquired', ...subjectOf(hold), waitedMs });
     }
     return hold;
@@ -134,10 +133,13 @@ export class HeldLockRegistry implements LeaseHost {
     return hold;
   }
 
-  leaseOn(holds: readonly [HeldLock, ...HeldLock[]], { minHoldMs }: ResolvedLockOptions): HeldLease {
+  leaseOn(
+    holds: readonly [HeldLock, ...HeldLock[]],
+    { minHoldMs, holdUntil }: ResolvedLockOptions,
+  ): HeldLease {
     // A reentered lock was acquired without this call's minHold.
     if (minHoldMs > 0) for (const hold of holds) if (hold.shares > 1) hold.lingerAtLeast(minHoldMs);
-    return new HeldLease(this, holds);
+    return new HeldLease(this, holds, holdUntil === 'return');
   }
 
   /** Checks immediately whether the locks of the matching claims are still held. */

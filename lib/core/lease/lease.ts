@@ -6,6 +6,7 @@ import { describeLoss } from './loss-text.js';
 import type { LockSource } from '../holders/lock-source.js';
 import type { HeldLock, WorkUnit } from './held-lock.js';
 import type { WorkObserver } from './work-observer.js';
+import { rejecting } from '../../common/rejecting.js';
 
 /** Shared, to avoid an allocation per lease. */
 const NO_LEASES: readonly HeldLease[] = [];
@@ -138,6 +139,8 @@ export class HeldLease implements Lease {
   constructor(
     private readonly host: LeaseHost,
     private readonly holds: readonly [HeldLock, ...HeldLock[]],
+    /** Whether its caller has asked for a release before any commit, with `holdUntil: 'return'`. */
+    readonly endsOnReturn = false,
   ) {
     this.key = holds[0].name;
   }
@@ -197,8 +200,8 @@ export class HeldLease implements Lease {
 
   assertHeld(): void {
     this.wasChecked = true;
-    this.checkExpiry();
-    for (const { loss } of this.holds) if (loss) throw loss;
+    const { loss } = this;
+    if (loss) throw loss;
     if (this.limit?.aborted) throw this.limit.reason;
     for (const { signal } of this.enclosing) if (signal.aborted) throw signal.reason;
     if (this.released) {
@@ -215,9 +218,7 @@ export class HeldLease implements Lease {
   }
 
   release(): Promise<boolean> {
-    if (this.released) return this.released;
-    this.prepareEnd();
-    return this.markEnded(this.host.releaseAll(this.holds));
+    return this.end(false);
   }
 
   handle(): string {
@@ -225,12 +226,11 @@ export class HeldLease implements Lease {
     return this.host.handleOf(this.holds);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    try {
-      await this.end();
-    } catch (error) {
-      this.host.releaseFailed(this.key, error);
-    }
+  [Symbol.asyncDispose](): Promise<void> {
+    return rejecting(this.end.bind(this)).then(
+      () => undefined,
+      (error: unknown) => this.host.releaseFailed(this.key, error),
+    );
   }
 
   /**
@@ -254,7 +254,8 @@ export class HeldLease implements Lease {
   /** @internal The first loss among its locks, checked against the clock. A limit is not a loss. */
   get loss(): LockLostError | undefined {
     this.checkExpiry();
-    return this.holds.find(({ loss }) => loss)?.loss;
+    for (const { loss } of this.holds) if (loss) return loss;
+    return undefined;
   }
 
   /** @internal Whether work that returned may have done so early, because it saw this lease abort. */
@@ -328,23 +329,16 @@ export class HeldLease implements Lease {
     this.endPreparation = listener;
   }
 
-  private prepareEnd(): void {
+  /** @param leavesLocks whether the locks stay on the server; by default, if they were transferred with a handle */
+  private end(leavesLocks = this.holds.every(({ handedOver }) => handedOver)): Promise<boolean> {
+    if (this.released) return this.released;
+    const { host, holds } = this;
     this.endPreparation?.();
     this.endPreparation = undefined;
     this.joined?.end();
-  }
-
-  private markEnded(released: Promise<boolean>): Promise<boolean> {
-    this.released = released;
+    this.released = leavesLocks ? Promise.resolve(host.leaveAll(holds)) : host.releaseAll(holds);
     this.endListeners?.splice(0).forEach((listener) => listener());
-    return released;
-  }
-
-  /** Releases the locks at the end of the scope, unless they were transferred with a handle. */
-  private end(): Promise<boolean> {
-    if (this.released || !this.holds.every(({ handedOver }) => handedOver)) return this.release();
-    this.prepareEnd();
-    return this.markEnded(Promise.resolve(this.host.leaveAll(this.holds)));
+    return this.released;
   }
 
   private checkExpiry(): void {

@@ -33,14 +33,14 @@ interface ReleaseHost {
 
 /** The first attempt to release a lock. */
 class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
+  /** When it was sent or, until then, queued. */
+  startMs = NaN;
   wasBatched = false;
   private sendsSingly = false;
   private limiter: Limiter | undefined;
 
   constructor(
     readonly hold: HeldLock,
-    /** When it was sent or, until then, queued. */
-    public startMs: number,
     readonly done: (release: ReleaseResult) => void,
     private readonly host: ReleaseHost,
   ) {}
@@ -50,8 +50,10 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
   }
 
   /** Sends or queues the request. A key has only one exclusive holder, whose release needs no limit of its own. */
-  enter(nowMs: number): void {
-    const { limiters } = this.host;
+  enter(): void {
+    const { limiters, clock } = this.host;
+    const nowMs = clock.now();
+    if (!this.wasBatched) this.startMs = nowMs;
     const { claim } = this.hold.grant;
     const isOneOfMany =
       claim.mode !== 'exclusive' && (limiters.isLimiting(claim.key) || !this.hold.isSoleUser);
@@ -89,7 +91,7 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     if (!outcome.ok) return this.host.settleFirst(this, outcome);
     if (outcome.value === 'released') return this.host.settleFirst(this, { ok: true, value: 'released' });
     this.sendsSingly = outcome.value !== 'postponed';
-    this.enter(this.host.clock.now());
+    this.enter();
   }
 
   send(): Promise<'released' | 'gone'> {
@@ -245,13 +247,9 @@ export class Releaser implements ReleaseHost {
 
   /** A renewal in flight could arrive after the release and revive the key. */
   private sendAfterRenewal(hold: HeldLock, done: (release: ReleaseResult) => void): void {
-    if (hold.renewal) void hold.renewal.then(() => this.send(hold, done));
-    else this.send(hold, done);
-  }
-
-  private send(hold: HeldLock, done: (release: ReleaseResult) => void): void {
-    const startMs = this.clock.now();
-    new ReleaseRequest(hold, startMs, done, this).enter(startMs);
+    const request = new ReleaseRequest(hold, done, this);
+    if (hold.renewal) void hold.renewal.then(() => request.enter());
+    else request.enter();
   }
 
   settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void {

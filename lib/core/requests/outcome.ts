@@ -55,9 +55,10 @@ export class CallRunner {
   watch<T>(response: Promise<T>, listener: OutcomeListener<T>, nowMs: number): void {
     const { timeouts } = this;
     const timeout = timeouts.add(() => listener.onOutcome(timeoutFailure(this.limitMs)), nowMs);
-    settle(response, (outcome) => {
-      if (timeouts.delete(timeout)) listener.onOutcome(outcome);
-    });
+    response.then(
+      (value) => timeouts.delete(timeout) && listener.onOutcome({ ok: true, value }),
+      (reason: unknown) => timeouts.delete(timeout) && listener.onOutcome(failureOf(reason)),
+    );
   }
 
   /** The promise form of {@link run}. Never rejects. */
@@ -93,7 +94,10 @@ function runWithOwnTimer<T>(clock: Clock, call: Call<T>, timeoutMs: number): voi
     call.onOutcome(outcome);
   };
   const timer = setResponseTimer(clock, () => onOutcome(timeoutFailure(timeoutMs)), timeoutMs);
-  settle(sendSafely(call), onOutcome);
+  sendSafely(call).then(
+    (value) => onOutcome({ ok: true, value }),
+    (reason: unknown) => onOutcome(failureOf(reason)),
+  );
 }
 
 /** Always returns a promise, even if a third-party backend throws or returns synchronously. */
@@ -104,13 +108,6 @@ export function sendSafely<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
     const cause = thrown as Error;
     return Promise.reject(cause);
   }
-}
-
-function settle<T>(response: Promise<T>, onOutcome: (outcome: Outcome<T>) => void): void {
-  response.then(
-    (value) => onOutcome({ ok: true, value }),
-    (reason: unknown) => onOutcome(failureOf(reason)),
-  );
 }
 
 function timeoutFailure(timeoutMs: number): Failure {

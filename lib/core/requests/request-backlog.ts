@@ -69,6 +69,7 @@ export interface BacklogOwner {
 
 /** Orders unsent requests by priority and then FIFO, and times them out with one timer. */
 export class RequestBacklog {
+  size = 0;
   private readonly releaseQueue = new LinkedList<QueueTicket>();
   private readonly priorityQueue = new LinkedList<QueueTicket>();
   private readonly skippedQueue = new LinkedList<QueueTicket>();
@@ -88,10 +89,6 @@ export class RequestBacklog {
     private readonly owner: BacklogOwner,
   ) {}
 
-  get size(): number {
-    return this.prioritySize + this.skippedQueue.size + this.normalQueue.size;
-  }
-
   get prioritySize(): number {
     return this.releaseQueue.size + this.priorityQueue.size;
   }
@@ -107,6 +104,7 @@ export class RequestBacklog {
     const urgent = request.isRelease ? this.releaseQueue : this.priorityQueue;
     const ticket = new QueueTicket(request, hasPriority ? urgent : claims, nowMs, this.begun, claims.size);
     ticket.queue.add(ticket);
+    this.size++;
     this.wakeBy(Math.min(nowMs + this.limitMs / 2, request.deadlineMs ?? Infinity), nowMs);
     if (this.size >= this.threshold) {
       this.threshold *= 2;
@@ -125,6 +123,7 @@ export class RequestBacklog {
   /** Returns false if the request has already left the queue. */
   delete(ticket: QueueTicket): boolean {
     const wasQueued = ticket.queue.delete(ticket);
+    if (wasQueued) this.size--;
     if (this.size > 0) return wasQueued;
     this.threshold = CONGESTION_THRESHOLD;
     this.timer?.clear();

@@ -77,13 +77,12 @@ export class RequestLimiter {
    * @returns the ticket, if the request was queued
    */
   enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
-    const batch = this.batchFor(request);
+    const batch = this.groupCommit && this.batchFor(request);
     const wouldOvertake = batch && (hasPriority ? this.backlog.prioritySize : this.waiting) > 0;
-    if (!wouldOvertake && this.hasRoom(batch, this.capacity)) {
-      this.dispatch(request, batch, nowMs);
-      return undefined;
-    }
-    return this.backlog.add(request, hasPriority, nowMs);
+    if (wouldOvertake || !this.hasRoom(batch, this.capacity))
+      return this.backlog.add(request, hasPriority, nowMs);
+    this.dispatch(request, batch, nowMs);
+    return undefined;
   }
 
   /** Takes a slot for a single request, if one is free. */
@@ -99,7 +98,7 @@ export class RequestLimiter {
     if (outcome) this.isUnresponsive = !outcome.ok && outcome.certainty === 'unknown';
     if (outcome && !outcome.ok && this.isUnresponsive) this.noteOutage(outcome.error);
     else if (outcome) this.outage = undefined;
-    if (this.waiting === 0) return;
+    if (this.backlog.size === 0) return;
     const { isUnresponsive } = this;
     const nowMs = this.clock.now();
     if (outcome?.ok) this.lastSuccessAtMs = nowMs;

@@ -71,9 +71,13 @@ export class RequestLimiters {
     return this.byKey.size > 0 && this.byKey.get(key)?.isIdle === false;
   }
 
-  /** Sends a priority request and resolves with its outcome. Never rejects. */
-  outcome<T>(key: string, send: () => Promise<T>): Promise<Outcome<T>> {
-    const limiter = this.ofKey(key);
+  /**
+   * Sends a priority request and resolves with its outcome. Never rejects.
+   *
+   * @param isOneOfMany false if the caller has no other request for the key, so that it needs no limit of its own
+   */
+  outcome<T>(key: string, send: () => Promise<T>, isOneOfMany = true): Promise<Outcome<T>> {
+    const limiter = isOneOfMany || this.isLimiting(key) ? this.ofKey(key) : this.of(key);
     return new Promise((resolve) => {
       const onOutcome = (outcome: Outcome<T>): void => {
         limiter.leave(outcome);

@@ -23,6 +23,9 @@ export interface OnceStatus {
  * granted while a marker exists, and the server expires it.
  */
 export class OnceMarkers {
+  /** The keys with a read in flight that no key limiter counts. */
+  private readonly reading = new Set<string>();
+
   /** @param evicted called for a key that was, or may have been, evicted */
   constructor(
     private readonly backend: LockBackend,
@@ -38,12 +41,17 @@ export class OnceMarkers {
    * @throws LockKeyError if the key is invalid
    */
   isDone(name: string): Promise<boolean> {
-    const { backend, lifecycle, limiters } = this;
+    const { backend, lifecycle, limiters, reading } = this;
     const key = namespacedKey(this.prefix, 'once', name);
     if (lifecycle.obstacle !== undefined || limiters.knownOutage(key)) return Promise.resolve(false);
-    return limiters
-      .outcome(key, async () => statusOf(await backend.inspect(key)))
-      .then((outcome) => outcome.ok && outcome.value?.state === 'done');
+    const isOneOfMany = reading.has(key);
+    reading.add(key);
+    const read = limiters.outcome(key, () => backend.inspect(key), isOneOfMany);
+    return read.then((outcome) => {
+      if (!isOneOfMany) reading.delete(key);
+      // A third-party backend's response may be malformed.
+      return outcome.ok && outcome.value?.holders?.[0]?.state === 'lingering';
+    });
   }
 
   /** Sends the release that leaves a marker again, for the server to confirm it. Never rejects. */

@@ -1,7 +1,12 @@
 import type { NamedKey } from '../../common/key.js';
-import type { HeldLease, Lease } from '../lease/lease.js';
+import type { Lease } from '../lease/lease.js';
 import type { ResolvedLockOptions } from '../input/options.js';
-import type { AcquireFailure } from '../acquire/acquire-failure.js';
+import type { AcquireResult } from '../acquire/acquire-failure.js';
+
+/** The tracer may come from another loaded release, so these names must stay. */
+export interface TracedAcquisition extends Pick<ResolvedLockOptions, 'mode' | 'pattern'> {
+  readonly call?: { readonly source: { traceId: string | undefined } } | undefined;
+}
 
 /**
  * Hooks for tracing acquisitions and guarded work in the caller's async context. Events are unsuitable, because they
@@ -15,10 +20,10 @@ export interface LockTracer {
    */
   acquiring(
     wanted: readonly NamedKey[],
-    options: ResolvedLockOptions,
-    acquire: () => Promise<HeldLease | AcquireFailure>,
+    subject: TracedAcquisition,
+    acquire: () => Promise<AcquireResult>,
     server: unknown,
-  ): Promise<HeldLease | AcquireFailure>;
+  ): Promise<AcquireResult>;
   /** Calls `run`, the guarded work, once and returns its result. */
   holding<T>(lease: Lease, run: () => T): T;
 }

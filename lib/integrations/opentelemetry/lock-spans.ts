@@ -13,10 +13,9 @@ import type { LockEvent } from '../../core/telemetry/events.js';
 import type { BackendError } from '../../spi/backend-error.js';
 import type { NamedKey } from '../../common/key.js';
 import type { HeldLease, Lease } from '../../core/lease/lease.js';
-import type { ResolvedLockOptions } from '../../core/input/options.js';
-import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
+import type { AcquireFailure, AcquireResult } from '../../core/acquire/acquire-failure.js';
 import { identityOf } from '../../core/lease/owner.js';
-import type { LockTracer } from '../../core/telemetry/tracer.js';
+import type { LockTracer, TracedAcquisition } from '../../core/telemetry/tracer.js';
 import { serverAttributes } from './server-attributes.js';
 import { serverMessageIn } from '../../spi/renamed-members.js';
 import type { SpanStarter } from './safe-tracer.js';
@@ -41,19 +40,19 @@ export class LockSpans implements LockTracer {
 
   async acquiring(
     wanted: readonly NamedKey[],
-    terms: ResolvedLockOptions,
-    acquire: () => Promise<HeldLease | AcquireFailure>,
+    subject: TracedAcquisition,
+    acquire: () => Promise<AcquireResult>,
     server: unknown,
-  ): Promise<HeldLease | AcquireFailure> {
+  ): Promise<AcquireResult> {
     const caller = context.active();
-    const attributes = { ...this.attributesOf(wanted, terms), ...serverAttributes(server) };
-    const span = this.tracer.startSpan(nameOf('acquire', terms), { attributes }, caller);
+    const attributes = { ...this.attributesOf(wanted, subject), ...serverAttributes(server) };
+    const span = this.tracer.startSpan(nameOf('acquire', subject), { attributes }, caller);
     try {
       const result = await context.with(trace.setSpan(caller, span), acquire);
       // no `instanceof`: this entry point and the locks may be loaded in different module formats
       const isLease = !('verdict' in result);
       span.setAttribute('interlock.outcome', isLease ? 'acquired' : outcomeOf(result.verdict));
-      if (isLease) this.hold(result, terms, attributes, caller);
+      if (isLease) this.hold(result, subject, attributes, caller);
       else if (result.verdict.kind === 'unavailable') this.fail(span, result.verdict.error, wanted);
       else span.setAttributes(this.holderAttributesOf(result));
       return result;
@@ -91,15 +90,15 @@ export class LockSpans implements LockTracer {
     this.holds.clear();
   }
 
-  private hold(lease: HeldLease, terms: ResolvedLockOptions, attributes: Attributes, caller: Context): void {
+  private hold(lease: HeldLease, subject: TracedAcquisition, attributes: Attributes, caller: Context): void {
     const ids = [...lease.fences].map(([key, fence]) => idOf(key, fence));
     // reentered keys already have a span
     const open = new Set(ids.filter((id) => !this.holds.has(id)));
     if (open.size === 0 || !lease.held) return;
-    const span = this.tracer.startSpan(nameOf('hold', terms), { attributes }, caller);
+    const span = this.tracer.startSpan(nameOf('hold', subject), { attributes }, caller);
     // without a span of the caller, this one starts the holder's trace
-    if (terms.call && isSpanContextValid(span.spanContext()))
-      terms.call.source.traceId = span.spanContext().traceId;
+    if (subject.call && isSpanContextValid(span.spanContext()))
+      subject.call.source.traceId = span.spanContext().traceId;
     this.contexts.set(lease, trace.setSpan(caller, span));
     for (const id of open) this.holds.set(id, { span, open });
   }
@@ -127,7 +126,7 @@ export class LockSpans implements LockTracer {
     };
   }
 
-  private attributesOf(wanted: readonly NamedKey[], { mode, pattern }: ResolvedLockOptions): Attributes {
+  private attributesOf(wanted: readonly NamedKey[], { mode, pattern }: TracedAcquisition): Attributes {
     return {
       ...this.base,
       'interlock.mode': mode,
@@ -149,7 +148,7 @@ function serverMessagesOf(error: unknown): string[] {
   return [...(message ? [message] : []), ...serverMessagesOf(failure.cause)];
 }
 
-function nameOf(what: 'acquire' | 'hold', { pattern }: ResolvedLockOptions): string {
+function nameOf(what: 'acquire' | 'hold', { pattern }: TracedAcquisition): string {
   return pattern === undefined ? `lock ${what}` : `lock ${what} ${pattern}`;
 }
 

@@ -10,6 +10,8 @@ import { forwardObservable } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
 import { startIfRunning } from './started-observable.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
+import type { Invocation } from '../../nest/invocation/invoke.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
@@ -23,11 +25,12 @@ const OFFER_MS = 1_000;
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
   call: GuardedCall,
-  scheduled: ScheduledCall | undefined,
+  { decorator, site }: Pick<Invocation, 'decorator' | 'site'>,
+  scheduled?: ScheduledCall,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
-      const result = await call.body(lease);
+      const result = refuseGenerator(decorator, await call.body(lease), site);
       const running = { context, lease, call };
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });

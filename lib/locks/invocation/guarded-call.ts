@@ -8,7 +8,7 @@ import {
   type LockTimeoutError,
   type LockUnavailableError,
 } from '../../common/errors.js';
-import type { LockCall } from '../../core/holders/lock-call.js';
+import type { CallRecord } from '../../core/holders/call-record.js';
 import type { Lease } from '../../core/lease/lease.js';
 import type { Keys } from '../../common/key.js';
 import {
@@ -66,7 +66,7 @@ export interface GuardedCall {
   /** The method's label for messages: `Seats.sell`. */
   readonly site: string;
   /** Names the holder in reports, if `site` is no method of the application. */
-  readonly origin?: LockCall;
+  readonly record?: CallRecord;
   readonly keys: () => Keys;
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;
@@ -80,7 +80,7 @@ export interface GuardedCall {
   /** Absent if the call waits through an outage and then throws. */
   readonly outage?: OutageHandler | undefined;
   /** Set for a once-per-key call. */
-  readonly once?: OnceTerms | undefined;
+  readonly once?: OnceCall | undefined;
   /** The handler behind an interceptor. The lock is held until its Promise has settled. */
   readonly handler?: unknown;
   /** Set if a transport has called the method. `@Locked` is certain to learn that only on RabbitMQ. */
@@ -107,7 +107,7 @@ export interface OutageHandler {
   readonly answer: (error: LockUnavailableError) => unknown;
 }
 
-export interface OnceTerms {
+export interface OnceCall {
   readonly withinMs: number;
   /** The labels under which other guards know the same method. */
   readonly sites: readonly string[];

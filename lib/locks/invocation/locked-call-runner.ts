@@ -1,14 +1,13 @@
 /** Executes the calls of `@Locked` and `LockInterceptor`. */
 import { from, isObservable, Observable } from 'rxjs';
-import { CombinedSignal } from '../../common/abort.js';
+import { withAnySignal } from '../../common/abort.js';
 import { errorMessage, LockError, LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
-import type { Keys } from '../../common/key.js';
 import { WarnOnce } from '../../common/warn-once.js';
-import { errorOf, type AcquireFailure, type AcquireReply } from '../../core/acquire/acquire-failure.js';
+import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { currentScope } from '../../core/context/context.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
-import type { GuardOptions, ResolvedLockOptions } from '../../core/input/options.js';
+import type { ResolvedLockOptions } from '../../core/input/options.js';
 import { identityOf } from '../../core/lease/owner.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runAsBoundary } from '../../nest/invocation/boundary.js';
@@ -28,22 +27,15 @@ import { isOutage } from './fallback.js';
 import { forwardObservable } from './forward-observable.js';
 import type { GuardedCall } from './guarded-call.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
+import { rejecting } from '../../common/rejecting.js';
+import { CallRecord } from '../../core/holders/call-record.js';
+import { LockSource } from '../../core/holders/lock-source.js';
+import type { LockCall } from '../../core/input/lock-call.js';
+import type { LockSteps } from '../lock-steps.js';
 
 const UNAVAILABLE = 'the lock server is unavailable';
 /** How long interceptors and exception filters have to settle the message of a handler that did not run. */
 const ACKNOWLEDGE_MS = 1_000;
-
-/** The steps of `LockService.using`. */
-export interface LockSteps {
-  readonly terms: (options: GuardOptions) => ResolvedLockOptions;
-  readonly request: (keys: Keys, terms: ResolvedLockOptions) => Promise<AcquireReply>;
-  /** Runs the body in the scope of the lease, then releases it. */
-  readonly guard: (
-    lease: HeldLease,
-    terms: ResolvedLockOptions,
-    body: (lease: Lease) => unknown,
-  ) => Promise<unknown>;
-}
 
 /** Runs calls under the locks of one service. A body never runs without its lock. */
 export class LockedCallRunner {
@@ -59,22 +51,18 @@ export class LockedCallRunner {
     this.hangs = new HangDetector(context, LONG_CALLBACK_MS);
   }
 
-  async run(call: GuardedCall): Promise<unknown> {
-    const { steps } = this;
-    const terms = this.termsOf(call);
-    const reply = await steps.request(call.keys(), terms);
-    const lease = reply.take();
-    if (lease instanceof HeldLease) {
-      const { atMostMs, site, body } = call;
-      if (atMostMs === undefined) return steps.guard(lease, terms, body);
-      return withTimeLimit(this.context, lease, atMostMs, site, () =>
-        steps.guard(lease, terms, (held) => {
-          runStorage.getStore()?.onTimeLimit?.(site, held.signal);
-          return body(held);
-        }),
-      );
-    }
-    return this.refuse(call, lease);
+  /** @param signal replaces that of the call's options */
+  run(call: GuardedCall, signal?: AbortSignal): Promise<unknown> {
+    return rejecting(() => {
+      const { site, outage, skips, once, hasOnBusy } = call;
+      // An interceptor learns its handler only from a call.
+      if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
+      const options = this.steps.resolve(call.options);
+      const atMostMs = call.atMostMs ?? runStorage.getStore()?.atMostMsOf?.(site);
+      const record = call.record ?? new CallRecord(new LockSource(site, atMostMs));
+      const lockCall = { site, record, expectsBusy: skips, hasOnBusy, failsFast: outage !== undefined };
+      return this.acquireAndRun(call, signal ? { ...options, signal } : options, lockCall);
+    });
   }
 
   /** Like {@link run}, for a scheduled method, whose admission policy is to hold the lock. */
@@ -141,19 +129,23 @@ export class LockedCallRunner {
     });
   }
 
-  protected termsOf(call: GuardedCall): ResolvedLockOptions {
-    const { options, site, origin, outage, skips, once } = call;
-    // An interceptor learns its handler only from a call.
-    if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
-    return {
-      ...this.steps.terms(options),
-      site,
-      call: origin,
-      failsFast: outage !== undefined,
-      expectsBusy: skips,
-      hasOnBusy: call.hasOnBusy,
-      atMostMs: call.atMostMs ?? runStorage.getStore()?.atMostMsOf?.(site),
-    };
+  protected acquireAndRun(
+    call: GuardedCall,
+    options: ResolvedLockOptions,
+    lockCall: LockCall,
+  ): Promise<unknown> {
+    const { steps } = this;
+    const { atMostMs, site, body } = call;
+    return steps.acquire(call.keys(), options, lockCall).then((result) => {
+      if (!(result instanceof HeldLease)) return this.refuse(call, result);
+      if (atMostMs === undefined) return steps.guard(result, options, body);
+      return withTimeLimit(this.context, result, atMostMs, site, () =>
+        steps.guard(result, options, (lease) => {
+          runStorage.getStore()?.onTimeLimit?.(site, lease.signal);
+          return body(lease);
+        }),
+      );
+    });
   }
 
   /**
@@ -227,7 +219,7 @@ export class LockedCallRunner {
     steps: AdmissionSteps,
   ): Promise<unknown> {
     const { closing, drained } = this.context.shutdown;
-    const { mode, waitMs } = this.steps.terms(call.options);
+    const { mode, waitMs } = this.steps.resolve(call.options);
     const claimed = (call.jobs ?? this.jobs).claimedRun();
     const isClaimed = claimed !== undefined || steps.ownsTick === true;
     const end = schedule.kind === 'cron' && waitMs === 0 && !claimed ? drained : closing;
@@ -274,18 +266,8 @@ export class LockedCallRunner {
   }
 
   /** Runs a guarded call whose wait is also cancelled by `end`. */
-  private async runUntil(end: AbortSignal, call: GuardedCall): Promise<unknown> {
-    const { options } = call;
-    if (!options.signal && !call.disconnected)
-      return this.run({ ...call, options: { ...options, signal: end } });
-    const either = new CombinedSignal(
-      [options.signal, call.disconnected, end].filter((signal) => signal !== undefined),
-    );
-    try {
-      return await this.run({ ...call, options: { ...options, signal: either.signal } });
-    } finally {
-      either.end();
-    }
+  private runUntil(end: AbortSignal, call: GuardedCall): Promise<unknown> {
+    return withAnySignal([call.options.signal, call.disconnected, end], (signal) => this.run(call, signal));
   }
 }
 

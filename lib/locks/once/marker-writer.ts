@@ -9,6 +9,7 @@ import { HeldLease } from '../../core/lease/lease.js';
 import type { OnceMarkers } from '../../core/server/once-markers.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { OnceGate } from './once-gate.js';
+import type { LockCall } from '../../core/input/lock-call.js';
 
 /** How long the marker of finished work is retried in the background, during an outage. */
 const RETRY_MS = 300_000;
@@ -18,7 +19,8 @@ const RETRY_BACKOFF = { initialMs: 100, maxMs: 1_000 };
 export interface Marker {
   readonly key: string;
   readonly withinMs: number;
-  readonly terms: ResolvedLockOptions;
+  readonly options: ResolvedLockOptions;
+  readonly call: LockCall;
 }
 
 /**
@@ -37,8 +39,10 @@ export class MarkerWriter {
   ) {}
 
   /** Releases the lease, even a lost one, and resolves with whether the marker is confirmed. Never rejects. */
-  async write(lease: HeldLease): Promise<boolean> {
-    return (await this.release(lease)) || (await this.writeAgain(0).catch(() => undefined)) === 'confirmed';
+  write(lease: HeldLease): Promise<boolean> {
+    const again = async (): Promise<boolean> =>
+      (await this.writeAgain(0).catch(() => undefined)) === 'confirmed';
+    return this.release(lease).then((isConfirmed) => isConfirmed || again());
   }
 
   /** Resolves with undefined once the marker is confirmed, or with the reason for giving up. Never rejects. */
@@ -60,8 +64,10 @@ export class MarkerWriter {
   }
 
   private async writeAgain(waitMs: number): Promise<'confirmed' | 'unconfirmed' | 'not-granted'> {
-    const terms = { ...this.marker.terms, waitMs, signal: undefined, failsFast: false };
-    const entry = await detached(() => this.gate.enterToMark(this.marker.key, terms));
+    const { key, options, call } = this.marker;
+    const entry = await detached(() =>
+      this.gate.enter(key, { ...options, waitMs, signal: undefined }, { ...call, failsFast: false }, true),
+    );
     if (entry !== 'duplicate' && !(entry instanceof HeldLease)) return 'not-granted';
     const isConfirmed = await (entry === 'duplicate' ? this.confirmExisting() : this.release(entry));
     return isConfirmed ? 'confirmed' : 'unconfirmed';

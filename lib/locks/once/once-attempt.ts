@@ -90,20 +90,21 @@ export class OnceAttempt implements WorkObserver {
    * Call once, when the work has settled. Resolves when the key is marked or free, or at once if a commit or a reply is
    * due, because the caller may be the one to give it.
    */
-  async finish(hasReturned: boolean, reply?: ReplyWatcher): Promise<void> {
+  finish(hasReturned: boolean, reply?: ReplyWatcher): Promise<void> {
     const { lease } = this;
     if (!hasReturned || lease.leftWorkOut || this.handler?.hasSucceeded === false) this.onIncomplete();
     if (lease.mayHaveStoppedWork) this.failure ??= 'interrupted';
     this.join(this.usedTransactions());
     const failure = this.hasFailed ? undefined : reply?.failure(this.result?.value);
-    if (failure instanceof Promise) void failure.then((late) => this.onWorkEnd(late));
-    else await this.onWorkEnd(failure);
+    if (!(failure instanceof Promise)) return this.onWorkEnd(failure);
+    void failure.then((late) => this.onWorkEnd(late));
+    return Promise.resolve();
   }
 
-  private async onWorkEnd(failure: ReplyFailure | undefined): Promise<void> {
+  private onWorkEnd(failure: ReplyFailure | undefined): Promise<void> {
     this.failure ??= failure;
     this.awaitsCommit = true;
-    await this.endIfDecided();
+    return this.endIfDecided();
   }
 
   private join(transactions: readonly OpenTransaction[]): void {
@@ -120,11 +121,14 @@ export class OnceAttempt implements WorkObserver {
     await this.endIfDecided();
   }
 
-  private async endIfDecided(): Promise<void> {
-    if (!this.awaitsCommit) return;
-    if (this.failure === undefined && this.uncommitted.size > 0) return this.listener.onAwaitingCommit();
+  private endIfDecided(): Promise<void> {
+    if (!this.awaitsCommit) return Promise.resolve();
+    if (this.failure === undefined && this.uncommitted.size > 0) {
+      this.listener.onAwaitingCommit();
+      return Promise.resolve();
+    }
     this.awaitsCommit = false;
     this.uncommitted.clear();
-    await this.listener.onEnd(this.failure ?? 'done', this.share);
+    return this.listener.onEnd(this.failure ?? 'done', this.share);
   }
 }

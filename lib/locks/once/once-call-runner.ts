@@ -8,12 +8,15 @@ import { identityOf } from '../../core/lease/owner.js';
 import { markDeclined, type JobTracker } from '../../nest/invocation/job-tracker.js';
 import { isErrorResult, watchReply } from '../../nest/requests/handler-failure.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { GuardedCall, OnceTerms } from '../invocation/guarded-call.js';
-import { LockedCallRunner, type LockSteps } from '../invocation/locked-call-runner.js';
+import type { GuardedCall, OnceCall } from '../invocation/guarded-call.js';
+import { LockedCallRunner } from '../invocation/locked-call-runner.js';
 import { EmptyAnswers } from './empty-answers.js';
 import { MarkerWriter, type Marker } from './marker-writer.js';
 import { OnceAttempt, type AttemptOutcome } from './once-attempt.js';
 import { OnceGate } from './once-gate.js';
+import type { LockCall } from '../../core/input/lock-call.js';
+import type { ResolvedLockOptions } from '../../core/input/options.js';
+import type { LockSteps } from '../lock-steps.js';
 
 const WHY_UNMARKED = {
   interrupted: 'it returned after its signal had aborted',
@@ -34,18 +37,21 @@ export class OnceCallRunner extends LockedCallRunner {
     private readonly markers: OnceMarkers,
   ) {
     super(context, steps, jobs);
-    this.gate = new OnceGate(context.clock, markers, steps.request);
+    this.gate = new OnceGate(context.clock, markers, steps.acquire);
   }
 
-  override async run(call: GuardedCall): Promise<unknown> {
+  protected override async acquireAndRun(
+    call: GuardedCall,
+    options: ResolvedLockOptions,
+    lockCall: LockCall,
+  ): Promise<unknown> {
     const { once } = call;
-    if (!once) return super.run(call);
+    if (!once) return super.acquireAndRun(call, options, lockCall);
     const key = singleKeyOf(call);
-    const terms = { ...this.termsOf(call), namespace: 'once' } as const;
-    const entry = await this.gate.enter(key, terms);
+    const entry = await this.gate.enter(key, options, lockCall);
     if (entry === 'duplicate') return this.answerDuplicate(call, key, once);
     if (entry instanceof HeldLease)
-      return this.attempt(call, once, entry, { key, withinMs: once.withinMs, terms });
+      return this.attempt(call, once, entry, { key, withinMs: once.withinMs, options, call: lockCall });
     if (entry.verdict.kind === 'busy')
       return this.reject(call, unfinishedError(entry, entry.verdict.busy.holder));
     return this.refuse(call, entry);
@@ -53,30 +59,31 @@ export class OnceCallRunner extends LockedCallRunner {
 
   private async attempt(
     call: GuardedCall,
-    { sites }: OnceTerms,
+    { sites }: OnceCall,
     lease: HeldLease,
     marker: Marker,
   ): Promise<unknown> {
     const { gate } = this;
-    const { key, terms } = marker;
+    const { key, options } = marker;
     const method = { sites, isHandler: call.handler !== undefined };
     const attempt: OnceAttempt = new OnceAttempt(lease, method, {
       onAwaitingCommit: () => {
         for (const source of lease.sources) source.awaitsCommit = true;
         gate.onAwaitingCommit(key, attempt);
       },
-      onEnd: async (outcome, held) => gate.onEnd(key, attempt, await this.conclude(outcome, held, marker)),
+      onEnd: (outcome, held) =>
+        this.conclude(outcome, held, marker).then((isMarked) => gate.onEnd(key, attempt, isMarked)),
     });
     gate.onStart(key, attempt);
     const reply =
       call.request &&
       watchReply(call.request, {
         isInHandler: () => isInScopeOf(lease),
-        startLimit: (onEnd) => this.context.clock.setTimer(onEnd, terms.ttlMs, true),
+        startLimit: (onEnd) => this.context.clock.setTimer(onEnd, options.ttlMs, true),
       });
     let hasReturned = false;
     try {
-      const result = await this.steps.guard(lease, terms, call.body);
+      const result = await this.steps.guard(lease, options, call.body);
       hasReturned = true;
       this.checkResult(call, attempt);
       return result;
@@ -99,7 +106,7 @@ export class OnceCallRunner extends LockedCallRunner {
   private answerDuplicate(
     call: GuardedCall,
     key: string,
-    { skips, skipsByDefault, whenDuplicate }: OnceTerms,
+    { skips, skipsByDefault, whenDuplicate }: OnceCall,
   ): unknown {
     const { site, request, response } = call;
     this.context.events.alert({ type: 'skipped', key, site, why: 'it is a duplicate' });
@@ -130,9 +137,9 @@ export class OnceCallRunner extends LockedCallRunner {
     return false;
   }
 
-  private warnUnmarked({ key, terms }: Marker, why: string): void {
+  private warnUnmarked({ key, call }: Marker, why: string): void {
     this.context.log.warn(
-      `The call of ${terms.site} for ${quote(key)} is not recorded as done, so a duplicate may repeat its work: ${why}.`,
+      `The call of ${call.site} for ${quote(key)} is not recorded as done, so a duplicate may repeat its work: ${why}.`,
     );
   }
 }

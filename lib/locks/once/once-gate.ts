@@ -1,18 +1,19 @@
 /** Decides whether a once-per-key call runs or is a duplicate. */
 import { AsyncResource } from 'node:async_hooks';
-import { CombinedSignal, unlessAborted } from '../../common/abort.js';
+import { forgetAbort, onceAborted, withAnySignal } from '../../common/abort.js';
 import { Backoff } from '../../common/backoff.js';
 import type { Clock } from '../../common/clock.js';
 import { LockTimeoutError, quote } from '../../common/errors.js';
-import { pause, settledWithin } from '../../common/timeouts.js';
-import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
+import { pause, setResponseTimer } from '../../common/timeouts.js';
+import type { AcquireResult } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import type { OnceMarkers } from '../../core/server/once-markers.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../../core/input/options.js';
-import type { LockSteps } from '../invocation/locked-call-runner.js';
+import type { LockSteps } from '../lock-steps.js';
 import { ownTransactions, waitingTransactions } from './caller-transactions.js';
 import type { OnceAttempt } from './once-attempt.js';
+import type { LockCall } from '../../core/input/lock-call.js';
 
 /** The delays between the polls of a duplicate that waits for a running call. */
 const POLL_BACKOFF = { initialMs: 20, maxMs: 250 };
@@ -20,7 +21,7 @@ const POLL_BACKOFF = { initialMs: 20, maxMs: 250 };
 const LAST_READ_MS = 200;
 
 /** The lease under which the work may run, or the reason why it may not. */
-type Entry = HeldLease | AcquireFailure | 'duplicate';
+type Entry = AcquireResult | 'duplicate';
 
 interface Waiter {
   /** Aborts when the call is known to be a duplicate. */
@@ -52,22 +53,34 @@ export class OnceGate {
   constructor(
     private readonly clock: Clock,
     private readonly markers: Pick<OnceMarkers, 'isDone'>,
-    private readonly request: LockSteps['request'],
+    private readonly acquire: LockSteps['acquire'],
   ) {}
 
-  /** @throws LockTimeoutError if the running call cannot end before this one */
-  async enter(key: string, terms: ResolvedLockOptions): Promise<Entry> {
-    if (this.isFinished(key)) return 'duplicate';
-    const entry = await this.wait(key, terms, false);
-    if (!this.isFinished(key)) return entry;
+  /**
+   * @param isMarking true to write the marker of finished work, which only a marker on the server makes a duplicate
+   * @throws LockTimeoutError if the running call cannot end before this one
+   */
+  async enter(key: string, options: ResolvedLockOptions, call: LockCall, isMarking = false): Promise<Entry> {
+    if (!isMarking && this.isFinished(key)) return 'duplicate';
+    const state = this.stateOf(key);
+    const duplicate = new AbortController();
+    const waiter = { duplicate, context: new AsyncResource('nestjs-interlock.once'), isMarking };
+    let entry: Entry;
+    state.waiters.add(waiter);
+    try {
+      if (state.attempt && isRepeatedBy(state.attempt, waiter)) return 'duplicate';
+      if (state.attempt && dependsOnCaller(state.attempt)) throw selfWaitError(key);
+      entry = await withAnySignal([options.signal, duplicate.signal], (signal) =>
+        this.readAndAcquire(key, state, { ...options, signal }, call, duplicate.signal),
+      );
+    } finally {
+      state.waiters.delete(waiter);
+      this.forgetIfIdle(key, state);
+    }
+    if (isMarking || !this.isFinished(key)) return entry;
     // The grant crossed the end of a call that had lost its lock.
     if (entry instanceof HeldLease) await entry[Symbol.asyncDispose]();
     return 'duplicate';
-  }
-
-  /** Like {@link enter}, for writing a marker. Only a marker on the server makes it a duplicate. */
-  enterToMark(key: string, terms: ResolvedLockOptions): Promise<Entry> {
-    return this.wait(key, terms, true);
   }
 
   onStart(key: string, attempt: OnceAttempt): void {
@@ -104,57 +117,49 @@ export class OnceGate {
     return unmarked !== undefined && this.clock.now() < unmarked.untilMs;
   }
 
-  private async wait(key: string, terms: ResolvedLockOptions, isMarking: boolean): Promise<Entry> {
-    const state = this.stateOf(key);
-    const waiter = {
-      duplicate: new AbortController(),
-      context: new AsyncResource('nestjs-interlock.once'),
-      isMarking,
-    };
-    const { signal: isDuplicate } = waiter.duplicate;
-    const ends = new CombinedSignal(terms.signal ? [terms.signal, isDuplicate] : [isDuplicate]);
-    state.waiters.add(waiter);
-    try {
-      if (state.attempt && isRepeatedBy(state.attempt, waiter)) return 'duplicate';
-      if (state.attempt && dependsOnCaller(state.attempt)) throw selfWaitError(key);
-      return await this.acquire(key, state, { ...terms, signal: ends.signal }, isDuplicate);
-    } finally {
-      ends.end();
-      state.waiters.delete(waiter);
-      this.forgetIfIdle(key, state);
-    }
-  }
-
-  private async acquire(
+  private async readAndAcquire(
     key: string,
     state: KeyState,
-    terms: ResolvedLockOptions,
+    options: ResolvedLockOptions & { readonly signal: AbortSignal },
+    call: LockCall,
     isDuplicate: AbortSignal,
   ): Promise<Entry> {
     const { clock } = this;
+    const { signal, waitMs } = options;
     const startMs = clock.now();
-    const read = async (limitMs: number): Promise<void> => {
-      if (terms.signal?.aborted) return;
-      const response = this.read(key, state);
-      // a single attempt has no deadline other than the call timeout
-      await unlessAborted<unknown>(
-        terms.signal,
-        terms.waitMs === 0 ? response : settledWithin(clock, limitMs, response),
-      );
-    };
-    await read(terms.waitMs);
+    await this.readWithin(key, state, signal, waitMs);
     if (isDuplicate.aborted) return 'duplicate';
-    const reply = await this.request(key, {
-      ...terms,
-      waitMs: remainingWaitMs(clock, startMs, terms),
-      // must not wait for a second call timeout after the read's
-      failsFast: terms.failsFast === true || terms.waitMs === 0,
-      onQueued: () => void this.poll(key, state),
-    });
-    const result = reply.take();
+    // A single attempt must not wait for a second call timeout after the read's.
+    const failsFast = call.failsFast === true || waitMs === 0;
+    const result = await this.acquire(
+      key,
+      { ...options, waitMs: remainingWaitMs(clock, startMs, options) },
+      { namespace: 'once', onQueued: () => void this.poll(key, state), ...call, failsFast },
+    );
     if (result instanceof HeldLease) return result;
-    if (result.verdict.kind === 'busy') await read(LAST_READ_MS);
+    if (result.verdict.kind === 'busy')
+      await this.readWithin(key, state, signal, waitMs === 0 ? 0 : LAST_READ_MS);
     return isDuplicate.aborted ? 'duplicate' : { ...result, waitedMs: clock.now() - startMs };
+  }
+
+  /**
+   * Resolves when the marker has been read, the limit has passed or the signal aborts.
+   *
+   * @param limitMs 0 for a single attempt, which has no deadline other than the call timeout
+   */
+  private readWithin(key: string, state: KeyState, signal: AbortSignal, limitMs: number): Promise<void> {
+    if (signal.aborted) return Promise.resolve();
+    const response = this.read(key, state);
+    return new Promise((resolve) => {
+      const end = (): void => {
+        timer?.clear();
+        forgetAbort(signal, end);
+        resolve();
+      };
+      const timer = limitMs === 0 ? undefined : setResponseTimer(this.clock, end, limitMs);
+      onceAborted(signal, end);
+      response.then(end, end);
+    });
   }
 
   /** Answers all waiters if the marker exists. It cannot while a call of this process holds the key. */

@@ -23,7 +23,7 @@ export type OnDuplicate = Fallback<DuplicateCall>;
 
 /** The options of `LockService.once`. */
 export interface OnceOptions {
-  /** How long after a successful call the calls with its key do not run. At most 365 days, and 24 on PostgreSQL. */
+  /** How long after a successful call the calls with its key do not run. At most 365 days. */
   readonly within: Duration;
   /**
    * The behaviour of a duplicate. `skip` (default) resolves with undefined. `throw` rejects with `LockDuplicateError`.

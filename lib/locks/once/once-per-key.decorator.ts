@@ -9,11 +9,11 @@ import { wrapMethod } from '../../nest/invocation/method-wrapper.js';
 import { currentHandlerCall } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { injectLockService } from '../../nest/tokens/service-property.js';
-import { callGuarded } from '../call-guarded.js';
+import { callGuarded, type DeclaredMethod } from '../call-guarded.js';
 import type { GuardedCall } from '../invocation/guarded-call.js';
 import { describeKey, type KeyedDecorator } from '../locked.decorator.js';
-import { keyOfClass, keysOf, methodKeys, type KeySource } from '../method-key.js';
-import { injectedLocks } from '../runtime-of.js';
+import { keyOfClass, methodKeys, type KeySource } from '../method-key.js';
+import { runtimeFinder } from '../runtime-of.js';
 import { OncePolicy, type OncePerKeyOptions } from './once-options.js';
 import { onceRuntimeOf } from './once-runtime.js';
 
@@ -50,8 +50,14 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
     const policy = new OncePolicy(site, options, key);
     const { lock, locks } = policy;
     const keyFactory = methodKeys(key, method, target, property, site);
-    const observable = returnsObservable(method, target, property);
-    const invocation = { decorator: DECORATOR, site, lazy: observable ? 'subscribe' : 'hold' } as const;
+    const findRuntime = runtimeFinder(locks, site);
+    const declared: DeclaredMethod = {
+      decorator: DECORATOR,
+      site,
+      lazy: 'hold',
+      isObservable: returnsObservable(method, target, property),
+      runtimeOf: (self) => onceRuntimeOf(findRuntime(self), policy),
+    };
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
     injectLockService(target, locks);
@@ -71,15 +77,13 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
       const call: GuardedCall = {
         ...policy.describe(args, [site], self),
         site,
-        keys: () => keysOf(keyFactory, args, self, site),
+        keys: () => keyFactory(args, self),
         request,
         response: () =>
           request ? HandlerResponse.ofCall(request) : HandlerResponse.ofMethod(target, property, args),
-        body: () => invoke(invocation, method, self, args),
+        body: () => invoke(declared, method, self, args),
       };
-      const runtime = (): ReturnType<typeof onceRuntimeOf> =>
-        onceRuntimeOf(injectedLocks(self, locks, site), policy);
-      return callGuarded(runtime, call, observable, args);
+      return callGuarded(declared, call, self, args);
     });
     Object.assign(descriptor, { value: wrapper });
   };

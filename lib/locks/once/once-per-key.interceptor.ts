@@ -5,6 +5,7 @@ import { inheritedLabels } from '../../nest/discovery/method-label.js';
 import { createInterceptor, interceptorLabel } from '../invocation/interceptor-factory.js';
 import { OncePolicy, type OncePerKeyOptions } from './once-options.js';
 import { onceRuntimeOf } from './once-runtime.js';
+import { runtimeOf } from '../runtime-of.js';
 
 /**
  * Like `@OncePerKey`, for keys that come from the request. Its templates are those of `LockInterceptor`. A call has
@@ -33,7 +34,7 @@ export abstract class OncePerKeyInterceptor implements NestInterceptor {
     return createInterceptor(OncePerKeyInterceptor, key, {
       lock: policy.lock,
       options,
-      runnerOf: (service) => onceRuntimeOf(service, policy).calls,
+      runnerOf: (service) => onceRuntimeOf(runtimeOf(service), policy).calls,
       describe: (context) =>
         policy.describe(
           context.getArgs(),

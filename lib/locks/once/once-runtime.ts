@@ -1,6 +1,5 @@
 import { LockConfigurationError } from '../../common/errors.js';
-import { runtimeOf } from '../runtime-of.js';
-import type { RuntimeOwner, ServiceRuntime } from '../service-runtime.js';
+import type { ServiceRuntime } from '../service-runtime.js';
 import type { OncePolicy } from './once-options.js';
 
 /**
@@ -9,10 +8,9 @@ import type { OncePolicy } from './once-options.js';
  * @throws LockConfigurationError if the service cannot keep the policy's markers
  */
 export function onceRuntimeOf(
-  locks: RuntimeOwner,
+  { context, onceCalls }: ServiceRuntime,
   policy: OncePolicy,
 ): Pick<ServiceRuntime, 'calls' | 'context'> {
-  const { context, onceCalls } = runtimeOf(locks);
   if (!onceCalls)
     throw new LockConfigurationError(
       'The lock service comes from an older release of nestjs-interlock, which cannot run work once per key; import LockModule from the same release as OncePerKey. Nothing has run.',

@@ -2,7 +2,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Clock, Timer } from '../../common/clock.js';
-import type { LockCall } from '../../core/holders/lock-call.js';
+import type { CallRecord } from '../../core/holders/call-record.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { Load, OnFlightUnavailable, SingleFlightOptions } from './flight-options.js';
 
@@ -10,9 +10,9 @@ export interface FlightCall {
   readonly cached: SingleFlightOptions<unknown>['cached'];
   readonly load: Load<unknown>;
   readonly onUnavailable: OnFlightUnavailable;
-  readonly terms: ResolvedLockOptions;
+  readonly lockOptions: ResolvedLockOptions;
   /** Names the caller in holder reports. */
-  readonly origin: LockCall;
+  readonly record: CallRecord;
   readonly signal: AbortSignal;
   /** The start of its wait. */
   readonly sinceMs: number;
@@ -40,15 +40,15 @@ export class FlightCaller {
     private readonly clock: Clock,
     private readonly host: CallerHost,
   ) {
-    const { signal, terms, sinceMs } = call;
+    const { signal, lockOptions, sinceMs } = call;
     this.result = new Promise((resolve) => {
       this.resolve = resolve;
     });
-    this.isOverdue = terms.waitMs === 0;
-    if (terms.waitMs > 0 && terms.waitMs < Infinity)
+    this.isOverdue = lockOptions.waitMs === 0;
+    if (lockOptions.waitMs > 0 && lockOptions.waitMs < Infinity)
       this.timer = clock.setTimer(
         () => host.onDeadline(this),
-        Math.max(0, sinceMs + terms.waitMs - clock.now()),
+        Math.max(0, sinceMs + lockOptions.waitMs - clock.now()),
       );
     onceAborted(signal, this.onAbort);
   }

@@ -18,7 +18,7 @@ import { HeldLease } from '../../core/lease/lease.js';
 import { outsideCaller } from '../../core/context/scope-storage.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { applyFallback, isOutage, type OnUnavailable } from '../invocation/fallback.js';
-import type { LockSteps } from '../invocation/locked-call-runner.js';
+import type { LockSteps } from '../lock-steps.js';
 import { cacheTimeoutError, NO_RESPONSE, readWithin } from './cache-reads.js';
 import { FlightCaller, type CallerHost, type FlightCall } from './flight-caller.js';
 
@@ -63,7 +63,7 @@ export class Flight implements CallerHost {
     const caller = new FlightCaller(call, this.context.clock, this);
     const isFirst = this.callers.size === 0;
     this.callers.add(caller);
-    call.origin.source.followers = this.followers;
+    call.record.source.followers = this.followers;
     if (isFirst) outsideCaller(() => void this.run(call));
     else if (this.pausing && call.onUnavailable !== 'throw') this.pausing.abort();
     else if (this.obstacle && caller.isOverdue) this.onDeadline(caller);
@@ -78,7 +78,7 @@ export class Flight implements CallerHost {
     const message = `The load of ${quote(key)} by another caller has not finished within ${waitedMs} ms; increase wait, or give the load a timeout.`;
     const [hold] = this.lease?.holdsByKey.values() ?? [];
     const loader = hold?.state === 'held' ? hold.grant.claim.owner : undefined;
-    this.monitor.onFlightTimeout(key, caller.call.terms, waitedMs, loader);
+    this.monitor.onFlightTimeout(key, caller.call.lockOptions, waitedMs, loader);
     caller.reject(new LockTimeoutError(message, { key, waitedMs }));
   }
 
@@ -92,27 +92,20 @@ export class Flight implements CallerHost {
 
   private readonly followers = (): Followers => {
     const waiting = [...this.callers].filter((caller) => caller !== this.loader);
-    const hasUnlimitedWait = waiting.some(({ call }) => call.terms.waitMs === Infinity);
+    const hasUnlimitedWait = waiting.some(({ call }) => call.lockOptions.waitMs === Infinity);
     return { count: waiting.length, sinceMs: waiting[0]?.call.sinceMs ?? 0, hasUnlimitedWait };
   };
 
   /** Never rejects. */
-  private async run({ terms, origin }: FlightCall): Promise<void> {
+  private async run({ lockOptions, record }: FlightCall): Promise<void> {
     const { signal } = this.abandoned;
     const backoff = new Backoff(OUTAGE_BACKOFF);
     const onQueued = (): void => this.block('busy');
-    const lock = {
-      ...terms,
-      call: origin,
-      namespace: 'flight',
-      waitMs: Infinity,
-      failsFast: true,
-      signal,
-      onQueued,
-    } as const;
+    const options = { ...lockOptions, waitMs: Infinity, signal };
+    const call = { record, namespace: 'flight', failsFast: true, onQueued } as const;
     try {
       while (!signal.aborted) {
-        const result = (await this.steps.request(this.key, lock)).take();
+        const result = await this.steps.acquire(this.key, options, call);
         if (result instanceof HeldLease) await this.load(result, this.callers.values().next().value);
         else if (isOutage(result)) await this.handleOutage(result, backoff);
         else throw errorOf(result);
@@ -160,13 +153,15 @@ export class Flight implements CallerHost {
     this.lease = lease;
     this.loader = loader;
     // The caller that started the flight may have left.
-    for (const hold of lease?.holdsByKey.values() ?? []) hold.source = loader.call.origin.source;
+    for (const hold of lease?.holdsByKey.values() ?? []) hold.source = loader.call.record.source;
     loader.clearDeadline();
     this.block('busy');
     const fill = (): Promise<unknown> => this.fill(loader, lease);
     try {
-      const terms = { ...loader.call.terms, site: 'singleFlight' };
-      const value = await loader.inContext(() => (lease ? this.steps.guard(lease, terms, fill) : fill()));
+      const { lockOptions } = loader.call;
+      const value = await loader.inContext(() =>
+        lease ? this.steps.guard(lease, lockOptions, fill) : fill(),
+      );
       for (const caller of this.callers) caller.settle(() => value);
     } catch (error) {
       if (this.callers.has(loader)) throw error;
@@ -196,8 +191,8 @@ export class Flight implements CallerHost {
   /** Bounded, because a read that hangs would keep the lock. Under `run`, no response counts as a miss. */
   private async readAgain(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
     const { context, key } = this;
-    const { cached, onUnavailable, terms, sinceMs, isCacheDown } = loader.call;
-    const leftMs = readLimitMs(context, terms.waitMs, sinceMs);
+    const { cached, onUnavailable, lockOptions, sinceMs, isCacheDown } = loader.call;
+    const leftMs = readLimitMs(context, lockOptions.waitMs, sinceMs);
     // The cache may be on the lock server that has just failed.
     const limitMs = lease ? leftMs : Math.min(leftMs, context.server.settings.callTimeoutMs);
     const hit = isCacheDown

@@ -5,7 +5,7 @@ import { LockError, quote } from '../../common/errors.js';
 import { checkKey } from '../../common/key.js';
 import { limitedLeases } from '../../core/context/context.js';
 import type { HolderMonitor } from '../../core/holders/holder-monitor.js';
-import type { LockCall } from '../../core/holders/lock-call.js';
+import type { CallRecord } from '../../core/holders/call-record.js';
 import { enclosingTimeLimit } from '../../core/holders/time-limit.js';
 import { inputWarningsOf } from '../../core/input/input-warnings.js';
 import { mayBeFlawed } from '../../core/input/key-flaws.js';
@@ -13,7 +13,7 @@ import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { LockSteps } from '../invocation/locked-call-runner.js';
+import type { LockSteps } from '../lock-steps.js';
 import { CacheReads, cacheTimeoutError, NO_RESPONSE, readWithin } from './cache-reads.js';
 import { answerUnavailable, Flight, readLimitMs } from './flight.js';
 import {
@@ -41,25 +41,33 @@ export class SingleFlights {
     key: string,
     given: SingleFlightOptions<unknown>,
     load: Load<unknown>,
-    origin: LockCall,
+    record: CallRecord,
   ): Promise<unknown> {
     checkKey(key);
     const options = coerceOptions(given);
-    const terms = this.steps.terms(flightLockOptions(options, load, this.context.server.settings));
+    const lockOptions = this.steps.resolve(flightLockOptions(options, load, this.context.server.settings));
     const input = inputWarningsOf(this.context);
     input.checkDurations('singleFlight()', options);
     // a hit never reaches the check of the lock's key
-    if (mayBeFlawed(key)) input.checkLockKeys(key, terms.pattern, () => 'singleFlight()');
+    if (mayBeFlawed(key)) input.checkLockKeys(key, lockOptions.pattern, () => 'singleFlight()');
     const { cached } = options;
-    terms.signal?.throwIfAborted();
+    lockOptions.signal?.throwIfAborted();
     const { context } = this;
     const startMs = context.clock.now();
-    const hit = await this.read(key, cached, terms.signal, readLimitMs(context, terms.waitMs, startMs));
+    const hit = await this.read(
+      key,
+      cached,
+      lockOptions.signal,
+      readLimitMs(context, lockOptions.waitMs, startMs),
+    );
     const isCacheDown = hit === NO_RESPONSE;
     if (needsSubscriber(hit)) throw lazyReadError(key);
     if (hit !== undefined && hit !== null && !isCacheDown) return hit;
-    origin.source.timeLimit = enclosingTimeLimit(limitedLeases());
-    const ends = new CombinedSignal([...(terms.signal ? [terms.signal] : []), ...enclosingLimits()]);
+    record.source.timeLimit = enclosingTimeLimit(limitedLeases());
+    const ends = new CombinedSignal([
+      ...(lockOptions.signal ? [lockOptions.signal] : []),
+      ...enclosingLimits(),
+    ]);
     try {
       ends.signal.throwIfAborted();
       const onUnavailable = this.watched(options.onUnavailable ?? 'throw');
@@ -69,8 +77,8 @@ export class SingleFlights {
         cached,
         load,
         onUnavailable,
-        terms,
-        origin,
+        lockOptions,
+        record,
         signal: ends.signal,
         isCacheDown,
         // The read has used up the wait of such a caller, which still needs time to share a load.

@@ -70,14 +70,14 @@ function refusalOf(
   { server, traits }: RuntimeContext,
   lock: GuardOptions,
 ): string | undefined {
-  let terms: ResolvedLockOptions;
+  let resolved: ResolvedLockOptions;
   try {
-    terms = locks.supportedTerms(lock);
+    resolved = locks.supportedTerms(lock);
   } catch (error) {
     return errorMessage(error);
   }
   const { maxRenewedTtlMs = Infinity } = server.description ?? {};
-  if (!terms.renew || terms.ttlMs <= maxRenewedTtlMs) return undefined;
-  const cause = lock.ttl === undefined && terms.ttlMs === terms.minHoldMs ? 'minHold' : 'ttl';
-  return `Its ${cause} of ${terms.ttlMs} ms exceeds the ${maxRenewedTtlMs} ms that the backend "${traits.name}" allows; shorten it, or raise the backend's maxTtl.`;
+  if (!resolved.renew || resolved.ttlMs <= maxRenewedTtlMs) return undefined;
+  const cause = lock.ttl === undefined && resolved.ttlMs === resolved.minHoldMs ? 'minHold' : 'ttl';
+  return `Its ${cause} of ${resolved.ttlMs} ms exceeds the ${maxRenewedTtlMs} ms that the backend "${traits.name}" allows; shorten it, or raise the backend's maxTtl.`;
 }

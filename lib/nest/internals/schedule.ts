@@ -79,7 +79,8 @@ export function scheduleOfMethod(
   instance: object,
   property: string | symbol,
 ): Schedule | undefined {
-  return scheduleOf(guard) ?? scheduleOf(methodOf(instance, property));
+  const final = methodOf(instance, property);
+  return scheduleOf(guard) ?? (final === guard ? undefined : scheduleOf(final));
 }
 
 /** Returns undefined if the method was called without `this`. */

@@ -14,11 +14,10 @@ export interface Invocation {
   readonly decorator: string;
   readonly site: string;
   /**
-   * `subscribe`: the guard subscribes to the declared Observable synchronously. `hold`: the guard covers Observables and
-   * streams. `observe`: it covers Observables only. `reject`: it covers neither. `consume`: there is no caller, so the
-   * result is consumed here.
+   * `hold`: the guard receives the result untouched, and covers it. `observe`: it covers Observables but no streams.
+   * `reject`: it covers neither. `consume`: there is no caller, so the result is consumed here.
    */
-  readonly lazy: 'subscribe' | 'hold' | 'observe' | 'reject' | 'consume';
+  readonly lazy: 'hold' | 'observe' | 'reject' | 'consume';
   /** Unsubscribes from a consumed Observable. */
   readonly until?: AbortSignal | undefined;
 }
@@ -27,13 +26,12 @@ const warned = new WarnOnce<Method>();
 
 /**
  * Calls a user's method for a decorator. Lazy work either runs under the decorator's guarantee or is reported. The call
- * is a boundary of `holdUntil: 'request'`, except with `subscribe` and `hold`, whose work outlasts it.
+ * is a boundary of `holdUntil: 'request'`, except with `hold`, whose work outlasts it.
  */
 export function invoke(how: Invocation, method: Method, self: object, args: readonly unknown[]): unknown {
-  const call = (): unknown => Reflect.apply(method, self, args);
   replayMissedMessages(args[0]);
-  if (how.lazy === 'subscribe') return call();
-  return how.lazy === 'hold' ? settle(how, method, call) : runAsBoundary(() => settle(how, method, call));
+  if (how.lazy === 'hold') return Reflect.apply(method, self, args);
+  return runAsBoundary(() => settle(how, method, () => Reflect.apply(method, self, args)));
 }
 
 async function settle(
@@ -49,7 +47,7 @@ async function settle(
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });
-  } else if (lazy !== 'hold' && needsReader(result) && warned.admit(method)) {
+  } else if (needsReader(result) && warned.admit(method)) {
     nestLogSink('LockService').warn(
       `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
     );

@@ -131,7 +131,7 @@ export const MUTANTS: readonly Mutant[] = [
     'a load runs without its lock',
     'two loads overlap',
     'single-flight/flight',
-    'this.steps.request(this.key, lock)',
-    "this.steps.request(this.key, { ...lock, mode: 'shared', of: 0 })",
+    'this.steps.acquire(this.key, options, call)',
+    "this.steps.acquire(this.key, { ...options, mode: 'shared', of: 0 }, call)",
   ),
 ];

@@ -20,7 +20,9 @@ class Shop {}
 /** Measures each call of the budget in a Nest application, always with a new key. */
 export async function measureCalls(meter: CostMeter, url: string): Promise<Record<CallName, CallCost>> {
   // a stall of the machine must not fail a call
-  const imports = [LockModule.forRoot({ backend: redis(url), strict: true, callTimeout: '20s' })];
+  const imports = [
+    LockModule.forRoot({ backend: redis(url), strict: true, callTimeout: '20s', wait: '20s' }),
+  ];
   const app = await NestFactory.createApplicationContext(
     { module: Shop, imports },
     { logger: false, abortOnError: false },

@@ -44,6 +44,7 @@ export type RedisTarget = (SuppliedTarget & { readonly client: SuppliedClient })
 
 /** Owns startup checks, the subscription and error translation. Never leaves a command in an offline queue. */
 export class RedisConnection {
+  readonly clock: Clock;
   readonly notifications: RedisNotifications;
   readonly servers: RedisServers;
   /** The client, if it accepts a {@link ScriptCall}. */
@@ -61,6 +62,7 @@ export class RedisConnection {
     private readonly ownsClient: boolean,
     private readonly startSignal: AbortSignal | undefined,
   ) {
+    this.clock = context.clock;
     this.servers = isCluster(client)
       ? new ClusterServers(client, context, ownsClient)
       : new SinglePrimary(client, context, ownsClient);
@@ -124,10 +126,6 @@ export class RedisConnection {
       throw cause instanceof BackendError ? cause : cannotStart(servers.address, cause, usesTls(client));
     }
     return connection;
-  }
-
-  get clock(): Clock {
-    return this.context.clock;
   }
 
   /** True if the server may increment the last fencing token without reading its clock. */

@@ -47,21 +47,17 @@ export class ClaimOperations {
 
   /** @param place the claim's existing queue entry */
   claim(claim: Claim, place?: QueueEntry): Promise<Grant | PendingClaim> {
-    return this.replication
-      ? this.claimReplicated(this.replication, claim, place)
-      : this.claimOnce(claim, place);
-  }
-
-  release({ claim }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
-    if (!this.replication || lingerMs === 0) return this.sendRelease(claim, lingerMs);
-    const write = this.replication.prepare(claim.key);
-    return this.sendRelease(claim, lingerMs).then(async (outcome) => {
-      if (outcome === 'released') await write.confirmLinger(claim);
-      return outcome;
+    const write = this.replication?.prepare(claim.key);
+    const response = this.sendClaim(claim, place);
+    if (!write) return response;
+    // Waiting for replicas only after a grant costs a round trip, but a refused claim never blocks the connection.
+    return response.then(async (answer) => {
+      if (isGrant(answer)) await write.confirmGrant(answer);
+      return answer;
     });
   }
 
-  private sendRelease(claim: Claim, lingerMs: number): Promise<'released' | 'gone'> {
+  release({ claim }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
     const { key, owner, mode } = claim;
     const { connection } = this;
     const { servers } = connection;
@@ -69,13 +65,19 @@ export class ClaimOperations {
     const keys = servers.redirects
       ? new ScriptKeys([lockName(key), ...servers.migrationKeys(key, mode)])
       : this.lockAndFence.of(key);
-    return connection.run({
+    const write = lingerMs === 0 ? undefined : this.replication?.prepare(key);
+    const response = connection.run({
       verb: 'release',
       key,
       script: releaseScript,
       keys,
       args: lingerMs > 0 ? [owner, String(lingerMs)] : [owner],
       parse: (reply, wasResent) => releaseOutcome(reply, key, wasResent()),
+    });
+    if (!write) return response;
+    return response.then(async (outcome) => {
+      if (outcome === 'released') await write.confirmLinger(claim);
+      return outcome;
     });
   }
 
@@ -141,27 +143,10 @@ export class ClaimOperations {
     return first;
   }
 
-  /**
-   * Waits for replicas only after a grant. That costs a round trip, but a refused claim never blocks the connection.
-   */
-  private async claimReplicated(
-    replication: Replication,
-    claim: Claim,
-    place?: QueueEntry,
-  ): Promise<Grant | PendingClaim> {
-    const write = replication.prepare(claim.key);
-    const answer = await this.claimOnce(claim, place);
-    if (isGrant(answer)) await write.confirmGrant(answer);
-    return answer;
-  }
-
-  private claimOnce(claim: Claim, place?: QueueEntry): Promise<Grant | PendingClaim> {
+  private sendClaim(claim: Claim, place: QueueEntry | undefined): Promise<Grant | PendingClaim> {
     assertPossible(claim);
     const release = this.releases.takeFor(claim);
-    return release ? this.releaseAndClaim(release, claim, place) : this.sendClaim(claim, place);
-  }
-
-  private sendClaim(claim: Claim, place: QueueEntry | undefined): Promise<Grant | PendingClaim> {
+    if (release) return this.releaseAndClaim(release, claim, place);
     const { key, owner, ttlMs, queue } = claim;
     const { connection, format } = this;
     const sentAtMs = connection.clock.now();
@@ -232,7 +217,7 @@ export class ClaimOperations {
         if (isGranted) return this.toGrant(claim, reply, sentAtMs, place);
         // Released, but another waiter was first.
         connection.assertOpen();
-        return this.claimOnce(claim, place);
+        return this.sendClaim(claim, place);
       },
     });
     release.combine(

@@ -1,6 +1,8 @@
+import { executionAsyncResource } from 'node:async_hooks';
 import type { Grant } from '../../spi/lock-backend.js';
-import { AcquireChain } from './acquire-chain.js';
-import { LockSource } from './lock-source.js';
+import { privateStorage } from '../../common/async-storage.js';
+import { enterStore } from '../../common/enter-store.js';
+import type { LockSource } from './lock-source.js';
 
 /** The members of a `HeldLock` that a call uses. */
 export interface CallHold {
@@ -13,15 +15,18 @@ export interface CallHold {
 const MAX_EARLIER = 8;
 const NONE: readonly CallHold[] = [];
 
-/** One for all services, because each storage in use adds to the cost of every promise. */
-export const acquireChain = new AcquireChain<LockCall>();
+/**
+ * Carries an `acquire` call to the rest of its caller, because its lease has no callback that could. A later call in
+ * that context then shows what the holder waits for. One serves all services, because before Node.js 24 each storage in
+ * use adds to the cost of every promise.
+ */
+const lastAcquire = privateStorage<CallRecord>('acquire-chain');
 
 /**
  * One call that acquires keys: its source, and the locks that its caller keeps while it waits. It serves diagnostics
  * only, and never decides who holds or shares a lock.
  */
-export class LockCall {
-  readonly source: LockSource;
+export class CallRecord {
   /** The locked calls and boundaries around it, if any. */
   enclosing: { readonly holds: readonly CallHold[] } | undefined;
   /** False for `acquire`, whose holder runs in no lock scope. */
@@ -31,18 +36,16 @@ export class LockCall {
    * From `acquire` calls that had completed when this one began. Calls that start together, as in `Promise.all`, also
    * inherit each other's context, but nothing has been granted by then.
    */
-  private readonly earlier: readonly CallHold[];
+  private readonly earlier: readonly CallHold[] = lastAcquire.getStore()?.stillHeld() ?? NONE;
 
-  /** @param site a decorated method */
-  constructor(site?: string, atMostMs?: number) {
-    this.source = new LockSource(site, atMostMs);
-    this.earlier = acquireChain.last?.stillHeld() ?? NONE;
-  }
+  constructor(readonly source: LockSource) {}
 
   /** Makes the rest of the calling function count as the holder. Call before any `await`. */
   continueInCaller(): void {
-    acquireChain.enter(this, this.source.isGuessed);
     this.hasCallback = false;
+    // A promise has no later callbacks that could inherit the call.
+    if (executionAsyncResource() instanceof Promise) lastAcquire.enterWith(this);
+    else enterStore(lastAcquire, this);
   }
 
   add(hold: CallHold): void {

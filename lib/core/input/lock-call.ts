@@ -1,0 +1,39 @@
+import type { KeyNamespace } from '../../common/key.js';
+import type { CallRecord } from '../holders/call-record.js';
+
+/** The facts about one call that are not options of the user. It is passed beside the options, which many calls share. */
+export interface LockCall {
+  /** The decorated method, for warnings. */
+  readonly site?: string;
+  /** Absent for locks that are not reported to other instances, such as leaderships. */
+  readonly record?: CallRecord;
+  /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
+  readonly expectsBusy?: boolean;
+  /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */
+  readonly hasOnBusy?: boolean | undefined;
+  /** Whether a failed request or a known outage ends the wait, instead of being retried. */
+  readonly failsFast?: boolean;
+  /** Called when the server has queued the request. */
+  readonly onQueued?: (() => void) | undefined;
+  /** Keeps the key of a feature apart from the locks of the same name. */
+  readonly namespace?: KeyNamespace;
+  /** Set if the lock outlives the code that acquires it. It is then neither shared nor retained. */
+  readonly lasting?: LastingLease;
+}
+
+/** The settings of a lease that is meant to be held for long, such as a leadership. It must not use `localHandoff`. */
+export interface LastingLease {
+  /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */
+  readonly identity?: string | undefined;
+  /** The renewal interval, if shorter than a third of the TTL. */
+  readonly renewEveryMs?: number | undefined;
+  /** See `Claim.keyAgeMs`. */
+  readonly keyAgeMs?: number | undefined;
+  /** See `Claim.standby`. */
+  readonly standby?: boolean | undefined;
+}
+
+/** The decorated method, or the code that called the lock service. Slow: call it only to report a problem. */
+export function siteOf({ site, record }: LockCall): string {
+  return site ?? record?.source.frame ?? 'unknown call site';
+}

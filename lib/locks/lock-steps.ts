@@ -1,0 +1,15 @@
+import type { AcquirePipeline } from '../core/acquire/acquire-pipeline.js';
+import type { GuardOptions, ResolvedLockOptions } from '../core/input/options.js';
+import type { HeldLease, Lease } from '../core/lease/lease.js';
+
+/** The steps of `LockService.using`, for the features that decide something between them. */
+export interface LockSteps {
+  readonly resolve: (options: GuardOptions) => ResolvedLockOptions;
+  readonly acquire: AcquirePipeline['acquire'];
+  /** Runs the body in the scope of the lease, then releases it. */
+  readonly guard: (
+    lease: HeldLease,
+    options: ResolvedLockOptions,
+    body: (lease: Lease) => unknown,
+  ) => Promise<unknown>;
+}
