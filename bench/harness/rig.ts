@@ -93,7 +93,7 @@ export class Rig {
    * Returns a worker reserved for this library and its baseline. `--quick` shares workers, because starting one takes
    * longer than the measurement.
    */
-  replica(library: Library<unknown>, number = 0): Replica {
+  replica(library: Omit<Library<unknown>, 'load'>, number = 0): Replica {
     const { server, start, leaksTimers } = library;
     if (this.quick && !leaksTimers && !start) return this.replicaAt(`all ${server} ${number}`, server);
     return this.replicaAt(`${idOf(library)} ${number}`, server, false, start);

@@ -24,6 +24,8 @@ const RELEASE_SCENARIOS = [
   'hot-key',
   'shared-key',
   'decorator',
+  'once-per-key',
+  'postgres-once-per-key',
   'durable-postgres-contended',
   'durable-postgres-shared-key',
 ];

@@ -14,6 +14,7 @@ import { herdOfProcesses, herds } from './herd.js';
 import { idle } from './idle.js';
 import { imports, ownImports } from './imports.js';
 import { inMongodb } from './mongodb.js';
+import { oncePerKey } from './once-per-key.js';
 import { queues } from './queues.js';
 import { onFiveNodes } from './quorum.js';
 import { readWrite } from './read-write.js';
@@ -59,5 +60,6 @@ export const scenarios: readonly Scenario[] = [
   ...durable,
   readWrite,
   ...sharedKeys,
+  ...oncePerKey,
   ...idle,
 ];

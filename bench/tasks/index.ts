@@ -6,6 +6,7 @@ import { addOften } from './counters.js';
 import { acquisitions, cycles, pace } from './cycles.js';
 import { handOff, handOver, ready, receive, sent, stand, take } from './hand-offs.js';
 import { passLeadership, startIdle, stopIdle } from './idle.js';
+import { callOncePerKey } from './once-per-key.js';
 import { attend, fill, leave, nextBegun, pushInBulk, pushLater, pushOften, workOff } from './queues.js';
 import { lockRandomKeys } from './random-keys.js';
 import { readTogether } from './readers.js';
@@ -26,6 +27,7 @@ export const tasks = {
   awaitRuns,
   broadcast,
   burst,
+  callOncePerKey,
   compete,
   cost,
   cycles,

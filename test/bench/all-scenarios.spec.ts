@@ -148,6 +148,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
       'durable-postgres-shared-key',
       ['interlock, read lock', 'interlock, semaphore', 'pg_advisory_lock_shared'],
     ],
+    ...['once-per-key', 'postgres-once-per-key'].map((name) => [name, ['first call', 'duplicate']]),
     ...['idle', 'mongodb-idle', 'pgbouncer-idle', 'postgres-idle'].map((name) => [name, ['interlock']]),
   ]);
   for (const section of sections) {
