@@ -8,6 +8,7 @@ import type { BackendContext, Claim } from '../../lib/spi/lock-backend.js';
 import { MemoryServer, memory } from '../../lib/backends/memory/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';
 import { LockConfigurationError } from '../../lib/common/errors.js';
+import type { LockSettings } from '../../lib/core/input/settings.js';
 import type { LockMessage } from '../../lib/core/telemetry/events.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
@@ -478,8 +479,8 @@ describe('shutdown', () => {
   });
 });
 
-async function startAndStop(...args: ConstructorParameters<typeof Locks>): Promise<WeakRef<Locks>> {
-  const locks = new Locks(...args);
+async function startAndStop(backend: MemoryBackend, settings: LockSettings): Promise<WeakRef<Locks>> {
+  const locks = new Locks(backend, settings);
   await locks.using('a', () => undefined);
   await locks.stop();
   return new WeakRef(locks);
