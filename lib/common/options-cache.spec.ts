@@ -43,6 +43,17 @@ describe('OptionsCache', () => {
     expect(() => cache.of(given)).toThrow('unknown option');
   });
 
+  it("never gives a caller the result of another caller's getter", () => {
+    const { cache } = setUp();
+    let reads = 0;
+    cache.of({
+      get ttl() {
+        return ++reads;
+      },
+    });
+    expect(cache.of({ ttl: 2 })).toEqual({ ttl: 2 });
+  });
+
   it('reads inherited options', () => {
     const { cache } = setUp();
     cache.of({});

@@ -10,7 +10,8 @@ interface Entry<Resolved> {
  * Resolves an options object once, instead of on each call. An object is compared with its own earlier values, because
  * its owner may change it. An unknown object, such as a literal in a loop, is compared with the last one resolved.
  *
- * Only plain objects of primitive values are cached, so that no signal or callback is retained.
+ * Only plain objects of primitive values are cached. A signal or callback would be retained, and a getter could
+ * return another value than the one that was resolved.
  */
 export class OptionsCache<Given extends object, Resolved> {
   private readonly entries = new WeakMap<Given, Entry<Resolved>>();
@@ -25,8 +26,11 @@ export class OptionsCache<Given extends object, Resolved> {
     const known = this.entries.get(given) ?? this.latest;
     if (known && matches(known, given, names)) return known.resolved;
     const resolved = this.resolve(given);
-    const values = names.map((name): unknown => Reflect.get(given, name));
-    if (!values.some(isObject)) this.entries.set(given, (this.latest = { names, values, resolved }));
+    const properties = names.map((name) => Object.getOwnPropertyDescriptor(given, name));
+    if (properties.some((property) => property?.get !== undefined || isObject(property?.value)))
+      return resolved;
+    this.latest = { names, values: properties.map((property): unknown => property?.value), resolved };
+    this.entries.set(given, this.latest);
     return resolved;
   }
 }

@@ -63,8 +63,8 @@ export class Locks {
   private readonly input: InputWarnings;
   private readonly callSites: CallSiteSampler;
   private readonly acquirer: Acquirer;
-  private readonly defaultOptions: ResolvedLockOptions;
-  private readonly optionsCache: OptionsCache<GuardOptions, ResolvedLockOptions>;
+  private readonly resolvedDefaults: ResolvedLockOptions;
+  private readonly resolvedOptionsCache: OptionsCache<GuardOptions, ResolvedLockOptions>;
   /** @internal */
   protected readonly pipeline: AcquirePipeline;
   private readonly healthChecks: HealthChecker;
@@ -94,8 +94,8 @@ export class Locks {
     this.usageWarnings = new UsageWarnings(this.events);
     this.input = inputWarningsOf({ clock: this.settings.clock, log: this.events.log });
     this.events$ = this.events.stream;
-    this.defaultOptions = resolveLockOptions(undefined, this.settings);
-    this.optionsCache = new OptionsCache((given) => resolveLockOptions(given, this.settings));
+    this.resolvedDefaults = resolveLockOptions(undefined, this.settings);
+    this.resolvedOptionsCache = new OptionsCache((given) => resolveLockOptions(given, this.settings));
     this.callSites = new CallSiteSampler(this.settings.clock);
     this.acquirer = new Acquirer(backend, this.settings, this.events);
     this.work = new RunningWork(this.settings.clock, this.acquirer.held, this.events$);
@@ -375,19 +375,14 @@ export class Locks {
    * @throws LockConfigurationError if an option is invalid
    */
   protected terms(options: GuardOptions | undefined): ResolvedLockOptions {
-    return options === undefined ? this.defaultOptions : this.optionsCache.of(options);
+    return options === undefined ? this.resolvedDefaults : this.resolvedOptionsCache.of(options);
   }
 
-  /**
-   * Runs the body in the scope of the lease, and ends both.
-   *
-   * @param endsWithCallback whether the lock is released although an Observable or stream that the body returns has not run
-   */
+  /** Runs the body in the scope of the lease, and ends both. */
   protected async guard<T>(
     lease: HeldLease,
     options: ResolvedLockOptions,
     body: (lease: Lease) => Promise<T> | T,
-    endsWithCallback = false,
   ): Promise<T> {
     const scope = openScope(lease, this);
     try {
@@ -397,7 +392,7 @@ export class Locks {
       const result = await (tracer
         ? tracer.holding(lease, () => runInScope(scope, body))
         : runInScope(scope, body));
-      if (endsWithCallback && (needsSubscriber(result) || needsReader(result))) {
+      if (lease.warnsOfLazyResult && (needsSubscriber(result) || needsReader(result))) {
         this.usageWarnings.once(
           `lazy ${options.pattern} ${String(body)}`,
           `The callback of using() or wrap() for ${quote(lease.key)} returned an Observable or a stream, which runs after the lock is released. Await it inside the callback, with lastValueFrom() or pipeline().`,
@@ -473,9 +468,11 @@ export class Locks {
     body: (lease: Lease) => Promise<T> | T,
   ): Promise<T> {
     const options = this.optionsOfCall('using() or wrap()', given);
-    return this.pipeline
-      .acquire(keys, options, { record })
-      .then((result) => this.guard(leaseOf(result), options, body, options.holdUntil !== 'request'));
+    return this.pipeline.acquire(keys, options, { record }).then((result) => {
+      const lease = leaseOf(result);
+      lease.warnsOfLazyResult = options.holdUntil !== 'request';
+      return this.guard(lease, options, body);
+    });
   }
 
   /** Also warns of likely mistakes. Decorators have their options checked at startup instead. */
@@ -529,7 +526,7 @@ export class Locks {
     // A backend may reject a TTL above the default one.
     const ttlMs = Math.min(PROBE_TTL_MS, this.settings.ttlMs);
     const options = {
-      ...this.defaultOptions,
+      ...this.resolvedDefaults,
       ttlMs,
       waitMs: 0,
       reentrant: false,
@@ -548,7 +545,8 @@ const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'wrap' 
 
 function recordOf(locks: Locks, method: keyof typeof ENTRY_POINTS): CallRecord {
   const source = new LockSource(ENTRY_POINTS[method]);
-  source.isOverridden = locks[method] !== ENTRY_POINTS[method];
+  const called: EntryPoint = Reflect.get(locks, method);
+  if (called !== ENTRY_POINTS[method]) source.override = called;
   return new CallRecord(source);
 }
 

@@ -91,9 +91,9 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
         void this.startupWaits.watch(result, () => describeLockWait(keys, (key) => this.inspect(key)));
     };
     const steps: LockSteps = {
-      resolve: this.terms.bind(this),
+      resolve: (options) => this.terms(options),
       acquire: this.pipeline.acquire.bind(this.pipeline),
-      guard: this.guard.bind(this),
+      guard: (lease, options, body) => this.guard(lease, options, body),
     };
     const jobHooks = { ...NO_JOBS };
     this[RUNTIME] = this.createRuntime(steps, jobHooks, parts);

@@ -2,11 +2,13 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { LockService, memory, type GuardOptions, type Lease } from '../../lib/index.js';
 
+const traced = <T>(work: () => T): T => work();
+
 class TenantLocks extends LockService {
-  ttl = '1m';
+  defaultOptions = { ttl: '1m' };
 
   override acquire(key: string): Promise<Lease> {
-    return super.acquire(key);
+    return traced(() => super.acquire(key));
   }
 
   async runIfFree(key: string, body: () => unknown): Promise<unknown> {
@@ -16,7 +18,7 @@ class TenantLocks extends LockService {
   }
 
   protected override terms(options: GuardOptions | undefined) {
-    return super.terms({ ttl: this.ttl, ...options });
+    return super.terms({ ...this.defaultOptions, ...options });
   }
 }
 
@@ -38,8 +40,13 @@ describe('a subclass of LockService', () => {
     locks = new TenantLocks(memory());
     const leaseMs = (key: string) => locks.once(key, { within: '1m' }, (lease) => lease.expiresInMs);
     expect(await leaseMs('a')).toBeLessThan(60_000);
-    locks.ttl = '1h';
+    locks.defaultOptions.ttl = '1h';
     expect(await leaseMs('b')).toBeGreaterThan(60_000);
+  });
+
+  it('releases a lease through its release method, which a test may spy on', async () => {
+    locks = new TenantLocks(memory());
+    expect(await locks.using('a', (lease) => jest.spyOn(lease, 'release'))).toHaveBeenCalledTimes(1);
   });
 
   it('is not named in a warning in place of its caller', async () => {

@@ -15,7 +15,7 @@ import type { Acquirer } from './acquirer.js';
 import type { LeaseSharing } from '../boundaries/lease-sharing.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
 import { unscopedManualTransactions } from '../boundaries/manual-transaction.js';
-import { isNested } from '../context/scope-storage.js';
+import { hasEnclosingWork } from '../context/scope-storage.js';
 import type { InputWarnings } from '../input/input-warnings.js';
 import { mayBeFlawed } from '../input/key-flaws.js';
 import { siteOf, type LockCall } from '../input/lock-call.js';
@@ -48,8 +48,9 @@ export class AcquirePipeline {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
     assertSupported(this.backend, options);
+    // Must cover every call that a limit or `LeaseSharing` could concern.
     const hasContext =
-      isNested() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
+      hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
     const result =
       hasContext || this.tracer || !this.isReady(options)
         ? this.applyLimits(wanted, options, call)

@@ -22,8 +22,8 @@ export const callerStorage = sharedStorage<Caller | undefined>('caller-context')
 /** The job run around a caller, shared in the same way. */
 export const jobRunStorage = sharedStorage<object | undefined>('runs');
 
-/** False if no locked call, request, transaction, listener or job run is around the caller, not even an ended one. */
-export function isNested(): boolean {
+/** Whether a locked call, request, transaction, listener or job run is around the caller. One that has ended counts. */
+export function hasEnclosingWork(): boolean {
   return Boolean(
     scopeStorage.getStore() ??
     requestStorage.getStore() ??

@@ -23,7 +23,7 @@ const NONE: readonly CallHold[] = [];
 const lastAcquire = privateStorage<CallRecord>('acquire-chain');
 
 /**
- * One call that acquires keys: its source, and the locks that its caller keeps while it waits. It serves diagnostics
+ * The record of one call: its source, and the locks that its caller keeps while it waits. It serves diagnostics
  * only, and never decides who holds or shares a lock.
  */
 export class CallRecord {

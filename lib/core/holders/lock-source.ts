@@ -16,6 +16,8 @@ interface OtelGlobal {
   };
 }
 
+type Trace = { readonly stack?: unknown };
+
 /** A method of the lock service that the application has called. */
 export type EntryPoint = (...args: never[]) => unknown;
 
@@ -36,10 +38,12 @@ export class LockSource {
   declare followers?: () => Followers;
   /** Set when once-per-key work has returned, and its lock waits for a transaction. */
   declare awaitsCommit?: true;
-  /** Whether a subclass has overridden the entry point, so that the first frame is the same for all callers. */
-  isOverridden = false;
+  /** A subclass's override of the entry point. Warnings name its caller, because it is the same for all calls. */
+  override: EntryPoint | undefined;
   private sample: LockSource | undefined;
-  private trace: { stack?: unknown } | undefined;
+  private trace: Trace | undefined;
+  /** Like `trace`, but above any override. */
+  private outerTrace: Trace | undefined;
   private label: string | undefined;
   /** Set until its caller is captured or guessed, which happens before it returns. */
   private entryPoint: EntryPoint | undefined;
@@ -59,10 +63,8 @@ export class LockSource {
   /** Records the caller of the entry point, unless it is already known. Costs microseconds. */
   captureCaller(): void {
     if (!this.entryPoint) return;
-    const limit = Error.stackTraceLimit;
-    Reflect.set(Error, 'stackTraceLimit', FRAMES);
-    Error.captureStackTrace((this.trace = {}), this.entryPoint);
-    Reflect.set(Error, 'stackTraceLimit', limit);
+    this.trace = callersOf(this.entryPoint);
+    this.outerTrace = this.override ? callersOf(this.override) : this.trace;
     this.entryPoint = undefined;
   }
 
@@ -82,30 +84,36 @@ export class LockSource {
   get site(): string | undefined {
     const guess = this.sample?.site;
     if (guess !== undefined) return `probably ${guess}`;
-    return (this.label ??= this.trace && this.frames().map(shorten).join(', called by ')) || undefined;
+    return (this.label ??= this.trace && framesOf(this.trace).map(shorten).join(', called by ')) || undefined;
   }
 
   /** The caller with its path and column, which tells the call sites of warnings apart. */
   get frame(): string | undefined {
-    return (
-      this.frames()
-        .at(this.isOverridden ? -1 : 0)
-        ?.trim() ?? this.site
-    );
+    return framesOf(this.outerTrace)[0]?.trim() ?? this.site;
   }
+}
 
-  /** The application's captured frames, or else the first one. */
-  private frames(): string[] {
-    try {
-      const frames = String(this.trace?.stack)
-        .split('\n')
-        .filter((line) => /^\s+at .*:\d+/.test(line));
-      const own = frames.filter((frame) => !FOREIGN_FRAME.test(frame));
-      return own.length > 0 ? own : frames.slice(0, 1);
-    } catch {
-      // The application's `Error.prepareStackTrace` has thrown.
-      return [];
-    }
+/** Has no frames if the method is not running. */
+function callersOf(method: EntryPoint): Trace {
+  const trace = {};
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, 'stackTraceLimit', FRAMES);
+  Error.captureStackTrace(trace, method);
+  Reflect.set(Error, 'stackTraceLimit', limit);
+  return trace;
+}
+
+/** The application's frames, or else the first one. */
+function framesOf(trace: Trace | undefined): string[] {
+  try {
+    const frames = String(trace?.stack)
+      .split('\n')
+      .filter((line) => /^\s+at .*:\d+/.test(line));
+    const own = frames.filter((frame) => !FOREIGN_FRAME.test(frame));
+    return own.length > 0 ? own : frames.slice(0, 1);
+  } catch {
+    // The application's `Error.prepareStackTrace` has thrown.
+    return [];
   }
 }
 

@@ -91,7 +91,7 @@ export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
   readonly once?: boolean;
 }
 
-/** The user's options, validated and with defaults applied. Calls with the same options share one object. */
+/** The user's options, validated and with defaults applied. Calls with the same options may share one object. */
 export interface ResolvedLockOptions {
   readonly ttlMs: number;
   readonly waitMs: number;

@@ -131,6 +131,8 @@ export class HeldLease implements Lease {
   private enclosing = NO_LEASES;
   /** @internal Whether part of its work was skipped because of a shutdown. */
   leftWorkOut = false;
+  /** @internal Set if it ends before an Observable or stream that its work returns. Decorators keep the lock instead. */
+  warnsOfLazyResult = false;
   /** @internal */
   observer: WorkObserver | undefined;
   /** Whether its holder may have noticed a loss or an abort. */
@@ -218,7 +220,7 @@ export class HeldLease implements Lease {
   }
 
   release(): Promise<boolean> {
-    return this.end(false);
+    return this.endOnce('release');
   }
 
   handle(): string {
@@ -329,14 +331,19 @@ export class HeldLease implements Lease {
     this.endPreparation = listener;
   }
 
-  /** @param leavesLocks whether the locks stay on the server; by default, if they were transferred with a handle */
-  private end(leavesLocks = this.holds.every(({ handedOver }) => handedOver)): Promise<boolean> {
+  /** Releases the locks at the end of the scope, unless they were transferred with a handle. */
+  private end(): Promise<boolean> {
+    for (const { handedOver } of this.holds) if (!handedOver) return this.release();
+    return this.endOnce('leave');
+  }
+
+  private endOnce(how: 'release' | 'leave'): Promise<boolean> {
     if (this.released) return this.released;
     const { host, holds } = this;
     this.endPreparation?.();
     this.endPreparation = undefined;
     this.joined?.end();
-    this.released = leavesLocks ? Promise.resolve(host.leaveAll(holds)) : host.releaseAll(holds);
+    this.released = how === 'leave' ? Promise.resolve(host.leaveAll(holds)) : host.releaseAll(holds);
     this.endListeners?.splice(0).forEach((listener) => listener());
     return this.released;
   }

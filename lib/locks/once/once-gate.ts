@@ -127,7 +127,10 @@ export class OnceGate {
     const { clock } = this;
     const { signal, waitMs } = options;
     const startMs = clock.now();
-    await this.readWithin(key, state, signal, waitMs);
+    // A single attempt has no deadline other than the call timeout.
+    const read = (limitMs: number): Promise<void> =>
+      this.readWithin(key, state, signal, waitMs === 0 ? Infinity : limitMs);
+    await read(waitMs);
     if (isDuplicate.aborted) return 'duplicate';
     // A single attempt must not wait for a second call timeout after the read's.
     const failsFast = call.failsFast === true || waitMs === 0;
@@ -137,16 +140,11 @@ export class OnceGate {
       { namespace: 'once', onQueued: () => void this.poll(key, state), ...call, failsFast },
     );
     if (result instanceof HeldLease) return result;
-    if (result.verdict.kind === 'busy')
-      await this.readWithin(key, state, signal, waitMs === 0 ? 0 : LAST_READ_MS);
+    if (result.verdict.kind === 'busy') await read(LAST_READ_MS);
     return isDuplicate.aborted ? 'duplicate' : { ...result, waitedMs: clock.now() - startMs };
   }
 
-  /**
-   * Resolves when the marker has been read, the limit has passed or the signal aborts.
-   *
-   * @param limitMs 0 for a single attempt, which has no deadline other than the call timeout
-   */
+  /** Resolves when the marker has been read, the limit has passed or the signal aborts. */
   private readWithin(key: string, state: KeyState, signal: AbortSignal, limitMs: number): Promise<void> {
     if (signal.aborted) return Promise.resolve();
     const response = this.read(key, state);
@@ -156,7 +154,7 @@ export class OnceGate {
         forgetAbort(signal, end);
         resolve();
       };
-      const timer = limitMs === 0 ? undefined : setResponseTimer(this.clock, end, limitMs);
+      const timer = limitMs === Infinity ? undefined : setResponseTimer(this.clock, end, limitMs);
       onceAborted(signal, end);
       response.then(end, end);
     });

@@ -14,7 +14,7 @@ export interface Invocation {
   readonly decorator: string;
   readonly site: string;
   /**
-   * `hold`: the guard receives the result untouched, and covers it. `observe`: it covers Observables but no streams.
+   * `hold`: the guard receives the result untouched, and covers or refuses it. `observe`: it covers Observables but no streams.
    * `reject`: it covers neither. `consume`: there is no caller, so the result is consumed here.
    */
   readonly lazy: 'hold' | 'observe' | 'reject' | 'consume';
@@ -22,7 +22,7 @@ export interface Invocation {
   readonly until?: AbortSignal | undefined;
 }
 
-const warned = new WarnOnce<Method>();
+const warned = new WarnOnce();
 
 /**
  * Calls a user's method for a decorator. Lazy work either runs under the decorator's guarantee or is reported. The call
@@ -31,14 +31,10 @@ const warned = new WarnOnce<Method>();
 export function invoke(how: Invocation, method: Method, self: object, args: readonly unknown[]): unknown {
   replayMissedMessages(args[0]);
   if (how.lazy === 'hold') return Reflect.apply(method, self, args);
-  return runAsBoundary(() => settle(how, method, () => Reflect.apply(method, self, args)));
+  return runAsBoundary(() => settle(how, () => Reflect.apply(method, self, args)));
 }
 
-async function settle(
-  { decorator, site, lazy, until }: Invocation,
-  method: Method,
-  call: () => unknown,
-): Promise<unknown> {
+async function settle({ decorator, site, lazy, until }: Invocation, call: () => unknown): Promise<unknown> {
   const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
@@ -47,7 +43,7 @@ async function settle(
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });
-  } else if (needsReader(result) && warned.admit(method)) {
+  } else if (needsReader(result) && warned.admit(site)) {
     nestLogSink('LockService').warn(
       `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
     );

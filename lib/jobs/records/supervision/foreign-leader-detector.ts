@@ -25,7 +25,7 @@ interface Election {
 export class ForeignLeaderDetector {
   /** By the key of the leader lock. */
   private readonly elections = new Map<string, Election>();
-  private readonly warned = new WarnOnce<JobDefinition>();
+  private readonly warned = new WarnOnce();
 
   constructor(
     private readonly host: SupervisorHost,
@@ -36,7 +36,8 @@ export class ForeignLeaderDetector {
   /** Call after each heartbeat. */
   async check(): Promise<void> {
     const jobs = this.host.registry.all.filter(
-      (job) => job.election !== undefined && job.plan.pattern !== 'once' && !this.warned.isSuppressed(job),
+      (job) =>
+        job.election !== undefined && job.plan.pattern !== 'once' && !this.warned.isSuppressed(job.name),
     );
     for (const key of new Set(jobs.flatMap(({ groupKey }) => groupKey ?? []))) {
       const waiting = jobs.filter((job) => job.groupKey === key && job.isStarted() && !job.isMine());
@@ -68,7 +69,7 @@ export class ForeignLeaderDetector {
     if (lackingMs < OTHER_APPLICATION_MS || !membership.isSettled) return;
     if (lackingMs < DEPLOYMENT_MS && !(await this.declaresOtherJobs(candidates))) return;
     for (const job of lacking) {
-      this.warned.admit(job);
+      this.warned.admit(job.name);
       this.host.context.log.warn(
         `${job.name} runs on no instance: ${leader} leads "${job.election}" and does not have this job. Unless a deployment is replacing that instance, two applications share the election; give each its own group name in @LeaderOnly, @OnElected and LeaderGuard.`,
       );
