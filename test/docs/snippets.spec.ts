@@ -18,18 +18,22 @@ interface Snippet {
   readonly code: string;
 }
 
+const importsOf = (text: string): string => text.match(/^import .*;$/gm)?.join('\n') ?? '';
+
 /**
  * The TypeScript blocks of a page. A block is named after its page and line, unless it starts with a comment such as
- * `// src/main.ts`, which lets the other blocks of that page, or of all guides, import it.
+ * `// src/main.ts`, which lets the other blocks of that page, or of all guides, import it. The README opens with an excerpt,
+ * which borrows the imports of its complete application.
  */
 function snippetsOf(page: string): Snippet[] {
   const text = textOf(page);
   const id = page.replaceAll(/[^a-zA-Z0-9]+/g, '-');
   const project = page.startsWith('docs/guides/') ? 'guides' : id;
-  return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match) => {
+  return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match, index) => {
     const line = text.slice(0, match.index).split('\n').length;
     const name = /^\/\/ src\/([\w.-]+\.ts)\n/.exec(match[1] ?? '')?.[1] ?? `${id}-line-${line}.ts`;
-    return { file: join(project, 'src', name), code: `${match[1] ?? ''}\nexport {};\n` };
+    const imports = page === 'README.md' && index === 0 ? importsOf(text) : '';
+    return { file: join(project, 'src', name), code: `${match[1] ?? ''}\n${imports}\nexport {};\n` };
   });
 }
 
