@@ -80,7 +80,15 @@ export const TABLE = [
   { paths: 'lib/{common,spi}/**', tests: ['**/*'] },
 
   // documents, alert rules and tools
-  { paths: '{*.md,docs/**}', tests: ['test/docs/*', 'test/testing/docs', 'test/cli/command-line'] },
+  {
+    paths: '{*.md,docs/**}',
+    tests: [
+      'test/docs/**/*',
+      'test/companions/mikro-orm-recipe',
+      'test/testing/docs',
+      'test/cli/command-line',
+    ],
+  },
   { paths: 'monitoring/**', tests: ['test/monitoring/*', 'test/companions/healthy-application'] },
   { paths: 'sample/**', tests: ['test/sample/*'] },
   { paths: 'bench/**', tests: ['test/bench/*'] },

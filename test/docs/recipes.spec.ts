@@ -1,17 +1,17 @@
 /** Runs the guides' recipes, as they are printed, under concurrency, failure and a crash. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import type { Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
-import { LockService, trackTransaction } from 'nestjs-interlock';
+import { JobService, LockModule, LockService, trackTransaction } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { LockDriver, provideLocks } from 'nestjs-interlock/testing';
 import { sleep } from '../../lib/common/timeouts.js';
 import type { Instance } from '../jobs/model/cluster.js';
 import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { blocksOf, root, sectionOf } from './pages.js';
+import { until } from '../support/until.js';
+import { importSnippet } from './import-snippet.js';
 
 interface Tokens {
   accessToken(account: string): Promise<string>;
@@ -21,18 +21,6 @@ interface Tokens {
 
 interface PartnerApi {
   get(url: string): Promise<unknown>;
-}
-
-mkdirSync(join(root, '.tmp'), { recursive: true });
-const folder = mkdtempSync(join(root, '.tmp', 'recipes-'));
-
-/** Imports the first snippet of a guide's section. */
-function importSnippet<Exports>(guide: string, heading: string): Promise<Exports> {
-  const [code] = blocksOf(sectionOf(`docs/guides/${guide}.md`, heading), 'ts');
-  if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
-  const file = join(folder, `${heading.replace(/\W+/g, '-')}.ts`);
-  writeFileSync(file, code);
-  return import(file) as Promise<Exports>;
 }
 
 const { Tokens } = await importSnippet<{ Tokens: new (locks: LockService) => Tokens }>(
@@ -49,6 +37,10 @@ const { PartnerApi } = await importSnippet<{ PartnerApi: Type<PartnerApi> }>(
   'recipes',
   'Rate limit calls to a partner API',
 );
+const { Billing, BillingJobs } = await importSnippet<{
+  Billing: Type<{ charge(): Promise<string> }>;
+  BillingJobs: Type;
+}>('schedule-per-customer', 'Use a request-scoped tenant in a job');
 
 const times = <T>(length: number, call: () => T): T[] => Array.from({ length }, call);
 const inTransaction = <T>(work: () => Promise<T>): Promise<T> =>
@@ -60,7 +52,6 @@ function shortestSpanOfSix(startsMs: readonly number[]): number {
 }
 
 afterEach(() => void jest.restoreAllMocks());
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 describe('on Redis', () => {
   let server: RedisServer;
@@ -137,6 +128,28 @@ describe('on Redis', () => {
 
     expect(await remindOnNewInstance('7', '7')).toEqual(['Reminded 7', undefined]);
     expect(await remindOnNewInstance('7', '8')).toEqual([undefined, 'Reminded 8']);
+  });
+
+  test('the tenant recipe gives each run its own tenant, from a provider of another module', async () => {
+    const charge = jest.spyOn(Billing.prototype as InstanceType<typeof Billing>, 'charge');
+    const app = await Test.createTestingModule({
+      imports: [
+        LockModule.forRoot({ strict: true, backend: redis(server.url), callTimeout: '20s' }),
+        { module: class BillingModule {}, providers: [Billing] },
+      ],
+      providers: [BillingJobs],
+    }).compile();
+    cleanups.push(() => app.close());
+    const jobs = (await app.init()).get(JobService);
+    const at = new Date();
+
+    await Promise.all(
+      ['a', 'b', 'c'].map((tenant) => jobs.schedule(tenant, { handler: 'billing', at, data: { tenant } })),
+    );
+    await until(() => charge.mock.results.length === 3, 'three runs');
+
+    const results = await Promise.all(charge.mock.results.map(({ value }) => value));
+    expect(new Set(results)).toEqual(new Set(['Charged a', 'Charged b', 'Charged c']));
   });
 
   test('the partner recipe spreads the calls of two instances', async () => {

@@ -1,0 +1,24 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { blocksOf, root, sectionOf } from './pages.js';
+
+/** Imports the first snippet of a guide's section, as it is printed or after an `edit`. */
+export async function importSnippet<Exports>(
+  guide: string,
+  heading: string,
+  edit = (code: string) => code,
+): Promise<Exports> {
+  const [code] = blocksOf(sectionOf(`docs/guides/${guide}.md`, heading), 'ts');
+  if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
+  // from there, imports resolve to the companions' packages as well
+  const parent = join(root, 'test/companions/.tmp');
+  mkdirSync(parent, { recursive: true });
+  const folder = mkdtempSync(join(parent, 'recipe-'));
+  try {
+    const file = join(folder, `${guide}.ts`);
+    writeFileSync(file, edit(code));
+    return (await import(file)) as Exports;
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
