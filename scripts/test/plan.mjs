@@ -55,6 +55,8 @@ const isExhaustive = matcher(
   'test/bench/{against,all-scenarios}',
   // recipes of the manual under faults
   'test/companions/recipe-faults',
+  // rolling deployments that wait for real cron ticks
+  'test/docs/switching/jobs',
   // demos that repeat a fault of other tests
   'test/sample/{ticket-shop,nightly-report,pipeline}',
 );
@@ -82,7 +84,7 @@ export const countsForCoverage = matcher(
 /** These measure recovery times or have short timeouts, and run alone after the others. */
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
-  'test/leadership/processes',
+  'test/{leadership/processes,docs/switching/jobs}',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
   // beside other files, the majority writes of MongoDB exceed the timeouts of these
@@ -117,7 +119,7 @@ const PREREQUISITES = [
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
-  [/^test\/bench\//, 'bench'],
+  [/^test\/(bench|docs\/switching)\//, 'bench'],
   [/connection\/mysql\.spec|(?:orm-table|sql-oracle)\.spec/, 'mysql'],
   // these start their servers in child processes
   [

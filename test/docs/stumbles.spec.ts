@@ -1,6 +1,6 @@
 /** Checks the stumbles that the guide to switching libraries lists, and their remedies. */
 import { describe, expect, jest, test } from '@jest/globals';
-import { Controller, Injectable, Post, UseGuards, UseInterceptors } from '@nestjs/common';
+import { Controller, Injectable, Logger, Post, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Interval } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import {
@@ -30,6 +30,22 @@ class Worker {
     return this.start();
   }
 }
+
+test.each([
+  { options: {}, isHeld: true },
+  { options: { renew: false }, isHeld: false },
+])('a lease that is never released expires only without renewal: %j', async ({ options, isHeld }) => {
+  const driver = new LockDriver({ strict: true });
+  const warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+  await driver.locks.acquire('sync', { ttl: '5s', ...options });
+
+  await driver.advance('1m');
+
+  const next = await driver.locks.tryAcquire('sync');
+  expect(next === null).toBe(isHeld);
+  await Promise.all([driver.locks.stop(), driver.advance('1m')]);
+  warn.mockRestore();
+});
 
 test('a guard runs before the lock is acquired', async () => {
   const isLocked: Record<string, boolean> = {};
