@@ -4,6 +4,8 @@ import { Session } from 'node:inspector/promises';
 /** With the warm-up, this stays below the 1,000 calls after which the library samples call sites by time. */
 const CALLS = 400;
 const LIBRARY = new URL('../../../lib/', import.meta.url).href;
+/** These run whenever the last fencing token is too old, which under load is on every call. */
+const LOAD_DEPENDENT = /\/(?:fence-clock\.ts record|redis-connection\.ts recordClockFence)$/;
 
 export interface CallCost {
   /** The distinct functions of the library that run. */
@@ -43,6 +45,7 @@ export class CostMeter {
       if (!url.startsWith(LIBRARY)) continue;
       const names = functions
         .filter(({ ranges }) => (ranges[0]?.count ?? 0) >= CALLS / 2)
+        .filter(({ functionName }) => !LOAD_DEPENDENT.test(`${url} ${functionName}`))
         .map(({ functionName }) => functionName || '(anonymous)');
       if (names.length > 0) byFile[url.slice(LIBRARY.length)] = names;
     }
