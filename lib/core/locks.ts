@@ -79,7 +79,7 @@ export class Locks {
   protected readonly work: RunningWork;
 
   /** @throws LockConfigurationError if a setting is invalid */
-  constructor(backend: LockBackend, settings?: LockSettings, name?: string | undefined);
+  constructor(backend: LockBackend, settings?: LockSettings, name?: string);
   /** @internal */
   constructor(backend: LockBackend, settings: LockSettings, name: string | undefined, logOf: EventLogFactory);
   constructor(
