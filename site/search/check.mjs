@@ -40,6 +40,7 @@ const TASKS = {
     'nightly job alert',
     'alert when a job fails',
     'missed cron',
+    'cron job not running',
   ],
   testing: ['mock', 'mock LockService', 'unit test', 'test job alert', 'how to test a nightly job'],
   monitoring: [
@@ -55,6 +56,26 @@ const TASKS = {
   'schedule-per-customer': ['dynamic cron', 'schedule per tenant'],
   bullmq: ['bullmq', 'bullmq one job per user'],
   migrating: ['replace redlock'],
+};
+
+/** Operators' problems, by the page that must be among the first three results: a guide may outrank it. */
+const PROBLEMS = {
+  [MESSAGES_PAGE]: [
+    'lock timeout error',
+    'lock not working',
+    '409 conflict',
+    '503 service unavailable',
+    'ECONNREFUSED',
+    'app hangs on startup',
+    'process does not exit',
+    'method returns undefined',
+    'queue not processing messages',
+  ],
+  'docs/operations/production': ['AWS Lambda', 'redis goes down', 'kubernetes SIGTERM', 'vercel'],
+  'docs/guides/monitoring': ['unlock manually', 'lock not released', 'force unlock'],
+  'docs/operations/upgrading': ['zero downtime deploy'],
+  'docs/operations/capacity': ['too many connections'],
+  'docs/operations/console': ['admin dashboard UI'],
 };
 
 /** Other queries, with the page that must be first. */
@@ -87,6 +108,7 @@ export async function checkSearch(symbols) {
     ...Object.entries(TASKS).flatMap(([guide, queries]) =>
       queries.map((query) => [query, `docs/guides/${guide}`, 1]),
     ),
+    ...Object.entries(PROBLEMS).flatMap(([page, queries]) => queries.map((query) => [query, page, 3])),
     ...Object.entries(LOOKUPS).map(([query, page]) => [query, page, 1]),
     ...messages.map((message) => [message, MESSAGES_PAGE, 1]),
     // Several entry points may export one name, and a lowercase name is also a topic of the manual.
