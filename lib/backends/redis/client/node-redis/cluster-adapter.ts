@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '../../../../common/clock.js';
-import { within } from '../../../../common/timeouts.js';
+import { setResponseTimer, within } from '../../../../common/timeouts.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
 import type { KnownOptions, RedisCluster } from '../redis-client.js';
@@ -133,12 +133,15 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
     let latest = refusal;
     for (let tries = 0; tries < MAX_REDIRECTIONS && parseRedirection(messageOf(latest)); tries++) {
       if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await sleep(RETRY_DELAY_MS);
+      // The client would otherwise queue the command indefinitely.
+      const timeout = new AbortController();
+      const timer = setResponseTimer(this.clock, () => timeout.abort(), REDIRECTION_TIMEOUT_MS, true);
       try {
-        // The client would otherwise queue the command indefinitely.
-        const timeout = AbortSignal.timeout(REDIRECTION_TIMEOUT_MS);
-        return await this.client.sendCommand(key, false, command, sendOptions(timeout));
+        return await this.client.sendCommand(key, false, command, sendOptions(timeout.signal));
       } catch (error) {
         latest = error;
+      } finally {
+        timer.clear();
       }
     }
     throw latest;
