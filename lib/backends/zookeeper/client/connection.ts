@@ -2,6 +2,7 @@
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
 import type { Clock, Timer } from '../../../common/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
 import { setResponseTimer } from '../../../common/timeouts.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
@@ -46,7 +47,7 @@ export interface Listener {
 }
 
 interface Pending {
-  readonly sentAtMs: number;
+  readonly timeout: QueuedTimeout;
   readonly complete: (from: JuteReader) => void;
   readonly fail: (error: Error) => void;
 }
@@ -60,21 +61,20 @@ const OP_AUTH = 100;
 /** Enough for the largest response, a list of about a million keys. */
 const MAX_FRAME_BYTES = 2 ** 26;
 const PASSWORD_BYTES = 16;
-/** A later timer indicates a process pause, after which responses may be waiting unread. */
-const LATE_MS = 50;
 
 /** Closes, rejecting all pending requests, if the server is unresponsive for `stallMs` or a third of the session timeout. */
 export class Connection {
   private readonly pending = new Map<number, Pending>();
+  private readonly limitMs: number;
+  private readonly timeouts: TimeoutQueue;
   /** The chunks of an incomplete frame. */
   private chunks: Buffer[] = [];
   private receivedBytes = 0;
   private awaitedBytes = 4;
-  /** The previous liveness check ran late. */
-  private wasLate = false;
   private xid = 0;
   private lastSentMs: number;
-  private pingedAtMs: number | undefined;
+  /** Set while a ping awaits its response. */
+  private pingTimeout: QueuedTimeout | undefined;
   private timer: Timer | undefined;
   private isCorked = false;
   private end: Error | undefined;
@@ -91,10 +91,12 @@ export class Connection {
   ) {
     this.lastZxid = lastZxid;
     this.lastSentMs = transport.clock.now();
+    this.limitMs = Math.min(ticket.timeoutMs / 3, transport.stallMs ?? Infinity);
+    this.timeouts = new TimeoutQueue(transport.clock, this.limitMs);
     socket.on('data', (chunk: Buffer) => this.receive(chunk));
     socket.on('close', () => this.close(new Error('it closed the connection')));
     if (transport.login) this.logIn(transport.login);
-    this.monitorLiveness();
+    this.schedulePing();
   }
 
   /**
@@ -142,7 +144,7 @@ export class Connection {
         if (needsMajority(request)) this.listener.onCommitted(sentAtMs);
         resolve(result);
       };
-      this.pending.set(xid, { sentAtMs, complete, fail: reject });
+      this.pending.set(xid, { timeout: this.timeouts.add(this.onTimeout, sentAtMs), complete, fail: reject });
       const message = new JuteWriter().int(xid).int(request.type);
       request.write(message);
       this.write(message);
@@ -154,6 +156,7 @@ export class Connection {
     if (this.end) return;
     this.end = reason;
     this.timer?.clear();
+    this.timeouts.close();
     this.socket.destroy();
     this.chunks = [];
     const lost = [...this.pending.values()];
@@ -161,6 +164,9 @@ export class Connection {
     for (const { fail } of lost) fail(new ZookeeperConnectionLoss(reason.message, true));
     this.listener.onEnd(reason);
   }
+
+  private readonly onTimeout = (): void =>
+    this.close(new Error(`it was unresponsive for ${Math.round(this.limitMs)} ms`));
 
   private logIn({ scheme, secret }: Login): void {
     this.write(new JuteWriter().int(XID_AUTH).int(OP_AUTH).int(0).text(scheme).text(secret));
@@ -210,13 +216,16 @@ export class Connection {
     const zxid = message.long();
     const code = message.int();
     if (zxid > this.lastZxid) this.lastZxid = zxid;
-    if (xid === XID_PING) this.pingedAtMs = undefined;
-    else if (xid === XID_EVENT) this.readEvent(message);
+    if (xid === XID_PING) {
+      if (this.pingTimeout) this.timeouts.delete(this.pingTimeout);
+      this.pingTimeout = undefined;
+    } else if (xid === XID_EVENT) this.readEvent(message);
     else if (xid === XID_AUTH) {
       if (code !== 0) this.close(new ZookeeperRejection(code));
     } else {
       const pending = this.pending.get(xid);
       this.pending.delete(xid);
+      if (pending) this.timeouts.delete(pending.timeout);
       if (code !== 0) pending?.fail(new ZookeeperRejection(code));
       else
         try {
@@ -236,26 +245,16 @@ export class Connection {
   }
 
   /** Pings when the client has been idle, regardless of incoming traffic. */
-  private monitorLiveness(): void {
-    const { timeoutMs } = this.ticket;
-    const { clock, pingMs = timeoutMs / 4, stallMs = Infinity } = this.transport;
-    const limitMs = Math.min(timeoutMs / 3, stallMs);
-    const everyMs = Math.min(limitMs / 4, pingMs / 2);
-    const dueAtMs = clock.now() + everyMs;
+  private schedulePing(): void {
+    const { clock, pingMs = this.ticket.timeoutMs / 4 } = this.transport;
+    const everyMs = Math.min(this.limitMs / 4, pingMs / 2);
     this.timer = clock.setTimer(() => {
       const nowMs = clock.now();
-      const isLate = nowMs - dueAtMs > LATE_MS;
-      const [oldest] = this.pending.values();
-      const waitingSinceMs = Math.min(oldest?.sentAtMs ?? Infinity, this.pingedAtMs ?? Infinity);
-      // By the second late check, buffered responses have been read.
-      if ((!isLate || this.wasLate) && nowMs - waitingSinceMs > limitMs)
-        return this.close(new Error(`it was unresponsive for ${Math.round(nowMs - waitingSinceMs)} ms`));
-      this.wasLate = isLate;
-      if (nowMs - this.lastSentMs >= pingMs - everyMs && this.pingedAtMs === undefined) {
-        this.pingedAtMs = nowMs;
+      if (nowMs - this.lastSentMs >= pingMs - everyMs && !this.pingTimeout) {
+        this.pingTimeout = this.timeouts.add(this.onTimeout, nowMs);
         this.write(new JuteWriter().int(XID_PING).int(OP_PING));
       }
-      this.monitorLiveness();
+      this.schedulePing();
     }, everyMs);
   }
 }
