@@ -50,6 +50,8 @@ export const draining = new AbortController();
 
 const LIMIT = settings.hasAtMost ? ({ atMost: '10m' } as const) : {};
 const EVERY_3_S = '*/3 * * * * *';
+/** A dependent tick may start only at the next heartbeat, so a period of 3 s could supersede it. */
+const EVERY_10_S = '*/10 * * * * *';
 
 export async function work(name: string, ms = 0): Promise<string> {
   await sleep(ms);
@@ -190,11 +192,11 @@ export class Jobs {
     await workLong('tick');
   }
 
-  @Cron(EVERY_3_S)
+  @Cron(EVERY_10_S)
   @OncePerTick()
   async load(): Promise<void> {}
 
-  @Cron(EVERY_3_S)
+  @Cron(EVERY_10_S)
   @OncePerTick({ after: 'Jobs.load' })
   async index(): Promise<void> {
     await work('dependent tick');
