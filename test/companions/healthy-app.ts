@@ -64,7 +64,7 @@ class AppModule {}
 process.on('disconnect', () => process.exit());
 const app = await NestFactory.create(AppModule, { logger: { log() {}, warn: alarm, error: alarm } });
 const broker = { transport: Transport.REDIS, options: connection } as const;
-app.connectMicroservice(broker);
+const microservice = app.connectMicroservice(broker);
 await app.listen(0, '127.0.0.1');
 await app.startAllMicroservices();
 const delays = monitorEventLoopDelay({ resolution: 50 });
@@ -158,6 +158,9 @@ process.on('message', (method) =>
 process.on('SIGTERM', () => {
   timers.forEach(clearInterval);
   draining.abort();
+  // Other instances keep sending, and Nest logs an error for a reply that it cannot publish after closing.
+  const [, subscriber] = microservice.unwrap<[unknown, { unsubscribe(): Promise<unknown> }]>();
+  requests.add(subscriber.unsubscribe().then(() => sleep(2_000)));
   void Promise.race([Promise.all(requests), sleep(5_000)])
     .then(() => app.close())
     .then(() => process.disconnect?.());

@@ -52,6 +52,12 @@ const LIMIT = settings.hasAtMost ? ({ atMost: '10m' } as const) : {};
 const EVERY_3_S = '*/3 * * * * *';
 /** A dependent tick may start only at the next heartbeat, so a period of 3 s could supersede it. */
 const EVERY_10_S = '*/10 * * * * *';
+/**
+ * The period of the slow jobs, which skip ticks. Without an `atMost`, a run of over 30 s is healthy only if it skips at
+ * most two, because a job that skips more is reported as blocked.
+ */
+const SLOW_PERIOD_S = settings.hasAtMost || settings.longMs < 30_000 ? 3 : 20;
+const SLOW_CRON = `*/${SLOW_PERIOD_S} * * * * *`;
 
 export async function work(name: string, ms = 0): Promise<string> {
   await sleep(ms);
@@ -171,7 +177,13 @@ export class Jobs {
   async onApplicationBootstrap(): Promise<void> {
     await this.jobs.trigger('Jobs.nightly');
     const retry = { times: 3, backoff: '30s' } as const;
-    await this.jobs.schedule('sync:1', { handler: 'sync', every: '3s', overlap: 'skip', retry, ...LIMIT });
+    await this.jobs.schedule('sync:1', {
+      handler: 'sync',
+      every: `${SLOW_PERIOD_S}s`,
+      overlap: 'skip',
+      retry,
+      ...LIMIT,
+    });
     await this.jobs.schedule('report:1', { handler: 'report', cron: EVERY_3_S, timeZone: 'UTC' });
   }
 
@@ -186,7 +198,7 @@ export class Jobs {
     await work('triggered run');
   }
 
-  @Cron(EVERY_3_S)
+  @Cron(SLOW_CRON)
   @OncePerTick({ overlap: 'skip', ...LIMIT })
   async sendOutbox(): Promise<void> {
     await workLong('tick');
@@ -202,7 +214,7 @@ export class Jobs {
     await work('dependent tick');
   }
 
-  @Cron(EVERY_3_S)
+  @Cron(SLOW_CRON)
   @Locked('cleanup', LIMIT)
   async cleanUp(): Promise<void> {
     await workLong('locked tick');
