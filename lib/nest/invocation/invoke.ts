@@ -22,7 +22,7 @@ export interface Invocation {
   readonly until?: AbortSignal | undefined;
 }
 
-const warned = new WarnOnce();
+const warned = new WarnOnce<Method>();
 
 /**
  * Calls a user's method for a decorator. Lazy work either runs under the decorator's guarantee or is reported. The call
@@ -31,10 +31,14 @@ const warned = new WarnOnce();
 export function invoke(how: Invocation, method: Method, self: object, args: readonly unknown[]): unknown {
   replayMissedMessages(args[0]);
   if (how.lazy === 'hold') return Reflect.apply(method, self, args);
-  return runAsBoundary(() => settle(how, () => Reflect.apply(method, self, args)));
+  return runAsBoundary(() => settle(how, method, () => Reflect.apply(method, self, args)));
 }
 
-async function settle({ decorator, site, lazy, until }: Invocation, call: () => unknown): Promise<unknown> {
+async function settle(
+  { decorator, site, lazy, until }: Invocation,
+  method: Method,
+  call: () => unknown,
+): Promise<unknown> {
   const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
@@ -43,7 +47,7 @@ async function settle({ decorator, site, lazy, until }: Invocation, call: () => 
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });
-  } else if (needsReader(result) && warned.admit(site)) {
+  } else if (needsReader(result) && warned.admit(method)) {
     nestLogSink('LockService').warn(
       `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
     );
