@@ -48,7 +48,7 @@ describe('a MongoDB counter', () => {
   it('takes one command per add, however many instances contend', async () => {
     const clients = times(4, () => clientOf(server.url));
     const instances = await Promise.all(
-      clients.map((client) => start(mongodb(client, { changeStream: false }))),
+      clients.map((client) => start(mongodb(client, { changeStream: false, requestTimeout: '30s' }))),
     );
     const commands: string[] = [];
     for (const client of clients)

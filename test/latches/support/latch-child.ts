@@ -16,7 +16,9 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 /** Imported on demand, because the drivers dominate the startup time. */
 const BACKENDS: Readonly<Record<string, (target: string) => Promise<LockBackend>>> = {
   etcd: async (url) => (await import('../../../lib/backends/etcd/index.js')).etcd(url),
-  mongodb: async (url) => (await import('../../../lib/backends/mongodb/index.js')).mongodb(url),
+  // Writes that contend for one document can take seconds on a busy machine, so this must exceed `callTimeout`.
+  mongodb: async (url) =>
+    (await import('../../../lib/backends/mongodb/index.js')).mongodb(url, { requestTimeout: '30s' }),
   mysql: async (url) => (await import('../../../lib/backends/mysql/index.js')).mysql(url),
   postgres: async (url) => (await import('../../../lib/backends/postgres/index.js')).postgres(url),
   zookeeper: async (url) => (await import('../../../lib/backends/zookeeper/index.js')).zookeeper(url),
