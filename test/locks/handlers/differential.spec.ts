@@ -5,8 +5,9 @@ import { EXPRESS, FASTIFY, GATEWAY, SSE, TCP } from './transports.js';
 
 declare const NEST_MAJOR: number;
 
-// Nest 11 discards a request stream that ends before its handler starts, and then throws, also without the package.
-const grpc = GRPC.filter(({ features }) => NEST_MAJOR !== 11 || !features.includes('request stream'));
+// Older versions lose buffered messages behind any asynchronous guard, also without the package: Nest 10 if the stream
+// ends in the event-loop turn before their replay, and Nest 11 if it ends before the handler starts.
+const grpc = GRPC.filter(({ features }) => NEST_MAJOR >= 12 || !features.includes('request stream'));
 
 // The projects of older Nest versions have no Fastify adapter.
 describeTransports([EXPRESS, SSE, GATEWAY, ...TCP, ...grpc, ...(NEST_MAJOR >= 12 ? [FASTIFY] : [])]);
