@@ -84,7 +84,7 @@ export const countsForCoverage = matcher(
 /** These measure recovery times or have short timeouts, and run alone after the others. */
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
-  'test/{leadership/processes,docs/switching/jobs}',
+  'test/{leadership/processes,docs/switching/jobs,companions/healthy-application}',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
   // beside other files, the majority writes of MongoDB exceed the timeouts of these
