@@ -173,13 +173,17 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   }
 
   run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    return this.pipeline.run(call, admission);
+    const { timers } = this.times;
+    const run = (): Promise<unknown> => this.pipeline.run(call, admission);
+    return call.schedule.kind === 'cron' && timers.isMounting
+      ? timers.afterMounting(call.schedule, run)
+      : run();
   }
 
   async runTick(call: TickCall): Promise<unknown> {
     // `cron` fires at once for a tick that it has just missed, also while Nest is registering the jobs
     const isEarly =
-      call.schedule.kind === 'cron' && (!this.times.hasJobs(call.site) || this.times.timers.isAdding);
+      call.schedule.kind === 'cron' && (!this.times.hasJobs(call.site) || this.times.timers.isMounting);
     if (isEarly) await Promise.resolve();
     return this.pipeline.runTick(call, isEarly);
   }

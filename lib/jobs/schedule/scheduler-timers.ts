@@ -1,4 +1,5 @@
 /** Reads and observes the timers of `@nestjs/schedule`. */
+import { setImmediate } from 'node:timers/promises';
 import { LockConfigurationError } from '../../common/errors.js';
 import {
   cronTimeClassOf,
@@ -37,8 +38,11 @@ interface TimerHistory {
 
 /** Covers all schedulers of the application: each import of `ScheduleModule.forRoot()` creates one. */
 export class SchedulerTimers {
-  /** True for the rest of the synchronous code that has added a cron timer, which may be creating the next one. */
-  isAdding = false;
+  /**
+   * True while a scheduler creates its cron timers. `cron` fires a tick that it has just missed from the timer's
+   * constructor, before that timer can be observed.
+   */
+  isMounting = false;
   private found: readonly Registry[] = [];
   private cachedTimeClass: CronTimeClass | undefined;
   private readonly histories = new WeakMap<CronTimer, TimerHistory>();
@@ -145,19 +149,25 @@ export class SchedulerTimers {
     return this.timersOf(schedule).includes(timer);
   }
 
+  /** Continues a call that was made while {@link isMounting} in the next event-loop turn, as any other tick of its timer. */
+  async afterMounting<T>(schedule: CronSchedule, call: () => Promise<T>): Promise<T> {
+    await setImmediate();
+    const timer = this.timersOf(schedule).find(({ lastExecution }) => lastExecution);
+    return withTrigger(timer && { timer }, call);
+  }
+
   /** Observes the present and future timers. */
   observe(): void {
     if (this.isObserving) return;
     this.isObserving = true;
     this.orchestrators = [...new Set(this.instances())].filter(isOrchestrator);
+    for (const orchestrator of this.orchestrators) this.observeMounting(orchestrator);
     for (const registry of this.registries) {
       for (const [name, timer] of registry.getCronJobs()) this.observeTimer(name, timer);
       const add = registry.addCronJob.bind(registry);
       registry.addCronJob = (name, timer) => {
         add(name, timer);
         this.observeTimer(name, timer);
-        this.isAdding = true;
-        void Promise.resolve().then(() => (this.isAdding = false));
       };
       // a test's replacement of the registry may have only the methods for cron jobs
       if (hasMethods(registry, 'addInterval', 'deleteInterval')) this.observeIntervals(registry);
@@ -174,6 +184,18 @@ export class SchedulerTimers {
     if (!this.hasDeletedInterval) return false;
     const names = this.registries.flatMap((registry) => registry.getIntervals());
     return name === undefined ? names.length === 0 : !names.includes(name);
+  }
+
+  private observeMounting(orchestrator: Orchestrator): void {
+    const mount = orchestrator.mountCron.bind(orchestrator);
+    orchestrator.mountCron = () => {
+      this.isMounting = true;
+      try {
+        mount();
+      } finally {
+        this.isMounting = false;
+      }
+    };
   }
 
   private observeIntervals(registry: Registry): void {

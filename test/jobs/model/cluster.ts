@@ -85,8 +85,10 @@ export class Instance implements Clock {
   }
 }
 
-/** Module settings of every instance. */
+/** The configuration of every instance. */
 export interface ClusterSettings {
+  /** Imports `ScheduleModule` before `LockModule`, so that its timers start first. */
+  readonly isSchedulerFirst?: boolean;
   readonly shutdownTimeout?: string;
   readonly leadership?: { readonly address: string };
   readonly failoverTime?: string;
@@ -131,11 +133,13 @@ export class Cluster implements AsyncDisposable {
     });
     // Nest takes ids from `uid`, whose shared buffer is refilled at times that depend on earlier simulations
     Math.random = this.realRandom;
+    const { isSchedulerFirst, ...settings } = this.settings;
+    const imports = [
+      LockModule.forRoot({ backend, clock: instance, identity: name, ...settings }),
+      ScheduleModule.forRoot(),
+    ];
     const module = await Test.createTestingModule({
-      imports: [
-        LockModule.forRoot({ backend, clock: instance, identity: name, ...this.settings }),
-        ScheduleModule.forRoot(),
-      ],
+      imports: isSchedulerFirst ? imports.toReversed() : imports,
       providers: providersOf(instance),
     }).compile();
     instance.app = module.createNestApplication({ logger: false });
