@@ -70,6 +70,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   readonly recording: Recording;
   readonly recordsEnabled: boolean;
   isBootstrapped = false;
+  /** The bootstrap hook of `JobService`. */
+  bootstrapHook: (() => Promise<void>) | undefined;
   /** Set with the recorder. */
   stored: StoredParts | undefined;
   private handlers: readonly HandlerMethod[] = [];
@@ -174,7 +176,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
 
   run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
     const { timers } = this.times;
-    const run = (): Promise<unknown> => this.pipeline.run(call, admission);
+    const run = (): Promise<unknown> => {
+      this.bootstrapIfScheduled();
+      return this.pipeline.run(call, admission);
+    };
     return call.schedule.kind === 'cron' && timers.isMounting
       ? timers.afterMounting(call.schedule, run)
       : run();
@@ -185,6 +190,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     const isEarly =
       call.schedule.kind === 'cron' && (!this.times.hasJobs(call.site) || this.times.timers.isMounting);
     if (isEarly) await Promise.resolve();
+    this.bootstrapIfScheduled();
     return this.pipeline.runTick(call, isEarly);
   }
 
@@ -275,6 +281,16 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     this.runLog.flush();
     await supervisor?.close();
     await recorder?.logs.close();
+  }
+
+  /**
+   * A timer can fire before Nest calls the bootstrap hook, if a module between the scheduler and this one starts
+   * slowly. The run needs the records, which apply pauses and keep other instances from repeating it.
+   */
+  private bootstrapIfScheduled(): void {
+    if (this.isBootstrapped || !this.times.timers.isMounted) return;
+    // the hook rejects again when Nest calls it
+    this.scheduler.inBackground(() => void this.bootstrapHook?.().catch(() => undefined));
   }
 
   private requireRecords(subject: string): void {

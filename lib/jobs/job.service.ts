@@ -46,6 +46,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly changes: JobChanges;
   private admin: (JobAdmin & { readonly logs: JobLogClient | undefined }) | undefined;
   private hasLoggedIdle = false;
+  private starting: Promise<void> | undefined;
   private closing: Promise<void> | undefined;
 
   /** @internal */
@@ -55,6 +56,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     private readonly providers: NestProviders,
   ) {
     this.changes = new JobChanges(runtime, () => this.loadAdmin());
+    runtime.bootstrapHook = () => this.onApplicationBootstrap();
   }
 
   /** The run that the caller is part of; undefined outside of recorded runs. */
@@ -195,11 +197,11 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** @throws LockConfigurationError if a job needs records that are not available */
   async onApplicationBootstrap(): Promise<void> {
+    if (this.runtime.isBootstrapped) return this.starting;
     const { registry } = this.runtime;
-    if (this.runtime.isBootstrapped) return;
     this.checkRecordsAvailable(registry.all);
     checkDependencyCycles(registry.all);
-    await this.runtime.bootstrap();
+    await (this.starting = this.runtime.bootstrap());
   }
 
   /** Waits for running jobs, then records their outcomes. */

@@ -43,6 +43,8 @@ export class SchedulerTimers {
    * constructor, before that timer can be observed.
    */
   isMounting = false;
+  /** True once a scheduler has created its timers, which it does after all `onModuleInit` hooks. */
+  isMounted = false;
   private found: readonly Registry[] = [];
   private cachedTimeClass: CronTimeClass | undefined;
   private readonly histories = new WeakMap<CronTimer, TimerHistory>();
@@ -192,6 +194,7 @@ export class SchedulerTimers {
       this.isMounting = true;
       try {
         mount();
+        this.isMounted = true;
       } finally {
         this.isMounting = false;
       }

@@ -1,5 +1,5 @@
 /** Nest applications that share a memory server and a manual clock, which also drives `Date` and the scheduler. */
-import type { INestApplication, Provider } from '@nestjs/common';
+import type { INestApplication, Provider, Type } from '@nestjs/common';
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { JobService, LockModule, LockService } from 'nestjs-interlock';
@@ -89,6 +89,8 @@ export class Instance implements Clock {
 export interface ClusterSettings {
   /** Imports `ScheduleModule` before `LockModule`, so that its timers start first. */
   readonly isSchedulerFirst?: boolean;
+  /** Modules that are imported between those two. */
+  readonly importedBetween?: readonly Type[];
   readonly shutdownTimeout?: string;
   readonly leadership?: { readonly address: string };
   readonly failoverTime?: string;
@@ -133,9 +135,10 @@ export class Cluster implements AsyncDisposable {
     });
     // Nest takes ids from `uid`, whose shared buffer is refilled at times that depend on earlier simulations
     Math.random = this.realRandom;
-    const { isSchedulerFirst, ...settings } = this.settings;
+    const { isSchedulerFirst, importedBetween = [], ...settings } = this.settings;
     const imports = [
       LockModule.forRoot({ backend, clock: instance, identity: name, ...settings }),
+      ...importedBetween,
       ScheduleModule.forRoot(),
     ];
     const module = await Test.createTestingModule({
