@@ -179,6 +179,8 @@ const MEASURED = [
         const [row] = await mariadbServer.query("SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_read_requests'");
         return Number(row?.['Value']);
       };
+      // the counter is global, so wait until InnoDB has purged the rows of earlier tests
+      await mariadbServer.query('SET GLOBAL innodb_max_purge_lag_wait = 0');
       return { queues: await open(mysql(mariadbServer.url), settings), work };
     },
   },
