@@ -161,7 +161,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     shareJobs(locks, this, {
       objection: (call) => duplicates.skipReason(call),
       claimedRun: () => this.claimedRun(),
-      account: (call, run) => this.pipeline.runAdmitted(call, run),
+      account: (call, run) => {
+        this.bootstrapIfScheduled();
+        return this.pipeline.runAdmitted(call, run);
+      },
       leftOut: (site, why) => this.markSkipped(site, why),
     });
   }

@@ -4,7 +4,10 @@ import { Global, Module } from '@nestjs/common';
 import { Cron, Interval } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
+import { runnerOf } from '../../lib/compat/guard-runner.js';
+import { JobRuntime } from '../../lib/jobs/job-runtime.js';
 import { StoredJobRunner } from '../../lib/jobs/stored/index.js';
+import type { JobHooks } from '../../lib/nest/invocation/shared-jobs.js';
 import type { Instance } from './model/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -117,6 +120,16 @@ describe('with a slow bootstrap hook between ScheduleModule and LockModule', () 
     expect(fixture.ran).toEqual([]);
   });
 
+  it('a tick that arrives through the hook for older decorators is recorded', async () => {
+    jest.spyOn(JobRuntime.prototype, 'run').mockImplementation(async function (this: JobRuntime, call) {
+      const hooks = runnerOf(Reflect.get(this, 'locks') as object)!.work as unknown as JobHooks;
+      return hooks.account(call, note);
+    });
+    const instance = await startAcrossTick(Locked('report'));
+    expect(await instance.jobs.runs(await jobOf(instance))).toHaveLength(1);
+    expect([fixture.ran, fixture.reported]).toEqual([['run'], []]);
+  });
+
   it('an error in opening the records still fails the startup', async () => {
     jest.spyOn(StoredJobRunner.prototype, 'prepare').mockRejectedValue(new Error('no table'));
     await expect(startAcrossTick(OncePerTick())).rejects.toThrow('no table');
@@ -124,13 +137,26 @@ describe('with a slow bootstrap hook between ScheduleModule and LockModule', () 
   });
 
   it('a missed tick is caught up after the hook, if no timer has fired', async () => {
+    class Seeder {
+      // a direct call of a job is no tick
+      onModuleInit() {
+        return this.seed();
+      }
+
+      @Cron('0 0 * * *')
+      @Locked('seed')
+      async seed() {}
+    }
     await fixture.cluster.stop(await start(OncePerTick({ misfire: 'all' })));
     await fixture.until('03:10:00');
     hook = async () => {
       await fixture.until('03:12:00');
       fixture.ran.push('hook');
     };
-    await start(OncePerTick({ misfire: 'all' }));
+    await fixture.start(() => [
+      providerWith([Cron('0 * * * *'), OncePerTick({ misfire: 'all' })], note),
+      Seeder,
+    ]);
     await fixture.until('03:15:00');
     expect(fixture.ran).toEqual(['hook', 'run']);
   });
