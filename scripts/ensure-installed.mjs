@@ -7,8 +7,14 @@ import { root } from './run.mjs';
 /** npm writes this file when an install is complete. */
 const INSTALLED = join(root, 'node_modules/.package-lock.json');
 
+/** On Node 20, npm warns about the `engines` of packages that Nest 12 pins, although they work there. */
 const install = () =>
-  spawnSync('npm ci --include=dev', { cwd: root, stdio: 'inherit', shell: true }).status === 0;
+  spawnSync('npm ci --include=dev --loglevel=error', { cwd: root, stdio: 'inherit', shell: true }).status ===
+  0;
+
+// The versions in our own `engines` are those that can require an ES module.
+if (!process.features.require_module)
+  console.error(`This project needs Node 20.19+ or 22.12+, and may fail on ${process.version}.`);
 
 if (!existsSync(INSTALLED)) {
   console.error('Installing the dependencies with `npm ci` …');

@@ -50,7 +50,10 @@ function run(file) {
   });
   // Terminal signals reach the child directly, but a signal sent only to this process must be forwarded.
   for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP']))
-    process.on(signal, () => child.kill(signal));
+    process.on(signal, () => {
+      // On Windows, `kill` would end the child before its cleanup.
+      if (process.platform !== 'win32') child.kill(signal);
+    });
   child.on('exit', (code, signal) => {
     process.exitCode = code ?? (signal ? 1 : 0);
   });

@@ -17,7 +17,7 @@ concurrency:
 
 jobs:
   ci:
-    name: ${{ matrix.step }}
+    name: ${{ matrix.step }} on Node ${{ matrix.node }}
     strategy:
       fail-fast: false
       matrix:
@@ -26,10 +26,14 @@ jobs:
           ${{ fromJSON(github.event_name == 'schedule'
             && '["exhaustive"]'
             || '["check", "test", "servers", "compat", "simulate", "package"]') }}
+        node: [20]
+        include:
+          - { step: test, node: 22 }
+          - { step: test, node: 24 }
     runs-on: ubuntu-24.04
     # The tests are developed against the servers of Debian 12.
     container:
-      image: node:20-bookworm
+      image: node:${{ matrix.node }}-bookworm
       options: --init --shm-size=1g
     timeout-minutes: ${{ matrix.step == 'exhaustive' && 300 || 45 }}
     steps:
@@ -45,3 +49,24 @@ jobs:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
       - run: .ci/run install ${{ matrix.step }}
+
+  # Users install the package from a checkout, so it must build on their systems.
+  build:
+    name: build on ${{ matrix.os }}
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-latest, macos-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      # Installs and builds first.
+      - run: npm start
+      - run: npm pack
+      - run: node -e "require('nestjs-interlock'); import('nestjs-interlock')"

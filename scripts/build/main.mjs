@@ -3,9 +3,9 @@
  * its declarations; common code goes to `dist/shared`. tsc compiles first, because it emits the decorator metadata that
  * Nest needs and strips `@internal` declarations.
  */
-import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { copyFile, mkdtemp, readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { isAbsolute, join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
 import { asciiOnly } from './ascii-only.mjs';
@@ -14,6 +14,9 @@ import { entries } from './entries.mjs';
 import { buildPage, embedPage } from './console-page.mjs';
 import embedScripts from './embed-scripts.mjs';
 import { root, run, script } from '../run.mjs';
+
+/** On Windows, the command `tsc` is a batch file, which only a shell can start. */
+const TSC = join(root, 'node_modules/@typescript/native/bin/tsc');
 
 /** Kept apart so that importing a backend loads neither Nest nor rxjs. */
 const backends = {
@@ -42,7 +45,7 @@ const databases = ['postgres', 'mysql', 'redis'].map((name) => ({
 /** All other common code, except that of optional features. */
 const locks = {
   name: 'locks',
-  test: /^(?!.*[\\/](jobs[\\/]records|queues|signals|latches|console)[\\/])/,
+  test: /^(?!.*[\\/](jobs[\\/](records|stored)|queues|signals|latches|console)[\\/])/,
   minShareCount: 2,
 };
 
@@ -71,7 +74,7 @@ async function bundle(compiled, files, from, to, output) {
   const names = Object.entries(files).map(([name, file]) => [name, join(compiled, `${file}.${from}`)]);
   const build = await rolldown({
     input: Object.fromEntries(names),
-    external: (id) => !/^([./]|tslib$)/.test(id),
+    external: (id) => !(id.startsWith('.') || isAbsolute(id) || id === 'tslib'),
     resolve: { alias: { tslib: join(compiled, 'tslib.mjs') } },
     platform: 'node',
     plugins:
@@ -80,6 +83,8 @@ async function bundle(compiled, files, from, to, output) {
         : [asciiOnly, plainExports],
     // a comment names the source of each part, relative to this folder
     cwd: compiled,
+    // on a busy machine, this check warns about any plugin
+    checks: { bundlerTimings: false },
     optimization: { inlineConst: false },
   });
   await build.write({
@@ -113,9 +118,10 @@ async function restoreDeprecations(file) {
 
 await script(async () => {
   await embedScripts();
-  const compiled = await mkdtemp(join(tmpdir(), 'nestjs-interlock-build-'));
+  // The bundler resolves symbolic links, and the temporary folder of macOS lies behind one.
+  const compiled = await mkdtemp(join(await realpath(tmpdir()), 'nestjs-interlock-build-'));
   try {
-    await run('tsc', ['-p', 'tsconfig.build.json', '--outDir', compiled]);
+    await run(process.execPath, [TSC, '-p', 'tsconfig.build.json', '--outDir', compiled]);
     await copyFile(join(root, 'node_modules/tslib/tslib.es6.mjs'), join(compiled, 'tslib.mjs'));
     await rm(join(root, 'dist'), { recursive: true, force: true });
     await buildPage(join(root, 'dist/console'));
