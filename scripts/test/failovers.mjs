@@ -14,7 +14,14 @@ await script(async () => {
   const runs = Number(values.runs);
   if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs is ${values.runs}; give a whole number.`);
   const [topology = '(sentinel|cluster)'] = positionals;
-  const flags = ['--selectProjects', 'nest-12', '--runInBand', '--testPathPatterns', `failover-${topology}`];
+  const flags = [
+    '--selectProjects',
+    'nest-12',
+    '-i',
+    '--verbose',
+    '--testPathPatterns',
+    `failover-${topology}`,
+  ];
   const { status } = spawnSync(process.execPath, ['scripts/test/main.mjs', ...flags], {
     cwd: root,
     stdio: 'inherit',

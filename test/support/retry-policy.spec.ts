@@ -124,3 +124,17 @@ describe('CI', () => {
     expect(stdout).toMatch(/unloaded.spec.ts .*\n {2}● .*\n +no module\n/);
   });
 });
+
+it('prints the log and the warnings of failed tests only', () => {
+  const logging = (text: string, passes: boolean) => `it('x', () => {
+    process.stdout.write(${JSON.stringify(text)} + ' line');
+    process.emitWarning(${JSON.stringify(text)} + ' warning');
+    assert(${passes});
+  });`;
+  const { stdout, stderr } = runInCi({
+    passing: logging('provoked', true),
+    failing: logging('provoked', true) + logging('unexpected', false),
+  });
+  expect(stderr).toMatch(/unexpected line.*unexpected warning/);
+  expect(stdout + stderr).not.toMatch(/provoked (line|warning)/);
+});

@@ -1,6 +1,7 @@
 const asyncHooks = require('node:async_hooks');
 const { runInContext } = require('node:vm');
 const { TestEnvironment } = require('jest-environment-node');
+const HeldOutput = require('./held-output.cjs');
 
 const { AsyncLocalStorage } = asyncHooks;
 
@@ -22,10 +23,27 @@ function exportStorageClass(value) {
 /**
  * Disables the AsyncLocalStorage instances of a test file when it ends. Each file loads Jest and the library anew, and
  * before Node.js 24 every instance that was ever used slows down each promise of the worker: 200 of them, 25-fold.
+ *
+ * Also prints the log of failed tests only, unless the run is verbose, as that of a single file is.
  */
 module.exports = class extends TestEnvironment {
   /** @type {import('node:async_hooks').AsyncLocalStorage<unknown>[]} */
   #storages = [];
+  #output;
+
+  /** @param {ConstructorParameters<typeof TestEnvironment>} args */
+  constructor(...args) {
+    super(...args);
+    this.#output = args[0].globalConfig.verbose ? undefined : new HeldOutput(this.global.process);
+  }
+
+  /** @param {import('jest-circus').Event} event */
+  handleTestEvent(event) {
+    if (event.name === 'hook_failure') this.#output?.print(`a failed ${event.hook.type}`);
+    if (event.name !== 'test_done') return;
+    if (event.test.errors.length > 0) this.#output?.print(`"${event.test.name}"`);
+    else this.#output?.discard();
+  }
 
   /** @override */
   async setup() {
