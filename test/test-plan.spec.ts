@@ -14,6 +14,11 @@ it('finds the servers that a test starts through its support modules', () => {
   expect(prerequisitesOf('test/conformance/memory.spec.ts')).toEqual([]);
 });
 
+it('leaves out on macOS only the tests that need Linux', () => {
+  expect(prerequisitesOf('test/conformance/postgres.spec.ts', 'nest-12', 'darwin')).toEqual(['linux']);
+  expect(prerequisitesOf('test/conformance/redlock.spec.ts', 'nest-12', 'darwin')).toEqual(['redis']);
+});
+
 it('runs a new test file in CI', () => {
   expect(tierOf('nest-12', 'test/new-feature/new.spec.ts')).toBe('ci');
 });
@@ -31,7 +36,7 @@ const specs = ['lib', 'test']
 const quick = specs.filter((file) => tierOf('nest-12', file) === 'quick');
 
 it('needs only one server per backend for npm test', () => {
-  expect(new Set(quick.flatMap((file) => prerequisitesOf(file)))).toEqual(
+  expect(new Set(quick.flatMap((file) => prerequisitesOf(file, 'nest-12', 'linux')))).toEqual(
     new Set(['redis', 'postgres', 'mariadb', 'zookeeper', 'etcd', 'mongodb']),
   );
 });

@@ -25,6 +25,7 @@ const packagesOf = (folder) => ({
 });
 
 const PREREQUISITES = {
+  linux: { find: () => process.platform === 'linux', advice: servers.LINUX_ADVICE },
   redis: { find: servers.findRedisServer, debian: ['redis-server'], advice: servers.REDIS_ADVICE },
   postgres: { find: servers.findPostgres, debian: ['postgresql'], advice: servers.POSTGRES_ADVICE },
   mariadb: {
@@ -114,6 +115,9 @@ function prerequisite(name) {
   throw new Error(`Unknown prerequisite "${name}". Choose from: ${Object.keys(PREREQUISITES).join(', ')}.`);
 }
 
+/** @param {Prerequisite} prerequisite */
+const isDownloadable = ({ debian, install }) => Boolean(debian ?? install);
+
 /**
  * Tries to obtain the missing ones. Logs to stderr, because benchmarks print JSON to stdout.
  * @param {readonly Name[]} names
@@ -124,7 +128,9 @@ export async function obtain(names, findOnly = []) {
   const missing = () => [...new Set(names)].filter((name) => !prerequisite(name).find());
   /** @param {unknown} error */
   const log = (error) => console.error(error instanceof Error ? error.message : error);
-  const downloads = missing().filter((name) => !findOnly.includes(name));
+  const downloads = missing().filter(
+    (name) => !findOnly.includes(name) && isDownloadable(prerequisite(name)),
+  );
   const wanted = downloads.map(prerequisite);
   if (wanted.length > 0) console.error(`Downloading into the checkout: ${downloads.join(', ')} …`);
   const groups = wanted.flatMap(({ debian }) => (debian ? [debian] : []));

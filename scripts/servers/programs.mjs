@@ -33,6 +33,9 @@ export const MONGODB_ADVICE =
   'Put mongod on the PATH, give its path in INTERLOCK_MONGOD, or install micromamba and run ' +
   '`node scripts/servers/prerequisites.mjs mongodb` to download it from conda-forge.';
 
+export const LINUX_ADVICE =
+  'These tests control processes in ways that need Linux. Use the dev container in .devcontainer, or WSL.';
+
 export const CHROMIUM_ADVICE =
   'The tests of the console need Chromium. Install it (Debian, Ubuntu: apt-get install chromium).';
 

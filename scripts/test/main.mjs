@@ -9,6 +9,7 @@ import { spawnSync } from 'node:child_process';
 import { relative } from 'node:path';
 import { jest, runTests } from './jest/run-jest.mjs';
 import { ensure, obtain } from '../servers/prerequisites.mjs';
+import { LINUX_ADVICE } from '../servers/programs.mjs';
 import { root, script } from '../run.mjs';
 import { printSummary } from './jest/run-summary.mjs';
 import { changedPaths, selectTests } from './changes.mjs';
@@ -151,6 +152,7 @@ function runsOnNest10(args) {
 }
 
 await script(async () => {
+  if (process.platform === 'win32') throw new Error(LINUX_ADVICE);
   const args = process.argv.slice(2);
   if (args[0] === '--changed') return runChanged(args[1] ?? 'HEAD');
   if (args[0] === '--tier' && args[1] === 'coverage') return runCoverage();

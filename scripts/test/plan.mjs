@@ -136,6 +136,9 @@ const PREREQUISITES = [
   ],
 ];
 
+/** These read `/proc` or preload a library. */
+const NEEDS_LINUX = /\/(guarded-process|clock-shim|sample-run)\.ts$/;
+
 /**
  * A test file and the support modules that it imports, directly or not.
  * @param {string} file relative to the repository root
@@ -157,10 +160,11 @@ export function modulesOf(file) {
  * @param {string} [project]
  * @returns {Prerequisite[]}
  */
-export function prerequisitesOf(file, project) {
-  const modules = modulesOf(file);
+export function prerequisitesOf(file, project, platform = process.platform) {
+  const modules = [...modulesOf(file)];
+  if (platform !== 'linux' && modules.some((module) => NEEDS_LINUX.test(module))) return ['linux'];
   const needs = PREREQUISITES.flatMap(([pattern, ...names]) =>
-    [...modules].some((module) => pattern.test(module)) ? names : [],
+    modules.some((module) => pattern.test(module)) ? names : [],
   );
   return project === 'nest-10' ? [...needs, 'nest-10'] : needs;
 }

@@ -20,6 +20,10 @@ import { firstExample, sellSeatOnce } from './first-example.js';
 import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 import { checkStarter } from './starter.js';
 
+// The package must work without the `node-options` of this repository's .npmrc.
+delete process.env['NODE_OPTIONS'];
+delete process.env['npm_config_node_options'];
+
 const LIMIT_BYTES = 9_500_000;
 
 /** Optional peers that some entry points need. */

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { readdir, readFile } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { LINUX_ADVICE } from '../../../scripts/servers/programs.mjs';
 import { frozen } from './frozen.js';
 import { countServer } from '../servers/running-servers.js';
 
@@ -15,7 +16,7 @@ const GUARD =
 
 const MAX_POLLS = 2_000;
 
-/** A child process tree that never outlives this process. */
+/** A child process tree that never outlives this process. It needs `/proc` and the `ps` of Linux. */
 export class GuardedProcess {
   private constructor(
     private readonly guard: ChildProcess,
@@ -24,6 +25,7 @@ export class GuardedProcess {
 
   /** @param folder the working directory, which receives `server.log` */
   static async start(folder: string, program: string, args: readonly string[]): Promise<GuardedProcess> {
+    if (process.platform !== 'linux') throw new Error(LINUX_ADVICE);
     const guard = spawn('sh', ['-c', GUARD, program, ...args], {
       cwd: folder,
       stdio: ['pipe', 'pipe', 'ignore'],
