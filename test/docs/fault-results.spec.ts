@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { mergeCases, summaryOf, type CaseResult } from '../faults/matrix/report.js';
+import { faultTable, mergeCases, summaryOf, type CaseResult } from '../faults/matrix/report.js';
 import { textOf, withoutPadding } from './pages.js';
 
 const result = (name: string, runs: number): CaseResult => ({
@@ -15,6 +15,10 @@ test('the fault injection page summarizes the stored results', () => {
   expect(withoutPadding(textOf('docs/contributing/reliability.md'))).toContain(
     withoutPadding(summaryOf(stored)),
   );
+});
+
+test('the fault injection page lists the time limits of each fault', () => {
+  expect(withoutPadding(textOf('docs/contributing/reliability.md'))).toContain(withoutPadding(faultTable()));
 });
 
 test('new results replace their own cases and are sorted by fault and backend', () => {

@@ -27,6 +27,18 @@ export interface Proof {
   readonly ttlMs: number;
 }
 
+/** The earliest possible expiry according to the server's confirmations; Infinity if there are none. */
+export function provenEndMs({ proofs }: Holding): number {
+  return proofs.length === 0 ? Infinity : Math.max(...proofs.map(({ sentMs, ttlMs }) => sentMs + ttlMs));
+}
+
+/** Whether the server removed the lock before it could have expired, which no delay explains. */
+export function wasRemovedEarly(holding: Holding): boolean {
+  const { lost, released, proofs } = holding;
+  const isGone = lost ? lost.reason === 'gone' : released?.answer === false;
+  return isGone && proofs.length > 0 && (lost?.atMs ?? released?.retMs ?? Infinity) < provenEndMs(holding);
+}
+
 /** An acquisition that failed. */
 export type Refusal = Extract<ActorEvent, { log: 'refused' }> & { readonly actor: string };
 

@@ -87,8 +87,8 @@ export class Interlock implements LibraryAdapter {
   async acquire({ key, ttlMs, waitMs, signal, service, turnsMs = 0 }: LockRequest): Promise<HeldLock> {
     const locks = this.services[service === undefined ? 0 : 1];
     if (!locks) throw new Error(`There is no service ${service}.`);
-    const turns = turnsMs > 0 ? { turns: turnsMs } : {};
-    const lease = await locks.acquire(key, { ttl: ttlMs, wait: waitMs, signal, ...turns });
+    const handoff = turnsMs > 0 ? { localHandoff: turnsMs } : {};
+    const lease = await locks.acquire(key, { ttl: ttlMs, wait: waitMs, signal, ...handoff });
     for (const ledger of this.ledgers) ledger.vouchFor(lease.serverKey, lease.fence);
     return new HeldLease(lease);
   }
@@ -124,10 +124,10 @@ export class Interlock implements LibraryAdapter {
 
   gauges(): Readonly<Record<string, number>> {
     const sum = { held: 0, waiting: 0, owed: 0 };
-    for (const { gauges } of this.services) {
+    for (const { gauges, pendingCleanups } of this.services) {
       sum.held += gauges.held;
       sum.waiting += gauges.waiting;
-      sum.owed += gauges.owed;
+      sum.owed += pendingCleanups;
     }
     return sum;
   }

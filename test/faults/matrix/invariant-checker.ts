@@ -2,7 +2,7 @@ import { misreportedLosses } from '../checkers/loss-reports.js';
 import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
 import { EXCLUSIVE } from '../checkers/share.js';
 import { CALL_TIMEOUT_MS } from './library-adapter.js';
-import type { Holding, History } from './history.js';
+import { provenEndMs, type Holding, type History } from './history.js';
 import type { Resource } from './resource.js';
 import type { RunContext } from './run-context.js';
 
@@ -13,24 +13,23 @@ const KNOWN_ERRORS = /^(Lock(Timeout|Unavailable|Lost)Error|Error: aborted by it
 /** Checks a run's history against the invariants, and records its worst measurements. */
 export async function checkInvariants(ctx: RunContext, resource: Resource): Promise<void> {
   const { history } = ctx;
-  for (const holdings of byKey(history.all)) {
-    await checkWrites(ctx, holdings, resource);
-    checkWakeUps(ctx, holdings);
-  }
-  checkSafety(ctx);
+  await checkSafety(ctx, resource);
+  for (const holdings of byKey(history.all)) checkWakeUps(ctx, holdings);
   for (const holding of history.all) checkLoss(ctx, holding);
   if (ctx.isOurs) checkLossReports(ctx);
   checkCalls(ctx);
 }
 
 /** Checks what must hold at any moment, and therefore also in a run that ended early. */
-export function checkSafety(ctx: RunContext): void {
+export async function checkSafety(ctx: RunContext, resource: Resource): Promise<void> {
   const { history } = ctx;
+  for (const holdings of byKey(history.all)) await checkWrites(ctx, holdings, resource);
   if (!ctx.mayRegress) {
     for (const holdings of byKey(history.all)) checkFences(ctx, holdings);
     for (const text of history.regressionWarnings) ctx.fail('I1', text);
   }
   checkOverlaps(ctx);
+  for (const holding of history.all) checkValidity(ctx, holding);
   for (const text of history.unhandled) ctx.fail('I7', text);
 }
 
@@ -46,15 +45,25 @@ async function checkWrites(
     ctx.fail('I1', `${first.key}: ${writes - value} of ${writes} accepted writes were lost`);
 }
 
-/** I1: an acquisition that starts after another has returned gets a higher fencing token. */
+/** I1: no two grants have the same fencing token, and one that was requested after another has a higher one. */
 function checkFences(ctx: RunContext, holdings: readonly Holding[]): void {
   for (const before of holdings) {
     for (const after of holdings) {
-      if (before.fence === undefined || after.fence === undefined || after.invMs <= before.retMs) continue;
-      if (after.fence <= before.fence)
+      if (before === after || before.fence === undefined || after.fence === undefined) continue;
+      const isRepeated = after.fence === before.fence && after.retMs >= before.retMs;
+      if (isRepeated || (after.fence < before.fence && after.invMs > before.retMs))
         ctx.fail('I1', `${after.key}: fence ${after.fence} after ${before.fence}`);
     }
   }
+}
+
+/** I3: an expired lease is never reported as held. */
+function checkValidity(ctx: RunContext, holding: Holding): void {
+  const { key, actor, checks } = holding;
+  const endMs = provenEndMs(holding);
+  for (const { atMs, held } of checks)
+    if (held && atMs > endMs)
+      ctx.fail('I3', `${key}: ${actor} was told that it holds, ${ms(atMs - endMs)} after its end`);
 }
 
 /** I2: holds do not overlap. A hold ends at its release, its loss, its confirmed expiry or its holder's crash. */
@@ -78,18 +87,10 @@ function checkOverlaps(ctx: RunContext): void {
     ctx.fail('I2', `${overlap.key}: ${overlap.who.join(' and ')} for ${overlap.us} µs`);
 }
 
-/** The earliest possible expiry according to the server's confirmations; Infinity if there are none. */
-function provenEndMs({ proofs }: Holding): number {
-  return proofs.length === 0 ? Infinity : Math.max(...proofs.map(({ sentMs, ttlMs }) => sentMs + ttlMs));
-}
-
 function checkLoss(ctx: RunContext, holding: Holding): void {
   const { history } = ctx;
   const { actor, lost, releasingMs = Infinity, diedMs = Infinity } = holding;
   const endMs = provenEndMs(holding);
-  for (const { atMs, held } of holding.checks)
-    if (held && atMs > endMs)
-      ctx.fail('I3', `${holding.key}: ${actor} was told that it holds, ${ms(atMs - endMs)} after its end`);
   const stopsMs = Math.min(releasingMs, diedMs);
   if (endMs > stopsMs) return;
   // A paused process cannot be notified, so its first clock check after resuming must detect the loss.

@@ -28,7 +28,7 @@ const { values } = parseArgs({
 // The proxies recognize scripts by hash, so this process needs the same patches as the actors.
 if (values.mutant !== undefined) plantPatches(patchesOf(values.mutant));
 const { cellsOf } = await import('./cells.js');
-const { caseResultOf, libraryResultOf, mergeCases, replaceBetween, rowsOf, summaryOf } =
+const { caseResultOf, faultTable, libraryResultOf, mergeCases, replaceBetween, rowsOf, summaryOf } =
   await import('./report.js');
 const { runMatrix } = await import('./runner.js');
 const { ROOT } = await import('./resource.js');
@@ -97,9 +97,6 @@ async function store(latest: readonly CaseResult[]): Promise<void> {
   const results = mergeCases(JSON.parse(await readFile(file, 'utf8')) as CaseResult[], latest);
   await writeFormatted(file, JSON.stringify(results), 'json');
   const page = join(ROOT, 'docs', 'contributing', 'reliability.md');
-  await writeFormatted(
-    page,
-    replaceBetween(await readFile(page, 'utf8'), 'summary', summaryOf(results)),
-    'markdown',
-  );
+  const withFaults = replaceBetween(await readFile(page, 'utf8'), 'faults', faultTable());
+  await writeFormatted(page, replaceBetween(withFaults, 'summary', summaryOf(results)), 'markdown');
 }

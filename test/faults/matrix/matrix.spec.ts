@@ -7,8 +7,8 @@ import { timingFailure } from '../../../lib/testing/contract/overload-detector.j
 import { ServerStartError } from '../../support/servers/server-start-error.js';
 import { IS_SAMPLED } from '../../support/variants.js';
 import { CELLS, type Cell } from './cells.js';
-import { FAULTS, type Letter } from './fault-table.js';
-import { runMatrix, verdictOf, type Run } from './runner.js';
+import { FAULTS, faultOf, INVARIANTS, type Invariant, type Letter } from './fault-table.js';
+import { counted, runMatrix, verdictOf, type Run } from './runner.js';
 import { TOPOLOGIES } from './topologies/index.js';
 
 /** Maps the folders of lib/backends to their letters in the fault table. */
@@ -59,6 +59,16 @@ describe('the fault matrix', () => {
   it('has every fault and every backend in its sample', () => {
     expect(new Set(sampleCells().map(({ fault }) => fault))).toEqual(new Set(FAULTS));
     expect(new Set(sampleCells().map(({ letter }) => letter))).toEqual(new Set(Object.keys(TOPOLOGIES)));
+  });
+
+  it('counts a wrong result for every invariant in every fault', () => {
+    const wrong = Object.keys(INVARIANTS).map((name) => ({ invariant: name as Invariant, text: 'wrong' }));
+    for (const fault of FAULTS) expect(counted(fault, wrong)).toEqual(wrong);
+  });
+
+  it('counts a missed deadline only in the faults that have it', () => {
+    const late = [{ invariant: 'I4', text: 'slow', isLate: true }] as const;
+    expect([counted(faultOf(4), late), counted(faultOf(5), late)]).toEqual([late, []]);
   });
 
   it('excuses only missed deadlines and servers that did not start', () => {

@@ -139,7 +139,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'equal fencing tokens',
-    cells: ['2R', '5R'],
+    cells: ['4R', '10R', '2R', '5R'],
     patches: [
       { file: SCRIPTS, find: "not time and call('INCRBY', KEYS[2], '1'), nil", replace: 'false, nil' },
       {

@@ -1,5 +1,5 @@
 import type { Cell } from './cells.js';
-import { LETTERS, type Letter } from './fault-table.js';
+import { FAULTS, LETTERS, type Letter } from './fault-table.js';
 import type { Run } from './runner.js';
 
 /** The aggregated runs of one case. */
@@ -112,6 +112,21 @@ export function summaryOf(results: readonly CaseResult[]): string {
       own.reduce((sum, result) => sum + result[field], 0);
     return [name, letter, own.length, total('runs'), total('violations')];
   });
+  return tableOf(head, rows);
+}
+
+/** Renders the faults as a Markdown table. */
+export function faultTable(): string {
+  const rows = FAULTS.map(({ number, title, on, deadlines }) => [
+    number,
+    title,
+    on.join(''),
+    deadlines.join(' '),
+  ]);
+  return tableOf(['', 'Fault', 'Backends', 'Time limits'], rows);
+}
+
+function tableOf(head: readonly string[], rows: readonly (string | number)[][]): string {
   return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 

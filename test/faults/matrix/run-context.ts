@@ -8,7 +8,7 @@ import type { ActorPool } from './actor-pool.js';
 import { CALL_TIMEOUT_MS, type ActorPlan } from './library-adapter.js';
 import type { Invariant } from './fault-table.js';
 import { expectHealthy, FailureSeries } from './health-invariant.js';
-import { History } from './history.js';
+import { History, wasRemovedEarly } from './history.js';
 import { nowMs } from './monotonic.js';
 import { PREFIX } from './actor-pool.js';
 import type { Network } from './network.js';
@@ -24,7 +24,7 @@ const POLLED_MS = 1_000;
 const TIMEOUT_MS = 20_000;
 const HOLD_TRIES = 3;
 /** Matches a request that was still unanswered, waiting or retrying an unavailable server at its deadline. */
-const TIMED_OUT = /LockTimeoutError|LockUnavailableError|not respond within|there is no answer/;
+export const TIMED_OUT = /LockTimeoutError|LockUnavailableError|not respond within|there is no answer/;
 
 export interface Violation {
   readonly invariant: Invariant;
@@ -152,7 +152,8 @@ export class RunContext {
         actors.some(({ name }) => name === actor) &&
         (lost?.reason === 'silent' || released?.answer === 'LockUnavailableError'),
     );
-    if (hasTimedOut) this.missDeadline(invariant, text);
+    if (this.history.all.some(wasRemovedEarly)) this.fail(invariant, text);
+    else if (hasTimedOut) this.missDeadline(invariant, text);
     else this.failRequest(invariant, text);
   }
 
@@ -166,7 +167,7 @@ export class RunContext {
   ): void {
     const stolenMs = this.stolenMs(actors, fromMs);
     this.measure('starved', stolenMs);
-    if (stolenMs < excuseMs)
+    if (stolenMs < excuseMs || this.history.all.some(wasRemovedEarly))
       this.failLease(invariant, `${text} (starved for ${stolenMs.toFixed(0)} ms)`, actors);
   }
 

@@ -3,7 +3,7 @@ import { isTimingFailure, timingFailure } from '../../../lib/testing/contract/ov
 import { ServerStartError } from '../../support/servers/server-start-error.js';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { ActorPool } from './actor-pool.js';
-import type { Invariant, Letter } from './fault-table.js';
+import type { Fault, Letter } from './fault-table.js';
 import { nowMs } from './monotonic.js';
 import { patchesOf } from './mutants.js';
 import { Resource } from './resource.js';
@@ -22,8 +22,6 @@ const WARM_ACTORS = 2;
 const START_TRIES = 3;
 /** A longer run is considered hung. */
 const RUN_LIMIT_MS = 120_000;
-/** Checked for every fault. */
-const ALWAYS: readonly Invariant[] = ['I7', 'I9', 'I10'];
 
 const ACTOR = 'test/faults/matrix/actor-app';
 
@@ -175,23 +173,23 @@ class Lane {
     ).catch((error: unknown) => void errors.push(error));
     if (!isFinished && errors.length === 0)
       errors.push(timingFailure(new Error(`took longer than ${RUN_LIMIT_MS} ms`)));
-    if (errors.length > 0) checkSafety(ctx);
+    if (errors.length > 0) await checkSafety(ctx, this.resource);
     if (errors.length > 0 || cell.scenario.discardsTopology) await this.close();
-    const verdict = verdictOf(errors, counted(cell, ctx.violations));
+    const verdict = verdictOf(errors, counted(cell.fault, ctx.violations));
     return { cell, nth, ms: nowMs() - startMs, ...verdict, figures: ctx.figures };
   }
 
   private async runScenario(ctx: RunContext, cell: Cell): Promise<void> {
     this.ctx = ctx;
-    const looksForLeaks = cell.fault.holds.includes('I5');
+    const looksForLeaks = cell.fault.deadlines.includes('I5');
     await ctx.attachActors(cell.scenario.actors);
-    if (cell.fault.holds.includes('I3')) await ctx.beginSessions();
+    if (cell.fault.deadlines.includes('I3')) await ctx.beginSessions();
     if (looksForLeaks) await ctx.countBefore();
     await cell.scenario.run(ctx);
     await ctx.releaseAll();
     await ctx.topology.heal();
     if (looksForLeaks) await ctx.checkLeaks();
-    if (cell.fault.holds.includes('I9')) await ctx.expectAllHealthy();
+    if (cell.fault.deadlines.includes('I9')) await ctx.expectAllHealthy();
     await checkInvariants(ctx, this.resource);
     await ctx.detachActors();
     await ctx.pool.stopExtras();
@@ -251,8 +249,9 @@ function describeFailure(error: unknown): string {
   return `could not be run: ${String((error as Error).stack ?? error)}`;
 }
 
-function counted({ fault }: Cell, blames: readonly Violation[]): Violation[] {
-  return blames.filter(({ invariant }) => fault.holds.includes(invariant) || ALWAYS.includes(invariant));
+/** A wrong result counts in every fault. A missed deadline counts unless the fault itself may cause the delay. */
+export function counted({ deadlines }: Fault, violations: readonly Violation[]): Violation[] {
+  return violations.filter(({ invariant, isLate }) => !isLate || deadlines.includes(invariant));
 }
 
 function seedOf(seed: number, cell: Cell, nth: number): number {

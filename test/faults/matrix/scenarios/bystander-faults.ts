@@ -42,7 +42,7 @@ export const bystanderPaused: FaultScenario = {
       const isReleased = (await holder.release(lock)) === true;
       const reason = ctx.history.holdings.get(lock.id)?.lost?.reason;
       if (reason === 'gone') ctx.fail('I2', `${key}: the lock was removed under its holder`);
-      else if (!isReleased) ctx.failUnlessStarved('I2', `${key}: the lock was lost`, [holder], fromMs);
+      else if (!isReleased) ctx.failUnlessStarved('I6', `${key}: the lock was lost`, [holder], fromMs);
       else if (!paused) throw new Error(`No response about ${key} named its holder.`);
     }
   },

@@ -2,6 +2,7 @@
 import type { Stall } from '../actor-app.js';
 import { RESULT, UNREPORTED } from '../library-adapter.js';
 import { nowMs } from '../monotonic.js';
+import { TIMED_OUT } from '../run-context.js';
 import type { FaultScenario } from './scenario.js';
 
 /** Longer than any timeout of a request, a connection attempt or a driver's heartbeat. */
@@ -20,12 +21,14 @@ export const loopStalled: FaultScenario = {
     const endMs = nowMs() + STALL_MS;
     const command = { key: UNREPORTED + ctx.key(), ms: STALL_MS, yields: ctx.run % 2 === 0 };
     const { calls, health } = (await actor.send({ do: 'stall', ...command })) as Stall;
+    const failures = new Set(calls.filter((result) => result !== RESULT).map(String));
+    for (const failure of failures) if (!TIMED_OUT.test(failure)) ctx.fail('I8', `after a stall, ${failure}`);
     const problems = [
-      ...new Set(calls.filter((result) => result !== RESULT).map(String)),
+      ...failures,
       ...(health?.status === 'up' ? [] : [`health is ${health?.status}: ${health?.error}`]),
       ...ctx.history.warnings.slice(warningsBefore).map((text) => `it logged: ${text}`),
     ];
-    // All of these are timeouts, which load can cause too.
+    // Load can cause timeouts too.
     if (ctx.stolenMs([actor], endMs) >= SPARE_MS) return ctx.measure('excused', problems.length);
     for (const problem of problems) ctx.missDeadline('I8', `after a stall, ${problem}`);
   },
