@@ -102,6 +102,8 @@ export function faulty(backend: LockBackend, plan: FaultPlan = []): FaultyBacken
 /** See {@link faulty}. */
 export class FaultyBackend implements LockBackend {
   readonly traits: BackendTraits;
+  readonly heartbeatWaiters?: (claims: readonly Claim[], nextMs?: number) => Promise<readonly boolean[]>;
+  /** @deprecated Use `heartbeatWaiters`. */
   readonly stay?: (claims: readonly Claim[], nextMs?: number) => Promise<readonly boolean[]>;
   readonly reserve?: (grant: Grant, count: number) => Promise<bigint | undefined>;
   readonly serverOf?: (key: string) => unknown;
@@ -121,7 +123,14 @@ export class FaultyBackend implements LockBackend {
   ) {
     this.traits = inner.traits;
     this.plan = plan;
-    if (heartbeatOf(inner)) this.stay = (claims, nextMs) => this.executeStay(claims, nextMs);
+    if (heartbeatOf(inner)) {
+      const heartbeat = this.executeHeartbeat.bind(this);
+      this.heartbeatWaiters = heartbeat;
+      // Forwards through its receiver, so that a wrapper can override either name.
+      this.stay = function (this: LockBackend | undefined, claims, nextMs) {
+        return (this?.heartbeatWaiters ?? heartbeat).call(this, claims, nextMs);
+      };
+    }
     if (inner.reserve)
       this.reserve = (grant, count) =>
         this.execute('reserve', grant.claim, async () => inner.reserve?.(grant, count));
@@ -182,7 +191,7 @@ export class FaultyBackend implements LockBackend {
     return this.execute('stop', {}, () => this.inner.stop());
   }
 
-  private executeStay(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
+  private executeHeartbeat(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
     const subject = { ...claims[0], size: claims.length };
     return this.execute('stay', subject, async () => (await heartbeatOf(this.inner)?.(claims, nextMs)) ?? []);
   }

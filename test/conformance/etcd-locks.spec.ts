@@ -25,6 +25,6 @@ describeLocks('etcd', {
   // etcd leases last whole seconds and exceed the lock's TTL.
   lateMs: 2_000,
   evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
-  turns: { absent: 'it cannot reserve fencing tokens' },
+  localHandoff: { absent: 'it cannot reserve fencing tokens' },
   killNotifications: async () => proxy.cut(),
 });

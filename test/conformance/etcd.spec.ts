@@ -14,9 +14,14 @@ afterAll(() => server.stop());
 
 describeLockBackend('etcd', {
   runner: { describe, it },
-  sideBySide: 8,
+  concurrency: 8,
   shortTtlMs: 600,
-  traits: { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue', stay: true },
+  traits: {
+    modes: ['exclusive', 'shared', 'permits'],
+    fence: 'strict',
+    wakeUp: 'queue',
+    heartbeatWaiters: true,
+  },
   create: () => etcd(server.url),
   leftovers: () => etcdLeftovers(server),
 });

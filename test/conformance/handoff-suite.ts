@@ -100,7 +100,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
         listenTo(place);
         await sleep(400);
         const beforeMs = clock.now();
-        const mustRetry = await there.stay?.([claim]);
+        const mustRetry = await there.heartbeatWaiters?.([claim]);
         checkTiming(() => expect(mustRetry).toEqual([false]));
         const stoodAtMs = clock.now();
         await sleep(300);

@@ -49,7 +49,7 @@ export interface LocksSuiteOptions {
   /** How long a crashed holder's key may outlast its TTL. Default 0. */
   readonly lateMs?: number;
   /** Set if the backend does not support local handoff. */
-  readonly turns?: Absent;
+  readonly localHandoff?: Absent;
   /** Set if the backend supports only exclusive locks. */
   readonly otherModes?: Absent;
   /** Drops the notification connections of all clients. */
@@ -1089,13 +1089,16 @@ function processes(scenario: Scenario, options: LocksSuiteOptions): void {
   scenario(`[6] ${PROCESSES} processes all acquire the lock, one at a time`, (fixture) =>
     exclusion(fixture, PROCESSES, 'work', 1),
   );
-  if (options.turns)
-    scenario(`[3] refuses turns without the server: ${options.turns.absent}`, async (fixture) => {
-      const { locks } = await fixture.service();
-      await expect(locks.acquire('k', { localHandoff: 5 })).rejects.toThrow(
-        'does not support localHandoff (5 ms)',
-      );
-    });
+  if (options.localHandoff)
+    scenario(
+      `[3] refuses local handoff without the server: ${options.localHandoff.absent}`,
+      async (fixture) => {
+        const { locks } = await fixture.service();
+        await expect(locks.acquire('k', { localHandoff: 5 })).rejects.toThrow(
+          'does not support localHandoff (5 ms)',
+        );
+      },
+    );
   else
     scenario('[6, 47] mutual exclusion holds across processes with local handoff', (fixture) =>
       exclusion(fixture, 3, 'crowd', 4),

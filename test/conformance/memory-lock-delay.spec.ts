@@ -11,7 +11,7 @@ describeLockBackend('memory with a lockDelay', {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'strict',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
     lockDelayMs: 400,
   },

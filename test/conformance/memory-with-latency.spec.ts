@@ -8,8 +8,13 @@ const server = new MemoryServer();
 
 describeLockBackend('memory, with latency', {
   runner: { describe, it },
-  sideBySide: 8,
-  traits: { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue', stay: true },
+  concurrency: 8,
+  traits: {
+    modes: ['exclusive', 'shared', 'permits'],
+    fence: 'strict',
+    wakeUp: 'queue',
+    heartbeatWaiters: true,
+  },
   create: () => withLatency(memory({ server }), 1),
   shortTtlMs: 150,
   leftovers: async () => (server.size.keys === 0 ? [] : [`${server.size.keys} keys`]),

@@ -14,13 +14,13 @@ afterAll(() => replicaSet.stop());
 
 describeLockBackend('mongodb, three members', {
   runner: { describe, it },
-  sideBySide: 4,
+  concurrency: 4,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'clocked',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => mongodb(replicaSet.url),

@@ -14,13 +14,13 @@ afterAll(() => server.stop());
 
 describeLockBackend('mongodb', {
   runner: { describe, it },
-  sideBySide: 4,
+  concurrency: 4,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'clocked',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => mongodb(server.url),

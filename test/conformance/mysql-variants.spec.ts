@@ -16,13 +16,13 @@ describe.each(MYSQL_FLAVORS)('on $name', (flavor) => {
   if (flavor !== MARIADB) {
     describeLockBackend('mysql', {
       runner: { describe, it },
-      sideBySide: 6,
+      concurrency: 6,
       shortTtlMs: 600,
       traits: {
         modes: ['exclusive', 'shared', 'permits'],
         fence: 'strict',
         wakeUp: 'queue',
-        stay: true,
+        heartbeatWaiters: true,
         reserve: true,
       },
       create: () => mysql(server.url),
@@ -33,13 +33,13 @@ describe.each(MYSQL_FLAVORS)('on $name', (flavor) => {
 
   describeLockBackend('mysql with a lockDelay and a pool of one connection that forgets its session', {
     runner: { describe, it },
-    sideBySide: 6,
+    concurrency: 6,
     shortTtlMs: 600,
     traits: {
       modes: ['exclusive', 'shared', 'permits'],
       fence: 'strict',
       wakeUp: 'queue',
-      stay: true,
+      heartbeatWaiters: true,
       reserve: true,
       lockDelayMs: 1_000,
     },

@@ -15,13 +15,13 @@ afterAll(() => server.stop());
 
 describeLockBackend('mysql, on MariaDB', {
   runner: { describe, it },
-  sideBySide: 6,
+  concurrency: 6,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'strict',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => mysql(server.url),

@@ -24,13 +24,13 @@ afterAll(async () => {
 
 describeLockBackend('redis, a cluster with a client of node-redis', {
   runner: { describe, it },
-  sideBySide: 8,
+  concurrency: 8,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'clocked',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => redis(client),

@@ -21,13 +21,13 @@ describe.each(['session', 'transaction'] as const)('behind PgBouncer in %s mode'
 
   describeLockBackend('postgres', {
     runner: { describe, it },
-    sideBySide: 10,
+    concurrency: 10,
     shortTtlMs: 600,
     traits: {
       modes: ['exclusive', 'shared', 'permits'],
       fence: 'strict',
       wakeUp: 'queue',
-      stay: true,
+      heartbeatWaiters: true,
       reserve: true,
     },
     // LISTEN does not work in transaction mode.

@@ -14,13 +14,13 @@ afterAll(() => server.stop());
 
 describeLockBackend('postgres with a lockDelay, and one connection with a lock_timeout', {
   runner: { describe, it },
-  sideBySide: 10,
+  concurrency: 10,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'strict',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
     lockDelayMs: 1_000,
   },

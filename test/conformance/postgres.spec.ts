@@ -14,13 +14,13 @@ afterAll(() => server.stop());
 
 describeLockBackend('postgres', {
   runner: { describe, it },
-  sideBySide: 10,
+  concurrency: 10,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'strict',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => postgres(server.url),

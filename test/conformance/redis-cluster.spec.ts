@@ -13,13 +13,13 @@ afterAll(() => topology.stop());
 
 describeLockBackend('redis, a cluster', {
   runner: { describe, it },
-  sideBySide: 8,
+  concurrency: 8,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'clocked',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
   },
   create: () => redis({ cluster: topology.nodes }),

@@ -20,13 +20,13 @@ afterAll(async () => {
 
 describeLockBackend('redis with a lockDelay', {
   runner: { describe, it },
-  sideBySide: 8,
+  concurrency: 8,
   shortTtlMs: 600,
   traits: {
     modes: ['exclusive', 'shared', 'permits'],
     fence: 'clocked',
     wakeUp: 'queue',
-    stay: true,
+    heartbeatWaiters: true,
     reserve: true,
     lockDelayMs: 1_000,
   },

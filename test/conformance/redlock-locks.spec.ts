@@ -11,6 +11,6 @@ describeLocks('redlock', {
   create: () => quorum.backend({ maxTtl: '30s' }),
   processes: () => ['redlock', quorum.urls.join()],
   otherModes: { absent: 'Independent nodes can establish a majority for one holder' },
-  turns: { absent: 'it cannot reserve fencing tokens' },
+  localHandoff: { absent: 'it cannot reserve fencing tokens' },
   killNotifications: () => quorum.killNotifications(),
 });

@@ -13,7 +13,7 @@ describe.each([3, 5])('on %i nodes', (size) => {
 
   describeLockBackend('redlock', {
     runner: { describe, it },
-    sideBySide: 8,
+    concurrency: 8,
     shortTtlMs: 600,
     traits: { modes: ['exclusive'], fence: 'clocked', wakeUp: 'notify' },
     create: () => quorum.backend(),

@@ -23,6 +23,6 @@ describeLocks('zookeeper', {
   create: () => zookeeper(`127.0.0.1:${proxy.port}`),
   processes: () => ['zookeeper', server.url],
   evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
-  turns: { absent: 'it cannot reserve fencing tokens' },
+  localHandoff: { absent: 'it cannot reserve fencing tokens' },
   killNotifications: async () => proxy.cut(),
 });

@@ -14,9 +14,9 @@ afterAll(() => server.stop());
 
 describeLockBackend('zookeeper, the simple recipe', {
   runner: { describe, it },
-  sideBySide: 8,
+  concurrency: 8,
   shortTtlMs: 600,
-  traits: { modes: ['exclusive'], fence: 'strict', wakeUp: 'notify', stay: true },
+  traits: { modes: ['exclusive'], fence: 'strict', wakeUp: 'notify', heartbeatWaiters: true },
   create: () => zookeeper(server.url, { recipe: 'simple' }),
   leftovers: () => zookeeperLeftovers(server),
 });

@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import * as root from 'nestjs-interlock';
 import { BackendError, isGrant, type BackendContext, type Claim } from 'nestjs-interlock/backend';
-import { ManualClock } from 'nestjs-interlock/testing';
+import { contractCases, describeLockBackend, ManualClock } from 'nestjs-interlock/testing';
+import { CollectingRunner } from '../testing/collecting-runner.js';
 
 const { LockService, MemoryServer, memory } = root;
 
@@ -37,6 +38,43 @@ describe('a deprecated name and its replacement', () => {
   it.each(['turns', 'localHandoff'])('validate the option under the name given: %s', (name) => {
     expect(() => new LockService(memory(), { [name]: '50ms' })).not.toThrow();
     expect(() => new LockService(memory(), { [name]: 'soon' })).toThrow(name);
+  });
+
+  it.each(['stay', 'heartbeatWaiters'])('select the heartbeat cases of the contract with %s', (name) => {
+    const count = (more: object) =>
+      contractCases.filter((one) => one.appliesTo({ ...memory().traits, ...more })).length;
+    expect(count({ [name]: true })).toBeGreaterThan(count({}));
+  });
+
+  it.each(['sideBySide', 'concurrency'])(
+    "let a contract case ignore other cases' keys with %s",
+    async (name) => {
+      const runner = new CollectingRunner();
+      describeLockBackend('memory', {
+        runner,
+        traits: { ...memory().traits, heartbeatWaiters: true },
+        create: () => memory(),
+        leftovers: async () => ['a key of another case'],
+        [name]: 2,
+      });
+      const results = await runner.run((title) => title.includes('has the declared traits'));
+      expect(results.map(({ error }) => error)).toEqual([undefined]);
+    },
+  );
+
+  it.each(['sideBySide', 'maxConcurrency'])('limit the requests in flight with %s', async (name) => {
+    const inner = memory();
+    const claims = { inFlight: 0, peak: 0 };
+    const claim = async (request: Claim) => {
+      claims.peak = Math.max(claims.peak, ++claims.inFlight);
+      await new Promise(setImmediate);
+      claims.inFlight--;
+      return inner.claim(request);
+    };
+    const locks = new LockService(ownBackend(inner, { traits: { ...inner.traits, [name]: 3 }, claim }));
+    await Promise.all(Array.from({ length: 10 }, (_, n) => locks.using(`k${n}`, () => n)));
+    expect(claims.peak).toBeLessThanOrEqual(3);
+    await locks.stop();
   });
 
   it('cannot both be set', () => {

@@ -12,7 +12,7 @@ type Respond = (
 ) => Promise<BatchResult[]>;
 
 /** A service on a batching server with a fixed latency. */
-async function setUp(sideBySide: number, respond: Respond = (apply) => apply()) {
+async function setUp(maxConcurrency: number, respond: Respond = (apply) => apply()) {
   const rig = new Rig();
   const server = { respond, inFlight: 0, peak: 0, singles: 0, batches: [] as number[] };
   async function request<T>(execute: () => Promise<T>, batchSize?: number): Promise<T> {
@@ -34,7 +34,7 @@ async function setUp(sideBySide: number, respond: Respond = (apply) => apply()) 
     tryBatch = (entries) =>
       request(() => server.respond(() => Promise.all(entries.map(apply)), entries), entries.length);
     return changed(inner, {
-      traits: { ...inner.traits, sideBySide },
+      traits: { ...inner.traits, maxConcurrency },
       claim: (claim) => request(() => inner.claim(claim)),
       release: (...given) => request(() => inner.release(...given)),
     } satisfies Partial<LockBackend>);

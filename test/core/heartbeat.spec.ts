@@ -75,10 +75,10 @@ describe('heartbeats', () => {
         between: (inner) =>
           changed(inner, {
             serverOf: (key: string) => key.endsWith('silent'),
-            stay: (claims: readonly Claim[]) =>
+            heartbeatWaiters: (claims: readonly Claim[]) =>
               claims.some(({ key }) => key.endsWith('silent'))
                 ? new Promise<never>(() => {})
-                : (inner.stay?.(claims) ?? Promise.resolve([])),
+                : (inner.heartbeatWaiters?.(claims) ?? Promise.resolve([])),
           }),
         callTimeout: '5s',
       }),
@@ -119,7 +119,8 @@ describe('heartbeats', () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
-      between: (inner) => changed(withoutNotifications(inner), { stay: async () => answer as never }),
+      between: (inner) =>
+        changed(withoutNotifications(inner), { heartbeatWaiters: async () => answer as never }),
     });
     const waiting = rig.watch(waiter.locks.acquire('k', { wait: '1m' }));
     await rig.clock.advance(5_000);
@@ -181,7 +182,7 @@ describe('heartbeats', () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const without = (inner: LockBackend): LockBackend =>
-      Object.assign(Object.create(inner) as LockBackend, { stay: undefined });
+      Object.assign(Object.create(inner) as LockBackend, { heartbeatWaiters: undefined });
     const waiter: Replica = rig.replica({ between: without });
     const waiting = rig.watch(waiter.locks.acquire('k', { wait: '1m' }));
     await rig.clock.advance(3_000);

@@ -215,7 +215,7 @@ describe('inspect, list and forceRelease', () => {
       plan: { method: 'evict', call: 1, fault: 'after' },
       between: (inner) =>
         changed(inner, {
-          start: (context: BackendContext) => inner.start({ ...context, doubt: () => undefined }),
+          start: (context: BackendContext) => inner.start({ ...context, revalidate: () => undefined }),
         }),
     });
     const lease = await rig.locks.acquire('k', { ttl: '1h', renew: false });

@@ -8,7 +8,7 @@ const COMMIT_MS = 10;
 const READ = { mode: 'shared' } as const;
 
 /** A service on a server that executes the requests for a key one at a time. */
-async function setUp(sideBySide = 10) {
+async function setUp(maxConcurrency = 10) {
   const rig = new Rig();
   const server = { inFlight: 0, peak: 0, isHotKeyStuck: false };
   const rows = new Map<string, Promise<unknown>>();
@@ -23,7 +23,7 @@ async function setUp(sideBySide = 10) {
   }
   const between = (inner: LockBackend): LockBackend =>
     changed(inner, {
-      traits: { ...inner.traits, sideBySide },
+      traits: { ...inner.traits, maxConcurrency },
       claim: (claim) => request(claim.key, () => inner.claim(claim)),
       abandon: (claim) => request(claim.key, () => inner.abandon(claim)),
       release: (grant) => request(grant.claim.key, () => inner.release(grant)),

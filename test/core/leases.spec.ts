@@ -69,7 +69,7 @@ describe('a lease', () => {
           // No notification, as when the key is deleted manually.
           changed(inner, {
             start: (context: Parameters<typeof inner.start>[0]) =>
-              inner.start({ ...context, doubt: () => undefined }),
+              inner.start({ ...context, revalidate: () => undefined }),
           }),
       });
       const thief = rig.replica();
@@ -105,7 +105,7 @@ describe('a lease', () => {
       between: (inner) =>
         changed(inner, {
           start: (context: BackendContext) => {
-            doubt = () => context.doubt();
+            doubt = () => context.revalidate();
             return inner.start(context);
           },
           ...(inspect && { inspect }),
@@ -226,7 +226,7 @@ describe('a lease', () => {
         between: (inner) =>
           changed(inner, {
             start: (context: BackendContext) => {
-              doubt = () => context.doubt();
+              doubt = () => context.revalidate();
               return inner.start(context);
             },
             renew: async (grants: readonly Grant[]) => {

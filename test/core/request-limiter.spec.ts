@@ -16,7 +16,7 @@ function busy(rig: Rig, peak = { inFlight: 0 }): (inner: LockBackend) => LockBac
   };
   return (inner) =>
     changed(inner, {
-      traits: { ...inner.traits, sideBySide: CAPACITY },
+      traits: { ...inner.traits, maxConcurrency: CAPACITY },
       claim: (claim: Claim) => slowly(() => inner.claim(claim)),
       release: (...given: Parameters<LockBackend['release']>) => slowly(() => inner.release(...given)),
     });
@@ -128,7 +128,7 @@ describe('many concurrent calls', () => {
 
   it('[22] fail in time on an unresponsive server, and only sent ones are cleaned up', async () => {
     const rig = setUp({
-      between: (inner) => changed(inner, { traits: { ...inner.traits, sideBySide: CAPACITY } }),
+      between: (inner) => changed(inner, { traits: { ...inner.traits, maxConcurrency: CAPACITY } }),
       callTimeout: 500,
     });
     await rig.locks.start();

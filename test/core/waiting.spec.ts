@@ -260,7 +260,7 @@ describe('waiting', () => {
       between: (inner) =>
         changed(inner, {
           // Forces individual polling.
-          stay: undefined as never,
+          heartbeatWaiters: undefined as never,
           claim: async (claim) => {
             const answer = await inner.claim(claim);
             if ('fence' in answer) return answer;

@@ -156,7 +156,7 @@ describe.each(GUARDS.slice(1))('under %s', (_name, guard) => {
   it('a tick runs if the server has always rejected the records', async () => {
     jest
       .spyOn(MemoryJobLogStore.prototype, 'exchange')
-      .mockRejectedValue(new BackendError('no such table', 'denied', { said: 'no such table' }));
+      .mockRejectedValue(new BackendError('no such table', 'denied', { serverMessage: 'no such table' }));
     const one = await fixture.apps.start(jobWith(guard));
     await fixture.until('03:00:00');
     await fixture.apps.tick('job', one);

@@ -70,7 +70,7 @@ describe('failed record writes', () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const refused = jest
       .spyOn(MemoryJobLogStore.prototype, 'exchange')
-      .mockRejectedValue(new BackendError('no right to', 'denied', { said: 'no right to' }));
+      .mockRejectedValue(new BackendError('no right to', 'denied', { serverMessage: 'no right to' }));
     const one = await apps.start(Reports);
     await apps.fire('often', one);
     await apps.pass(8 * 60_000);

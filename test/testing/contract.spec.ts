@@ -14,7 +14,7 @@ const LINES = [1, 2, 4, 5, 6, 10, 11, 12, 13, 15, 16, 17, 19, 21, 26, 27, 28, 29
 function options(runner: CollectingRunner): ContractOptions {
   const clock = new ManualClock();
   const server = new MemoryServer({ clock });
-  const traits = { ...memory().traits, stay: true, reserve: true };
+  const traits = { ...memory().traits, heartbeatWaiters: true, reserve: true };
   return { runner, traits, create: () => memory({ server }), clock, wait: (ms) => clock.advance(ms) };
 }
 

@@ -33,7 +33,7 @@ async function failures(
       modes: modes ?? ['exclusive', 'shared', 'permits'],
       fence: 'strict',
       wakeUp: 'queue',
-      stay: true,
+      heartbeatWaiters: true,
       lockDelayMs: claimedDelayMs,
     },
     create: () => mutate(memory({ server, lockDelay: lockDelayMs })),

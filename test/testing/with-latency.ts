@@ -51,7 +51,9 @@ export function withLatency(inner: LockBackend, maxMs: number): LockBackend {
     },
     claim: (claim) => ask(() => inner.claim(claim)),
     abandon: (claim) => send(() => inner.abandon(claim)),
-    ...(inner.stay && { stay: (claims) => send(async () => (await inner.stay?.(claims)) ?? []) }),
+    ...(inner.heartbeatWaiters && {
+      heartbeatWaiters: (claims) => send(async () => (await inner.heartbeatWaiters?.(claims)) ?? []),
+    }),
     renew: (grants) => send(() => inner.renew(grants)),
     release: (grant, lingerMs) => send(() => inner.release(grant, lingerMs)),
     inspect: (key) => send(() => inner.inspect(key)),

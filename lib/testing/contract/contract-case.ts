@@ -1,5 +1,5 @@
 import type { BackendTraits, LockMode } from '../../spi/lock-backend.js';
-import type { ClaimedTraits } from './contract-options.js';
+import { claimsHeartbeats, type ClaimedTraits } from './contract-options.js';
 import type { ContractFixture } from './contract-fixture.js';
 
 export const ALL_MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
@@ -33,8 +33,8 @@ interface Definition {
   readonly modes?: readonly LockMode[];
   /** Default: any. */
   readonly wakeUp?: readonly BackendTraits['wakeUp'][];
-  /** Only for backends with the optional `stay`. */
-  readonly stay?: boolean;
+  /** Only for backends with the optional `heartbeatWaiters`. */
+  readonly heartbeats?: boolean;
   /** Only for backends with the optional `reserve`. */
   readonly reserve?: boolean;
   /** Only for backends with a lockDelay. */
@@ -84,7 +84,7 @@ function inEachMode(theme: string, definition: ModalDefinition): RunnableCase[] 
 }
 
 function applicability(
-  { wakeUp, stay = false, reserve = false, delayed = false, fenced = false }: Definition,
+  { wakeUp, heartbeats = false, reserve = false, delayed = false, fenced = false }: Definition,
   modes: readonly LockMode[],
 ): Pick<ContractCase, 'appliesTo'> {
   return {
@@ -92,7 +92,7 @@ function applicability(
       modes.every((mode) => traits.modes.includes(mode)) &&
       (!wakeUp || wakeUp.includes(traits.wakeUp)) &&
       (!fenced || traits.fence !== 'none') &&
-      (!stay || traits.stay === true) &&
+      (!heartbeats || claimsHeartbeats(traits)) &&
       (!reserve || traits.reserve === true) &&
       (!delayed || (traits.lockDelayMs ?? 0) > 0),
   };

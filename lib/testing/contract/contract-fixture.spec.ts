@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { memory, MemoryServer } from '../../backends/memory/index.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
+import type { Grant, LockBackend, PendingClaim } from '../../spi/lock-backend.js';
 import { ManualClock } from '../manual-clock.js';
 import { ContractFixture } from './contract-fixture.js';
 import { retryListeners } from './overload-detector.js';
@@ -57,15 +57,6 @@ describe('ContractFixture after a stall', () => {
       },
     ],
     ['does not retry a case in which nothing could expire', 1, (t) => t.busy(t.claim())],
-    [
-      'does not retry a grant beside a long lease',
-      1,
-      async (t) => {
-        await t.granted(t.claim());
-        await t.backend.evict(t.key);
-        await t.queued();
-      },
-    ],
   ])('%s', async (_, expected, fail) => {
     let tries = 0;
     await ContractFixture.run({ traits, create: () => memory() }, async (t) => {
@@ -74,5 +65,34 @@ describe('ContractFixture after a stall', () => {
       await fail(t);
     }).catch(() => undefined);
     expect(tries).toBe(expected);
+  });
+});
+
+describe('ContractFixture after a stall that could have expired a lease', () => {
+  const traits = { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue' } as const;
+  type Step = (t: ContractFixture, holder: Grant, waiter: PendingClaim) => Promise<unknown>;
+  const steps: [string, Step, RegExp][] = [
+    ['a second grant to a waiter', (_t, _holder, waiter) => waiter.retry(), /was granted to .* held it/],
+    ['a refused renewal', (t, holder) => t.backend.renew([holder]), /gone before its TTL/],
+    ['a refused release', (t, holder) => t.backend.release(holder), /gone before its TTL/],
+  ];
+
+  describe.each(traits.modes)('in %s mode', (mode) => {
+    it.each(steps)('fails at once on %s', async (_, step, message) => {
+      const backend = memory();
+      let tries = 0;
+      const run = ContractFixture.run({ traits, create: () => backend }, async (t) => {
+        tries++;
+        await t.granted(t.claim(mode, { key: t.keyOf('short'), ttlMs: 10 }));
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+        const holder = await t.granted(t.claim(mode));
+        const waiter = await t.busy(t.rival(mode, { queue: true }));
+        // Not through the fixture, as if the server had dropped the lease.
+        await backend.evict(t.key);
+        await step(t, holder, waiter);
+      });
+      await expect(run).rejects.toThrow(message);
+      expect(tries).toBe(1);
+    });
   });
 });

@@ -14,8 +14,9 @@ import { revalidationMethods } from '../../spi/renamed-members.js';
 import type { BackendError } from '../../spi/backend-error.js';
 import { sleep } from '../../common/timeouts.js';
 import { SystemClock, type Clock } from '../../common/clock.js';
-import type { ClaimedTraits, ContractOptions } from './contract-options.js';
+import { concurrencyOf, type ClaimedTraits, type ContractOptions } from './contract-options.js';
 import { expectGrant, expectPlace } from './expectations.js';
+import { LeaseLedger } from './lease-ledger.js';
 import { QueueWaiter } from './queue-waiter.js';
 import { checkTiming, retryOnOverload, timingFailure, type OverloadDetector } from './overload-detector.js';
 import { TrackedBackend } from './tracked-backend.js';
@@ -36,7 +37,7 @@ const BATCH_SIZE = 50;
 /** A client of the server under test, and its recorded calls to the backend context. */
 export interface Client {
   readonly backend: TrackedBackend;
-  /** The owners passed to `doubt`; undefined stands for all owners. */
+  /** The owners passed to `revalidate`; undefined stands for all owners. */
   readonly doubts: (string | undefined)[];
   readonly reports: Error[];
 }
@@ -56,8 +57,7 @@ export class ContractFixture {
   private readonly clients: Client[] = [];
   private readonly keys = new Set<string>();
   private readonly openClaims = new Map<string, Claim>();
-  /** The exclusive claims that were granted with a lease that no stall outlasts. */
-  private readonly longHolders = new Set<Claim>();
+  private readonly ledger: LeaseLedger;
   private readonly token = randomBytes(6).toString('hex');
   private owners = 0;
   private readonly waiter: QueueWaiter;
@@ -67,6 +67,7 @@ export class ContractFixture {
     private readonly overload: OverloadDetector,
   ) {
     this.clock = options.clock ?? new SystemClock();
+    this.ledger = new LeaseLedger(this.clock);
     this.shortTtlMs = options.shortTtlMs ?? 300;
     this.key = this.keyOf('key');
     this.waiter = new QueueWaiter(this.clock, () => this.backend.traits.pollMs);
@@ -106,7 +107,8 @@ export class ContractFixture {
   private async runOnce(body: (fixture: ContractFixture) => Promise<void>): Promise<void> {
     try {
       await this.connect();
-      await body(this);
+      // A wrong response fails the case even if the case did not notice it, or ended in a timeout.
+      await body(this).finally(() => this.checkLedger());
       await this.cleanUp();
       await this.checkNothingIsLeft();
       await this.stop();
@@ -126,14 +128,22 @@ export class ContractFixture {
   /** A stall can only make a request time out, or make something short-lived expire. */
   private mayBeCausedByStall(error: unknown): boolean {
     if ((error as Partial<BackendError> | undefined)?.certainty === 'unknown') return true;
-    return (
-      this.lockDelayMs > 0 || this.clients.some(({ backend }) => backend.shortestLifetimeMs < LONG_TTL_MS)
-    );
+    return this.clients.some(({ backend }) => performance.now() > backend.stallProofUntilMs);
+  }
+
+  private checkLedger(): void {
+    const { violation } = this.ledger;
+    if (violation !== undefined) this.assertInvariant(false, violation);
   }
 
   /** Connects another client, whose clock is offset by `skewMs`. */
   async connect(skewMs = 0): Promise<Client> {
-    const backend = new TrackedBackend(await this.options.create(), this.openClaims, this.overload);
+    const backend = new TrackedBackend(
+      await this.options.create(),
+      this.openClaims,
+      this.overload,
+      this.ledger,
+    );
     const client: Client = { backend, doubts: [], reports: [] };
     this.clients.push(client);
     await backend.start({
@@ -166,18 +176,12 @@ export class ContractFixture {
 
   /** Claims, and expects to be granted. */
   async granted(claim: Claim, backend: LockBackend = this.backend): Promise<Grant> {
-    const grant = expectGrant(await backend.claim(claim));
-    if (claim.mode === 'exclusive' && claim.ttlMs >= LONG_TTL_MS) this.longHolders.add(claim);
-    return grant;
+    return expectGrant(await backend.claim(claim));
   }
 
   /** Claims, and expects the key to be busy. */
   async busy(claim: Claim, backend: LockBackend = this.backend): Promise<PendingClaim> {
-    const answer = await backend.claim(claim);
-    const isHolder = (other: Claim): boolean =>
-      other !== claim && other.key === claim.key && this.longHolders.has(other);
-    if (isGrant(answer) && [...this.openClaims.values()].some(isHolder)) this.overload.forbidsRetry = true;
-    return expectPlace(answer);
+    return expectPlace(await backend.claim(claim));
   }
 
   /** Claims, and expects to join the wait queue. */
@@ -309,8 +313,10 @@ export class ContractFixture {
     await mapInBatches([...this.keys], async (key) => {
       assert.equal(await this.backend.inspect(key), null, `no state may remain for ${key}`);
     });
-    const { leftovers, sideBySide: atOnce = 1 } = this.options;
-    const left = ((await leftovers?.()) ?? []).filter((name) => atOnce === 1 || name.includes(this.token));
+    const isAlone = concurrencyOf(this.options) === 1;
+    const left = ((await this.options.leftovers?.()) ?? []).filter(
+      (name) => isAlone || name.includes(this.token),
+    );
     assert.deepEqual(left, [], 'no data may remain on the server');
     for (const { reports } of this.clients)
       assert.deepEqual(reports, [], 'the backend must not report errors');

@@ -69,3 +69,11 @@ export interface ContractOptions {
   /** Called after each test, whether it passed or failed. */
   cleanup?(): Promise<void>;
 }
+
+export function concurrencyOf(options: ContractOptions): number {
+  return options.concurrency ?? options.sideBySide ?? 1;
+}
+
+export function claimsHeartbeats(traits: ClaimedTraits): boolean {
+  return (traits.heartbeatWaiters ?? traits.stay) === true;
+}

@@ -15,7 +15,7 @@ import { stay } from './cases/stay.js';
 import { traits } from './cases/traits.js';
 import { waiting } from './cases/waiting.js';
 import type { ContractCase, RunnableCase } from './contract-case.js';
-import type { ContractOptions } from './contract-options.js';
+import { concurrencyOf, type ContractOptions } from './contract-options.js';
 import { globalRunner } from './runner.js';
 import { ContractFixture, CASE_TIMEOUT_MS } from './contract-fixture.js';
 
@@ -50,7 +50,7 @@ export interface ContractRun {
  * Registers the conformance tests of {@link LockBackend} that apply to the backend's traits. A final test fails
  * if a case was neither run nor ruled out by the traits, so no case is skipped silently.
  *
- * Each test has a five-minute timeout, and is retried if it fails while the machine is overloaded. The whole
+ * Each test has a five-minute timeout, and is retried only if a stall explains its failure. The whole
  * suite takes about half a minute against a real server.
  *
  * @param name the backend's name in the test titles
@@ -74,7 +74,7 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
   const applicable = runnable.filter((one) => one.appliesTo(options.traits));
   const ahead = new LookaheadRunner(
     applicable.map((one) => () => ContractFixture.run(options, one.run)),
-    options.concurrency ?? options.sideBySide ?? 1,
+    concurrencyOf(options),
   );
   for (const { id } of runnable) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
   describe(`the contract of a lock backend: ${name}`, () => {

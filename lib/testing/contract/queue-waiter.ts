@@ -34,7 +34,7 @@ export class QueueWaiter {
       let isHinted = false;
       let timer: Timer;
       const poll = async (): Promise<void> => {
-        if (clock.now() >= expiresAtMs || !place.stay || (await place.stay())) resolve();
+        if (clock.now() >= expiresAtMs || !place.heartbeat || (await place.heartbeat())) resolve();
         else if (!isHinted && !this.stopped) pollLater();
       };
       const pollLater = (): void => {

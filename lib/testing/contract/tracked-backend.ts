@@ -1,4 +1,4 @@
-/** A backend wrapper that tracks open claims for cleanup after a test, and measures response times. */
+/** A backend wrapper that tracks open claims for cleanup after a test, reports to its ledger, and measures response times. */
 import {
   isGrant,
   type BackendContext,
@@ -13,26 +13,32 @@ import {
 } from '../../spi/lock-backend.js';
 import { heartbeatOf } from '../../spi/renamed-members.js';
 import type { Clock } from '../../common/clock.js';
+import type { LeaseLedger } from './lease-ledger.js';
 import type { OverloadDetector } from './overload-detector.js';
 
 const MAX_RENEW_RETRIES = 3;
+const MAX_MISSED_HEARTBEATS = 3;
 /** Heartbeats that are due within this window share one request. */
 const BATCH_WINDOW_MS = 100;
 
 /** A queue entry that can send heartbeats. */
 export interface TrackedPlace extends PendingClaim {
-  /** Resolves with whether the waiter should retry. Only for backends with the optional `stay`. */
-  readonly stay?: () => Promise<boolean>;
+  /** Resolves with whether the waiter should retry. Only for backends with the optional `heartbeatWaiters`. */
+  readonly heartbeat?: () => Promise<boolean>;
 }
 
 export class TrackedBackend implements LockBackend {
   readonly traits: BackendTraits;
-  readonly stay?: (claims: readonly Claim[], nextMs?: number) => Promise<readonly boolean[]>;
+  readonly heartbeatWaiters?: (claims: readonly Claim[], nextMs?: number) => Promise<readonly boolean[]>;
   readonly reserve?: (grant: Grant, count: number) => Promise<bigint | undefined>;
   /** The number of claims awaiting a response. */
   inFlight = 0;
-  /** The shortest lease, queue entry or linger time requested so far. A queue entry counts as 0. */
-  shortestLifetimeMs = Infinity;
+  /**
+   * When the first lease, queue entry or linger time is a third over, in real time. Until then, a stall cannot have
+   * changed a response.
+   */
+  stallProofUntilMs = Infinity;
+  private readonly claims = new Set<Claim>();
   private clock: Clock | undefined;
   /** The claims of the next heartbeat. */
   private batch: Claim[] = [];
@@ -43,10 +49,11 @@ export class TrackedBackend implements LockBackend {
     private readonly inner: LockBackend,
     private readonly open: Map<string, Claim>,
     private readonly overload: OverloadDetector,
+    private readonly ledger: LeaseLedger,
   ) {
     this.traits = inner.traits;
     if (heartbeatOf(inner))
-      this.stay = async (claims, nextMs) =>
+      this.heartbeatWaiters = async (claims, nextMs) =>
         await overload.timed(heartbeatOf(inner)?.(claims, nextMs) ?? Promise.resolve([]));
     if (inner.reserve) this.reserve = async (grant, count) => inner.reserve?.(grant, count);
   }
@@ -61,6 +68,7 @@ export class TrackedBackend implements LockBackend {
   }
 
   async abandon(claim: Claim): Promise<void> {
+    this.ledger.ending(claim);
     await this.overload.timed(this.inner.abandon(claim));
     this.open.delete(nameOf(claim));
   }
@@ -68,18 +76,22 @@ export class TrackedBackend implements LockBackend {
   /** Retries unknown outcomes, as the core does: another transaction may lock a row briefly. */
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     for (const { claim } of grants) this.noteLifetime(claim.ttlMs);
+    const reports = grants.map((grant) => this.ledger.renewing(grant));
     const outcomes = [...(await this.overload.timed(this.inner.renew(grants)))];
     for (let more = 0; more < MAX_RENEW_RETRIES && outcomes.includes('unknown'); more++) {
       const unknown = [...outcomes.keys()].filter((nth) => outcomes[nth] === 'unknown');
       const answers = await this.inner.renew(unknown.flatMap((nth) => grants[nth] ?? []));
       unknown.forEach((nth, at) => (outcomes[nth] = answers[at] ?? 'unknown'));
     }
+    reports.forEach((report, nth) => report(outcomes[nth]));
     return outcomes;
   }
 
   async release(grant: Grant, lingerMs?: number, followed?: boolean): Promise<'released' | 'gone'> {
     if (lingerMs) this.noteLifetime(lingerMs);
+    const report = this.ledger.ending(grant.claim);
     const outcome = await this.overload.timed(this.inner.release(grant, lingerMs, followed));
+    report(outcome);
     this.open.delete(nameOf(grant.claim));
     return outcome;
   }
@@ -93,6 +105,7 @@ export class TrackedBackend implements LockBackend {
   }
 
   evict(key: string): Promise<boolean> {
+    this.ledger.evicting(key);
     return this.inner.evict(key);
   }
 
@@ -101,6 +114,8 @@ export class TrackedBackend implements LockBackend {
   }
 
   stop(): Promise<void> {
+    // Leases may end with the client's session.
+    for (const claim of this.claims) this.ledger.ending(claim);
     return this.inner.stop();
   }
 
@@ -109,17 +124,22 @@ export class TrackedBackend implements LockBackend {
     send: () => Promise<Grant | PendingClaim>,
   ): Promise<Grant | PendingClaim> {
     this.open.set(nameOf(claim), claim);
-    this.noteLifetime(claim.queue ? 0 : claim.ttlMs);
+    this.claims.add(claim);
+    this.noteLifetime(claim.ttlMs);
+    if (claim.queue) this.noteLifetime(MAX_MISSED_HEARTBEATS * this.traits.pollMs);
+    const report = this.clock && this.ledger.claiming(claim, this.clock);
     this.inFlight++;
     try {
-      return this.track(claim, await this.overload.timed(send()));
+      const answer = await this.overload.timed(send());
+      if (isGrant(answer)) report?.(answer);
+      return this.track(claim, answer);
     } finally {
       this.inFlight--;
     }
   }
 
   private noteLifetime(ms: number): void {
-    this.shortestLifetimeMs = Math.min(this.shortestLifetimeMs, ms);
+    this.stallProofUntilMs = Math.min(this.stallProofUntilMs, performance.now() + ms / 3);
   }
 
   private track(claim: Claim, answer: Grant | PendingClaim): Grant | TrackedPlace {
@@ -127,7 +147,7 @@ export class TrackedBackend implements LockBackend {
     return {
       busy: answer.busy,
       onHint: (wake) => answer.onHint(wake),
-      ...(this.stay && { stay: () => this.joinHeartbeat(claim) }),
+      ...(this.heartbeatWaiters && { heartbeat: () => this.joinHeartbeat(claim) }),
       retry: () => this.request(claim, () => answer.retry()),
     };
   }

@@ -64,7 +64,7 @@ it('fits renewals and heartbeats into a small --max-txn-ops', async () => {
   stopClock(fixture.clock);
   const claims = keys.map((key) => fixture.claim({ key, queue: true }));
   await Promise.all(claims.map((claim) => busy(waiter.backend, claim)));
-  expect(await waiter.backend.stay!(claims)).toEqual(keys.map(() => false));
+  expect(await waiter.backend.heartbeatWaiters!(claims)).toEqual(keys.map(() => false));
   await waiter.backend.evict(keys[7]!);
   expect(await holder.backend.renew(grants)).toEqual(keys.map((_, nth) => (nth === 7 ? 'gone' : 'renewed')));
 });

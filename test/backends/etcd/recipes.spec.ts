@@ -38,7 +38,7 @@ function waiting(answer: Grant | PendingClaim): PendingClaim {
 /** Sends heartbeats until notified, because an entry is dropped after a second without one. */
 async function called(backend: LockBackend, claim: Claim): Promise<void> {
   await until(
-    async () => (await backend.stay!([claim]).catch(() => []))[0] === true,
+    async () => (await backend.heartbeatWaiters!([claim]).catch(() => []))[0] === true,
     'a hint',
     undefined,
     50,
@@ -158,7 +158,7 @@ describe('a waiter', () => {
     waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
     // Waiters send three heartbeats per second, and the first must detect the release.
-    expect(await waiter.backend.stay!([claim])).toEqual([true]);
+    expect(await waiter.backend.heartbeatWaiters!([claim])).toEqual([true]);
     granted(await place.retry());
     await until(() => waiter.proxy.droppedNotifications > 0, 'the event that does not come');
   });

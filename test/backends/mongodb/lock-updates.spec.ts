@@ -214,10 +214,10 @@ describe('MongoDB lock updates', () => {
     const before = (await expiry())!;
     expect(before).toBeGreaterThanOrEqual(startMs + 5_000);
 
-    expect(await backend.stay!([last])).toEqual([false]);
+    expect(await backend.heartbeatWaiters!([last])).toEqual([false]);
     expect(await expiry()).toBe(before);
 
-    await backend.stay!([last], 3_000);
+    await backend.heartbeatWaiters!([last], 3_000);
     expect(await expiry()).toBeGreaterThan(before);
   });
 

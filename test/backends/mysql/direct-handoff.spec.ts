@@ -197,7 +197,7 @@ describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
     const { ann, bob, heir: recipient, passOn } = await round();
     await ann.stop();
     await until(async () => {
-      await bob.stay?.([recipient]);
+      await bob.heartbeatWaiters?.([recipient]);
       const [row] = await trial.server.query(
         `SELECT IS_FREE_LOCK('${wakeupNameOf(recipient.owner)}') AS free`,
       );

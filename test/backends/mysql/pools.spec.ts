@@ -162,7 +162,7 @@ describe('MariaDB pools', () => {
     const grant = await granted(backend, trial.claim());
     const waiting = trial.claim({ queue: true });
     await busy(backend, waiting);
-    await backend.stay?.([waiting]);
+    await backend.heartbeatWaiters?.([waiting]);
     await backend.renew([grant]);
     await backend.release(grant);
     await backend.stop();
@@ -220,7 +220,7 @@ describe('MariaDB pools', () => {
         const next = trial.claim({ queue: true });
         const listener = listenTo(await busy(another, next));
         expect(await backend.renew([grant])).toEqual(['renewed']);
-        expect(await another.stay?.([next])).toEqual([false]);
+        expect(await another.heartbeatWaiters?.([next])).toEqual([false]);
         expect(await backend.release(grant)).toBe('released');
         await until(() => listener.hints === 1, 'the hint');
         await another.abandon(next);

@@ -128,7 +128,7 @@ describe('Redis server clock steps', () => {
     for (const claim of claims) places.push(await busy(backend, claim));
     await shim.shift(-HOUR_MS);
     for (let n = 0; n < 5; n++) {
-      expect(await backend.stay?.(claims)).toEqual([false, false, false]);
+      expect(await backend.heartbeatWaiters?.(claims)).toEqual([false, false, false]);
       await sleep(300);
     }
     const listeners = places.map(listenTo);
@@ -143,7 +143,7 @@ describe('Redis server clock steps', () => {
     const claim = fixture.claim({ queue: true });
     const place = await busy(backend, claim);
     await shim.shift(HOUR_MS);
-    expect(await backend.stay?.([claim])).toEqual([true]);
+    expect(await backend.heartbeatWaiters?.([claim])).toEqual([true]);
     expect(await place.retry()).not.toHaveProperty('fence');
     expect((await backend.inspect('trial:key'))?.waiting).toBe(1);
   });

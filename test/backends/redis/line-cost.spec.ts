@@ -61,7 +61,7 @@ describe('the cost of the Redis wait queue', () => {
     const line: PendingClaim[] = [];
     for (let at = 0; at < places; at += 500) {
       line.push(...(await Promise.all(claims.slice(at, at + 500).map((claim) => busy(backend, claim)))));
-      await backend.stay?.(claims.slice(0, at + 500));
+      await backend.heartbeatWaiters?.(claims.slice(0, at + 500));
     }
     const last = line.length - 1;
     const steps: [string, Step][] = [
@@ -97,7 +97,7 @@ describe('the cost of the Redis wait queue', () => {
   async function measured(claims: readonly Claim[], step: Step, samples = SAMPLES): Promise<Work> {
     const works: Work[] = [];
     for (let nth = 0; nth < samples; nth++) {
-      await backend.stay?.(claims);
+      await backend.heartbeatWaiters?.(claims);
       await fixture.admin.config('RESETSTAT');
       await step(nth);
       works.push(await workSoFar());
@@ -128,7 +128,7 @@ describe('the cost of the Redis wait queue', () => {
       const inside = new Set<PendingClaim>();
       const notified: PendingClaim[] = [];
       for (const place of readers) place.onHint(() => void notified.push(place));
-      await backend.stay?.(claims);
+      await backend.heartbeatWaiters?.(claims);
       await backend.release(writer);
       while (inside.size < readers.length) {
         await until(() => notified.length > 0, `a hint for more than ${inside.size} of them`, 10_000);
@@ -152,7 +152,7 @@ describe('the cost of the Redis wait queue', () => {
     const freedMs = performance.now();
     let answer: Grant | PendingClaim = next;
     await until(async () => {
-      if ((await backend.stay?.([claim]))?.[0]) answer = await next.retry();
+      if ((await backend.heartbeatWaiters?.([claim]))?.[0]) answer = await next.retry();
       return 'fence' in answer;
     }, 'the turn of the one behind them');
     // Generous for a slow machine; expiring them one by one would take 15 minutes.

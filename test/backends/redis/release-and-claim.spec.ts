@@ -96,9 +96,9 @@ describe('a release directly followed by a claim of the same key', () => {
     await granted(backend, fixture.claim());
     const claim = fixture.claim({ queue: true });
     await busy(backend, claim);
-    expect(await backend.stay?.([claim])).toEqual([false]);
+    expect(await backend.heartbeatWaiters?.([claim])).toEqual([false]);
     await fixture.admin.del('{trial:key}:line');
-    expect(await backend.stay?.([claim])).toEqual([true]);
+    expect(await backend.heartbeatWaiters?.([claim])).toEqual([true]);
   });
 
   it('resumes the new holder before the previous one', async () => {

@@ -29,7 +29,7 @@ async function runAllOperations(trial: BackendFixture, backend: LockBackend): Pr
     const grant = await granted(backend, trial.claim({ key, mode }));
     const waiting = trial.claim({ key, queue: true });
     await busy(backend, waiting);
-    expect(await backend.stay?.([waiting])).toEqual([false]);
+    expect(await backend.heartbeatWaiters?.([waiting])).toEqual([false]);
     expect(await backend.renew([grant])).toEqual(['renewed']);
     expect(await backend.inspect(key)).toMatchObject({ waiting: 1 });
     await backend.abandon(waiting);

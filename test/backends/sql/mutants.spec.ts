@@ -314,7 +314,12 @@ describe.each(DATABASES)('a mutant of $name', (database) => {
     describeLockBackend('mutant', {
       runner,
       shortTtlMs: 600,
-      traits: { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue', stay: true },
+      traits: {
+        modes: ['exclusive', 'shared', 'permits'],
+        fence: 'strict',
+        wakeUp: 'queue',
+        heartbeatWaiters: true,
+      },
       create: () => mutate(database.backend(trial.server.url, name)),
     });
     const names = new Map(contractCases.map((one) => [one.name, one.id]));

@@ -385,7 +385,7 @@ describe('a waiter', () => {
     const line: { claim: Claim; place: PendingClaim; turn: Promise<void>; backend: LockBackend }[] = [];
     // Sends heartbeats as the core does, or the waiters would be dropped.
     const alive = setInterval(() => {
-      for (const { backend } of clients) void backend.stay?.(line.map(({ claim }) => claim));
+      for (const { backend } of clients) void backend.heartbeatWaiters?.(line.map(({ claim }) => claim));
     }, 300);
     for (let n = 0; n < 200; n++) {
       const { backend } = clients[n % 4]!;

@@ -289,8 +289,8 @@ export class Caller {
 
   /** The extra time that a request may spend in the limiter: until the server stops responding. */
   private queueingMs(startMs: number): number {
-    const { sideBySide, callTimeoutMs } = this.plan;
-    if (sideBySide === Infinity) return 0;
+    const { maxConcurrency, callTimeoutMs } = this.plan;
+    if (maxConcurrency === Infinity) return 0;
     return callTimeoutMs + Math.max(0, this.process.link.lastSuccessAtMs - startMs);
   }
 

@@ -355,7 +355,7 @@ class Session implements HandoffBackend {
   }
 
   async start(context: BackendContext): Promise<void> {
-    this.server.connect((owner) => context.doubt(owner));
+    this.server.connect((owner) => context.revalidate(owner));
   }
 
   async claim(claim: Claim): Promise<Grant | PendingClaim> {
@@ -373,7 +373,7 @@ class Session implements HandoffBackend {
     this.server.abandon(claim);
   }
 
-  async stay(claims: readonly Claim[]): Promise<readonly boolean[]> {
+  async heartbeatWaiters(claims: readonly Claim[]): Promise<readonly boolean[]> {
     return claims.map((claim) => this.server.stay(claim));
   }
 

@@ -112,7 +112,7 @@ interface RequestFaults {
  */
 export class NetworkLink implements LockBackend {
   readonly traits: BackendTraits;
-  stay?: NonNullable<LockBackend['stay']>;
+  heartbeatWaiters?: NonNullable<LockBackend['heartbeatWaiters']>;
   tryBatch?: NonNullable<LockBackend['tryBatch']>;
   readonly batches = sumBatchCounts([]);
   /** All messages are dropped without an error. */
@@ -145,7 +145,8 @@ export class NetworkLink implements LockBackend {
     private readonly observer: LinkObserver,
   ) {
     this.traits = { ...inner.traits, remote: true };
-    if (batchedHeartbeats && inner.stay) this.stay = (claims) => this.sendHeartbeats(claims);
+    if (batchedHeartbeats && inner.heartbeatWaiters)
+      this.heartbeatWaiters = (claims) => this.sendHeartbeats(claims);
     if (inner.tryBatch) this.tryBatch = (entries) => this.sendBatch(entries);
     if (flaw === 'hints only') this.traits = { ...this.traits, pollMs: 3_600_000 };
   }
@@ -157,8 +158,8 @@ export class NetworkLink implements LockBackend {
 
   start(context: BackendContext): Promise<void> {
     this.context = context;
-    const doubt = (owner?: string): void => this.push(() => context.doubt(owner));
-    return this.inner.start({ ...context, clock: this.server, doubt });
+    const revalidate = (owner?: string): void => this.push(() => context.revalidate(owner));
+    return this.inner.start({ ...context, clock: this.server, revalidate });
   }
 
   claim(claim: Claim): Promise<Grant | PendingClaim> {
@@ -238,14 +239,14 @@ export class NetworkLink implements LockBackend {
 
   private reconnect(): void {
     this.isPartitioned = false;
-    this.push(() => this.context?.doubt());
+    this.push(() => this.context?.revalidate());
   }
 
   private async sendHeartbeats(claims: readonly Claim[]): Promise<readonly boolean[]> {
     const sentAtMs = this.client.now();
     const { inner } = this;
     const step = async (): Promise<readonly (readonly [boolean, number | undefined])[]> => {
-      const shouldRetry = (await inner.stay?.(claims)) ?? [];
+      const shouldRetry = (await inner.heartbeatWaiters?.(claims)) ?? [];
       return claims.map((claim, at) => [shouldRetry[at] ?? true, inner.entryExpiry?.(claim)]);
     };
     const answers = await this.exchange(`stay ${claims.map(nameOf).join(', ')}`, step);

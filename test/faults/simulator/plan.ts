@@ -39,14 +39,14 @@ export interface Plan {
   readonly faults: FaultCounts;
   readonly observed: boolean;
   /** The maximum number of concurrent requests per process. */
-  readonly sideBySide: number;
+  readonly maxConcurrency: number;
   /** The number of bursts of concurrent callers. */
   readonly bursts: number;
   /** Each caller in a burst acquires one or two of these. */
   readonly burstKeys: readonly string[];
   /** The local handoff window; 0 disables it. */
   readonly turnsMs: number;
-  /** Whether the backend accepts batches, which form only above `sideBySide`. */
+  /** Whether the backend accepts batches, which form only above `maxConcurrency`. */
   readonly groupCommit: boolean;
   /** The probability that the server skips a batch entry that it could apply. */
   readonly skippedEntries: number;
@@ -95,8 +95,8 @@ export function planOf(seed: number): Plan {
   } satisfies Partial<Plan>;
   // Drawn last, so that bursts do not change the other parameters.
   const contention = random.chance(0.3)
-    ? { sideBySide: random.integer(1, 8), bursts: random.integer(1, 2), burstKeys: BURST_KEYS }
-    : { sideBySide: Infinity, bursts: 0, burstKeys: [] };
+    ? { maxConcurrency: random.integer(1, 8), bursts: random.integer(1, 2), burstKeys: BURST_KEYS }
+    : { maxConcurrency: Infinity, bursts: 0, burstKeys: [] };
   // By design, local handoffs may continue briefly after an eviction.
   const hasEvictions = plan.faults.evictions + plan.faults.wipes > 0;
   const disablesHandoff = random.chance(plan.directHandoff ? 0.85 : 0.6) || hasEvictions;

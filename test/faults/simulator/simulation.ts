@@ -264,7 +264,13 @@ export class Simulation implements CallerObserver {
   private async inspector(): Promise<LockBackend> {
     const backend = memory({ server: this.memoryServer as MemoryServer });
     const ignore = (): void => undefined;
-    await backend.start({ clock: this.serverHost, identity: 'judge', doubt: ignore, report: ignore });
+    await backend.start({
+      clock: this.serverHost,
+      identity: 'judge',
+      revalidate: ignore,
+      doubt: ignore,
+      report: ignore,
+    });
     return backend;
   }
 
@@ -603,7 +609,7 @@ export class Simulation implements CallerObserver {
           this.random.chance(skippedEntries) ? 'skipped' : applyEntry(inner, entry),
         ),
       );
-    const traits = { ...inner.traits, sideBySide: this.plan.sideBySide };
+    const traits = { ...inner.traits, maxConcurrency: this.plan.maxConcurrency };
     return Object.assign(Object.create(inner) as LockBackend, {
       traits,
       evict,

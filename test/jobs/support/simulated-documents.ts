@@ -65,7 +65,7 @@ export class SimulatedDocuments {
   private write(name: string, expected: string | undefined, text: string | null): string | undefined {
     const fault = this.fault(name);
     if (fault === 'refuse')
-      throw new BackendError('permission denied', 'denied', { said: 'permission denied' });
+      throw new BackendError('permission denied', 'denied', { serverMessage: 'permission denied' });
     if (this.stored.get(name)?.version !== expected) return undefined;
     const version = text === null ? '' : String(++this.revision);
     if (text === null) this.stored.delete(name);

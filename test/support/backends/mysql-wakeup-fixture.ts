@@ -63,7 +63,7 @@ export class MysqlWakeupFixture extends MysqlFixture {
   /** Waits until `many` connections are blocked, sending heartbeats for the waiters as the core would. */
   asleep(many: number, ...waiting: readonly [LockBackend, Claim][]): Promise<void> {
     return until(async () => {
-      for (const [backend, one] of waiting) await backend.stay?.([one]);
+      for (const [backend, one] of waiting) await backend.heartbeatWaiters?.([one]);
       return (await this.sleepers()).length === many;
     }, `${many} who sleep`);
   }

@@ -13,11 +13,11 @@ import type {
 /** Delegates to another backend. Each mutant overrides the methods that it breaks. */
 export class Delegate implements LockBackend {
   readonly traits: BackendTraits;
-  readonly stay?: (claims: readonly Claim[]) => Promise<readonly boolean[]>;
+  readonly heartbeatWaiters?: (claims: readonly Claim[]) => Promise<readonly boolean[]>;
 
   constructor(protected readonly inner: LockBackend) {
     this.traits = inner.traits;
-    if (inner.stay) this.stay = (claims) => this.showLife(claims);
+    if (inner.heartbeatWaiters) this.heartbeatWaiters = (claims) => this.showLife(claims);
   }
 
   start(context: BackendContext): Promise<void> {
@@ -53,7 +53,7 @@ export class Delegate implements LockBackend {
   }
 
   protected async showLife(claims: readonly Claim[]): Promise<readonly boolean[]> {
-    return (await this.inner.stay?.(claims)) ?? [];
+    return (await this.inner.heartbeatWaiters?.(claims)) ?? [];
   }
 
   nodes(limitMs?: number): Promise<readonly NodeHealth[]> {

@@ -78,7 +78,7 @@ class AbandonsOnlyGrants extends Delegate {
 
 class EvictsInSilence extends Delegate {
   override start(context: BackendContext): Promise<void> {
-    return this.inner.start({ ...context, doubt: () => undefined });
+    return this.inner.start({ ...context, revalidate: () => undefined });
   }
 }
 

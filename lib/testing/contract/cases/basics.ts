@@ -148,13 +148,13 @@ const definitions: (CaseDefinition | ModalDefinition)[] = [
   {
     id: 'busy-key',
     lines: [1],
-    title: 'returns a Place that names the holder of a held key',
+    title: 'returns a PendingClaim that names the holder of a held key',
     runIn: reportsHolder,
   },
   {
     id: 'no-trace',
     lines: [1],
-    title: 'returns a Place for a held key, and stores nothing for a claim that does not queue',
+    title: 'returns a PendingClaim for a held key, and stores nothing for a claim that does not queue',
     run: leavesNoTrace,
   },
   {

@@ -88,7 +88,7 @@ async function evictDoubts(t: ContractFixture): Promise<void> {
   doubts.length = 0;
   await t.backend.evict(t.key);
   const told = (): boolean => doubts.includes(grant.claim.owner) || doubts.includes(undefined);
-  await t.until(told, 'a doubt() call for the evicted lease');
+  await t.until(told, 'a revalidate() call for the evicted lease');
 }
 
 async function evictEverybody(t: ContractFixture): Promise<void> {
@@ -170,7 +170,7 @@ export const ownership = cases('ownership', [
   {
     id: 'evict-doubts',
     lines: [32],
-    title: 'requests revalidation of an evicted lease through doubt()',
+    title: 'requests revalidation of an evicted lease through revalidate()',
     wakeUp: ['queue', 'notify'],
     run: evictDoubts,
   },

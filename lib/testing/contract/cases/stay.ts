@@ -17,7 +17,7 @@ async function heartbeat(
   backend: LockBackend = t.backend,
 ): Promise<boolean[]> {
   const answers = await heartbeatOf(backend)?.(claims);
-  assert.equal(answers?.length, claims.length, 'stay() must return one result per claim');
+  assert.equal(answers?.length, claims.length, 'heartbeatWaiters() must return one result per claim');
   return [...answers];
 }
 
@@ -122,7 +122,7 @@ async function noticesALeaseThatRanOut(mode: LockMode, t: ContractFixture): Prom
   expectPlace(await t.backend.claim(t.rival(mode)));
 }
 
-export const stay = casesRequiring('signs of life', { wakeUp: ['queue'], stay: true }, [
+export const stay = casesRequiring('signs of life', { wakeUp: ['queue'], heartbeats: true }, [
   {
     id: 'stay-keeps',
     lines: [15, 37],

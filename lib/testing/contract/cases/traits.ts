@@ -1,6 +1,7 @@
 /** Contract cases that compare a backend with its declared traits. */
 import assert from 'node:assert/strict';
 import { ALL_MODES, type RunnableCase } from '../contract-case.js';
+import { claimsHeartbeats } from '../contract-options.js';
 import { expectBackendError } from '../expectations.js';
 import type { ContractFixture } from '../contract-fixture.js';
 import { heartbeatOf } from '../../../spi/renamed-members.js';
@@ -18,7 +19,7 @@ async function hasPlausibleTraits(t: ContractFixture): Promise<void> {
   assert.equal(traits.wakeUp, t.claimedTraits.wakeUp, 'traits.wakeUp must match the declared traits');
   assert.equal(
     heartbeatOf(t.backend) !== undefined,
-    (t.claimedTraits.heartbeatWaiters ?? t.claimedTraits.stay) === true,
+    claimsHeartbeats(t.claimedTraits),
     'heartbeatWaiters() must be implemented if and only if the traits declare it',
   );
   if (t.claimedTraits.reserve)
