@@ -35,6 +35,8 @@ const MAY_END = /^(25P03|25P04|53100|58|XX)/;
 const POOLER_WITHOUT_SERVER =
   /server login has been failing|cannot connect to server|client_login_timeout|pooler is shutting down/;
 const POOLER_FULL = /no more connections allowed/;
+/** Supabase's pooler uses XX000 for its own errors. */
+const SUPAVISOR_FULL = /EMAXCONN|max client(?:s| connections) reached/i;
 
 interface PostgresFailure {
   readonly code?: unknown;
@@ -84,6 +86,7 @@ export function refusalOf(reason: unknown): Refusal | 'other' | undefined {
   if (sent && isEndOfConnection(reason, state)) return undefined;
   if (state.startsWith('08') && POOLER_WITHOUT_SERVER.test(messageOf(reason))) return 'starting';
   if (state.startsWith('08') && POOLER_FULL.test(messageOf(reason))) return 'connections';
+  if (state === 'XX000' && SUPAVISOR_FULL.test(messageOf(reason))) return 'connections';
   return REASONS.get(state) ?? REASONS.get(state.slice(0, 2)) ?? 'other';
 }
 

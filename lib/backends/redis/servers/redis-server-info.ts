@@ -36,11 +36,13 @@ export function parseInfo(text: string): RedisServerInfo {
   const fields = parseFields(text);
   const policy = fields.get('maxmemory_policy');
   const evicts = policy !== undefined && policy !== 'noeviction' && fields.get('maxmemory') !== '0';
+  // Valkey 8 renamed the field.
+  const mode = fields.get('redis_mode') ?? fields.get('server_mode') ?? 'standalone';
   return {
     version: fields.get('valkey_version') ?? fields.get('redis_version') ?? '',
-    role: ROLES.get(fields.get('role') ?? '') ?? 'unknown',
-    // Valkey 8 renamed the field.
-    mode: fields.get('redis_mode') ?? fields.get('server_mode') ?? 'standalone',
+    // Hosted servers may hide their replication. A replica among them still refuses writes.
+    role: ROLES.get(fields.get('role') ?? (mode === 'sentinel' ? '' : 'master')) ?? 'unknown',
+    mode,
     loading: fields.get('loading') === '1',
     evictionPolicy: evicts ? policy : undefined,
     evictedKeys: Number(fields.get('evicted_keys') ?? 0),
