@@ -1,5 +1,6 @@
 /** Serializes a payload that must survive JSON unchanged. */
 import { types } from 'node:util';
+import { binaryLengthOf } from './binary-length.js';
 import { LockConfigurationError, errorMessage, quote, show } from './errors.js';
 
 /**
@@ -20,6 +21,10 @@ export function losslessJson(data: unknown, maxBytes: number, refusal: string): 
   };
   let text: string;
   try {
+    if (binaryLengthOf(data) > maxBytes)
+      refuse(
+        `its binary data is over the limit of ${maxBytes} bytes; store it elsewhere and send a reference`,
+      );
     text = JSON.stringify(data, check);
   } catch (error) {
     if (error instanceof LockConfigurationError) throw error;

@@ -1,5 +1,6 @@
 /** Options of a push, and their validation. */
 import { assertKnownKeys, readOptions } from '../core/input/options.js';
+import { binaryLengthOf } from '../common/binary-length.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
@@ -137,14 +138,20 @@ export function decodeKey(key: string): string | undefined {
 
 function serialize(data: unknown): string {
   let json: unknown;
+  let isOversized: boolean;
   try {
-    json = JSON.stringify(data);
+    isOversized = binaryLengthOf(data) > MAX_PAYLOAD_LENGTH;
+    if (!isOversized) json = JSON.stringify(data);
   } catch (cause) {
     throw new LockConfigurationError(
       `The message cannot be serialized as JSON: ${(cause as Error).message}. Push plain values.`,
       { cause },
     );
   }
+  if (isOversized)
+    throw new LockConfigurationError(
+      `The binary data of the message is over the limit of ${MAX_PAYLOAD_LENGTH} characters of JSON. Store the data elsewhere and push a reference to it.`,
+    );
   if (typeof json !== 'string')
     throw new LockConfigurationError(
       `The message is ${show(data)}, which JSON cannot represent. Push a JSON value such as { to: 'anna' } or null.`,
