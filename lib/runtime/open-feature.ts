@@ -9,7 +9,7 @@ import type { RuntimeContext } from './runtime-context.js';
 import { watchedAtStartup } from './startup-waits.js';
 
 const BACKOFF = { initialMs: 100, maxMs: 1_000 };
-const BACKGROUND_BACKOFF = { initialMs: 1_000, maxMs: 30_000 };
+const BACKGROUND_BACKOFF = { initialMs: 1_000, maxMs: 10_000 };
 
 type Open = () => Promise<unknown>;
 

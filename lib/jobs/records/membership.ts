@@ -79,6 +79,11 @@ export class Membership implements InstanceView {
     return this.logs.nowMs - this.beatMs <= 2 * HEARTBEAT_MS;
   }
 
+  /** Whether it runs stored jobs, which it takes only while it is connected. */
+  get hasHandlers(): boolean {
+    return this.labels.handlers.length > 0;
+  }
+
   get nextBeatMs(): number {
     return this.beatMs + HEARTBEAT_MS;
   }

@@ -30,7 +30,7 @@ import { TickAuditor } from './tick-auditor.js';
 import { UnrecordedRuns } from './unrecorded-runs.js';
 import { outlastingLeaseMs } from '../../../spi/failover.js';
 
-/** Each rejected request adds an error to the server's log. Retries continue, because a failover may fix the cause. */
+/** Each rejected request adds an error to the server's log. Retries continue, because an operator may fix the cause. */
 const REJECTION_BACKOFF = { initialMs: HEARTBEAT_MS, maxMs: 3_600_000 };
 /** A failed heartbeat is repeated this soon while runs may depend on its lease. */
 const RENEWAL_RETRY_MS = HEARTBEAT_MS / 10;
@@ -141,9 +141,15 @@ export class JobSupervisor {
   }
 
   /**
-   * Returns the retry delay. Lasting rejections back off, because they usually need an operator. Those of a failover
-   * must not: the instance would resume its heartbeats late, and the others would take its runs for crashed.
+   * Whether the application may have been set up without a table or privileges for the records. Only then do rejected
+   * heartbeats back off: any other instance must resume its work as soon as the server accepts writes again.
    */
+  private get mayLackStorage(): boolean {
+    const { joinedMs, hasHandlers } = this.recorder.membership;
+    return joinedMs === undefined && !hasHandlers && this.host.context.server.kind !== 'redis';
+  }
+
+  /** Returns the retry delay. */
   private handlePollError(error: unknown): number {
     const { clock, server } = this.host.context;
     this.failingSinceMs ??= clock.now();
@@ -151,7 +157,7 @@ export class JobSupervisor {
     this.recorder.isUnavailable = true;
     this.recorder.isRejected = !isOutage(error) && !mayBeFailover;
     this.warn('the jobs', error);
-    if (this.recorder.isRejected) return this.backoff.nextMs();
+    if (this.recorder.isRejected && this.mayLackStorage) return this.backoff.nextMs();
     return this.host.running.size > 0 && this.recorder.membership.leaseLeftMs > 0
       ? RENEWAL_RETRY_MS
       : HEARTBEAT_MS;
@@ -167,15 +173,32 @@ export class JobSupervisor {
 
   /** Returns the delay until the next poll. */
   private async pollOnce(): Promise<number> {
-    const { logs, membership } = this.recorder;
+    const { membership } = this.recorder;
     const { registry, context } = this.host;
     const active = this.selector.active();
     if (!context.shutdown.closing.aborted) this.stops.announce(registry.all);
     await membership.beat(registry.all, namesOf([...active]));
+    // A pass that is long, or whose requests are queued, must not make this instance look dead.
+    const heartbeats = new PollLoop({ clock: context.clock, poll: () => this.beatDuringPass() });
+    heartbeats.wakeWithin(HEARTBEAT_MS);
+    return this.superviseAll(active).finally(() => heartbeats.close());
+  }
+
+  /** Returns the delay until the next heartbeat. The pass meets and reports the same failures. */
+  private beatDuringPass(): Promise<number> {
+    return this.recorder.membership.beat(this.host.registry.all, []).then(
+      () => HEARTBEAT_MS,
+      () => RENEWAL_RETRY_MS,
+    );
+  }
+
+  /** Returns the delay until the next poll. */
+  private async superviseAll(active: ReadonlySet<JobDefinition>): Promise<number> {
+    const { logs, membership } = this.recorder;
+    const { registry, context } = this.host;
     this.stops.observe(registry.all);
     const { jobs: changed, hasNewMembers } = this.selector.changed();
     await logs.readJobs(namesOf(changed.filter((job) => !active.has(job))));
-    this.backoff.reset();
     this.failingSinceMs = undefined;
     await this.recorder.flushUnsent();
     void this.host.onHeartbeat();
@@ -186,8 +209,6 @@ export class JobSupervisor {
     for (const [index, job] of jobs.entries()) {
       if (index % JOBS_PER_TURN === JOBS_PER_TURN - 1) await setImmediate();
       if (context.shutdown.closing.aborted) return HEARTBEAT_MS;
-      // a long pass must not make this instance look dead
-      if (logs.nowMs >= membership.nextBeatMs) await membership.beat(registry.all, []);
       if (registry.get(job.name) !== job || this.dropIfRemoved(job)) continue;
       // one failing job must not block the others
       await this.supervise(job, pass).catch((error: unknown) => this.warn(job.name, error));
