@@ -1,4 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
+import { ManualClock } from 'nestjs-interlock/testing';
+import { sleep } from './timeouts.js';
 import { Batcher, type BatcherOptions } from './batcher.js';
 
 function doubler(options: Partial<BatcherOptions<number, number>> = {}) {
@@ -17,6 +19,24 @@ function doubler(options: Partial<BatcherOptions<number, number>> = {}) {
 }
 
 describe('Batcher', () => {
+  it('never sends an item that has timed out behind another request', async () => {
+    const clock = new ManualClock();
+    const sent: number[] = [];
+    const { addAll } = doubler({
+      timeout: { clock, callTimeoutMs: 1_000 },
+      send: async (batch) => {
+        sent.push(...batch);
+        await sleep(clock, 1_500);
+        return batch;
+      },
+    });
+    const early = addAll([1, 2]);
+    await clock.advance(900);
+    const late = addAll([3]);
+    await clock.advance(3_000);
+    expect([await early, await late, sent]).toEqual([[1, 'no response within 1000 ms'], [3], [1, 3]]);
+  });
+
   it('combines all items of a tick if deferred', async () => {
     const { batcher, batches, addAll } = doubler({ deferred: true });
     const results = addAll([1, 2, 3]);

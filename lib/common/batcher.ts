@@ -1,5 +1,13 @@
 /** Combines concurrent operations into shared requests, without delaying an operation that is alone. */
+import type { Clock, Timer } from './clock.js';
+import { noResponse, setResponseTimer } from './timeouts.js';
 import { nextTick } from './native-scheduling.js';
+
+/** The timeout of the callers that add items. */
+export interface CallerTimeout {
+  readonly clock: Clock;
+  readonly callTimeoutMs: number;
+}
 
 export interface BatcherOptions<T, R> {
   /**
@@ -18,6 +26,8 @@ export interface BatcherOptions<T, R> {
   readonly deferred?: boolean;
   /** Replaces `nextTick` for a `deferred` batcher, to gather items for longer. */
   readonly defer?: (send: () => void) => void;
+  /** An item that waits this long behind other requests is rejected, and never sent. Default: no limit. */
+  readonly timeout?: CallerTimeout;
   /** Called when the last request has ended and nothing is pending. */
   onIdle?(): void;
 }
@@ -26,11 +36,12 @@ interface Entry<T, R> {
   readonly item: T;
   readonly resolve: (result: R | Promise<R>) => void;
   readonly reject: (error: unknown) => void;
+  timer?: Timer;
 }
 
 /**
  * Sends an item synchronously if fewer than `concurrency` requests are in flight. Otherwise items accumulate in FIFO
- * order and share the next request. Uses no timer, and takes amortized constant time per item.
+ * order and share the next request. Adds no delay, and takes amortized constant time per item.
  */
 export class Batcher<T, R> {
   /** Entries before `head` have been sent. */
@@ -47,7 +58,9 @@ export class Batcher<T, R> {
 
   add(item: T): Promise<R> {
     return new Promise((resolve, reject) => {
-      this.entries.push({ item, resolve, reject });
+      const entry: Entry<T, R> = { item, resolve, reject };
+      this.entries.push(entry);
+      if (this.options.timeout && this.inFlight > 0) this.limitWait(entry, this.options.timeout);
       this.schedule();
     });
   }
@@ -65,10 +78,21 @@ export class Batcher<T, R> {
   rejectPending(errorOf: (item: T) => Error | undefined): void {
     this.entries = this.entries.filter((entry) => {
       const error = entry && errorOf(entry.item);
-      if (error) entry.reject(error);
-      return entry && !error;
+      if (!error) return entry;
+      entry.timer?.clear();
+      entry.reject(error);
+      return false;
     });
     this.head = 0;
+  }
+
+  private limitWait(entry: Entry<T, R>, { clock, callTimeoutMs }: CallerTimeout): void {
+    const expire = (): void => {
+      // Any entries before it have waited even longer.
+      const end = this.entries.indexOf(entry, this.head) + 1;
+      for (const { reject } of this.takeUntil(end)) reject(noResponse(callTimeoutMs));
+    };
+    entry.timer = setResponseTimer(clock, expire, callTimeoutMs);
   }
 
   private schedule(): void {
@@ -90,8 +114,12 @@ export class Batcher<T, R> {
   private nextBatch(): Entry<T, R>[] {
     const count = this.entries.length - this.head;
     const size = count === 1 ? 1 : (this.options.batchSize?.(this.pending()) ?? count);
-    const end = this.head + Math.max(1, size);
+    return this.takeUntil(this.head + Math.max(1, size));
+  }
+
+  private takeUntil(end: number): Entry<T, R>[] {
     const batch = this.entries.slice(this.head, end) as Entry<T, R>[];
+    if (this.options.timeout) for (const { timer } of batch) timer?.clear();
     const isMostlySent = 2 * end >= this.entries.length;
     if (isMostlySent) this.entries = this.entries.slice(end);
     else this.entries.fill(undefined, this.head, end);

@@ -46,6 +46,14 @@ export function noResponse(limitMs: number): Error {
   return new Error(`no response within ${limitMs} ms`);
 }
 
+/**
+ * Whether a request took so long to fail that those queued behind it would pile up. A prompt refusal holds up nobody,
+ * and may be due to its own input.
+ */
+export function isSlowFailure(elapsedMs: number, limitMs: number): boolean {
+  return elapsedMs >= limitMs / 10;
+}
+
 /** Like {@link within}, but only resolves with whether `response` settled in time. Never rejects. */
 export function settledWithin(clock: Clock, limitMs: number, response: Promise<unknown>): Promise<boolean> {
   return settledBefore(response, (onEnd) => setResponseTimer(clock, onEnd, limitMs));

@@ -500,7 +500,7 @@ export class Locks {
   }
 
   private lifeOf(backend: LockBackend): BackendLifecycle {
-    return new BackendLifecycle(backend, this.settings, {
+    return new BackendLifecycle(backend, this.settings, this.acquirer.limiters, {
       revalidate: (owner) => {
         if (owner === undefined) this.nodes.checkRecovery();
         this.acquirer.held.revalidate((claim) => owner === undefined || claim.owner === owner);

@@ -89,7 +89,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       return;
     }
     if (runtime.isBootstrapped) this.checkRecordsAvailable([job]);
-    await this.changes.queue.inCallOrder(name, async () => {
+    await this.changes.queue.withLocalEffect(name, async () => {
       if (job.policy.after !== undefined) checkDependencyCycles([...runtime.registry.all, job]);
       await runtime.register(job);
     });

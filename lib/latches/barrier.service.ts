@@ -6,6 +6,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { readOptions } from '../core/input/options.js';
+import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -99,12 +100,16 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
     const topic = `barrier:${key}`;
     const poll = async (): Promise<BarrierStatus> => {
       const what = `arrive at the barrier ${quote(name)}`;
-      const status = await runtime.request(what, () => store.arrive(key, arrival, topic));
+      const status = await runtime.request(what, () => store.arrive(key, arrival, topic), routeOf(key));
       if (status.kind === 'waiting') arrival = { ...arrival, round: status.round };
       return status;
     };
     const leave = (breaksMs: number): Promise<BarrierStatus> =>
-      runtime.request(`leave the barrier ${quote(name)}`, () => store.leave(key, arrival, breaksMs));
+      runtime.request(
+        `leave the barrier ${quote(name)}`,
+        () => store.leave(key, arrival, breaksMs),
+        routeOf(key),
+      );
     const acknowledge = (): void => store.acknowledge?.(key, arrival.id);
     const leaveInBackground = (): void => void leave(0).then(acknowledge, () => undefined);
 
@@ -147,8 +152,10 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
   async reset(name: string, round: number): Promise<boolean> {
     const key = this.runtime.keyOf('barrier', name);
     checkInteger('round', round, 1, Number.MAX_SAFE_INTEGER);
-    return this.runtime.requestWithRetry(`reset the barrier ${quote(name)}`, (store) =>
-      store.reset(key, round),
+    return this.runtime.requestWithRetry(
+      `reset the barrier ${quote(name)}`,
+      (store) => store.reset(key, round),
+      routeOf(key),
     );
   }
 
@@ -196,4 +203,8 @@ function errorOf(
       );
     }
   }
+}
+
+function routeOf(key: string): LaneRoute {
+  return { lane: 'barriers', key };
 }

@@ -3,6 +3,7 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { assertKnownKeys } from '../core/input/options.js';
+import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
@@ -73,7 +74,7 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
     checkInteger('count', count, 1, MAX_BLOCK);
     const what = `reserve ids of ${quote(name)}`;
     for (let tries = 0; tries < MAX_ATTEMPTS; tries++) {
-      const reserved = await runtime.request(what, (store) => store.reserve(key, count));
+      const reserved = await runtime.request(what, (store) => store.reserve(key, count), routeOf(key));
       if ('first' in reserved) return { first: reserved.first, last: reserved.first + BigInt(count - 1) };
       await pause(runtime.clock, Math.ceil(reserved.waitMs));
     }
@@ -104,7 +105,7 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
     const id = runtime.nextId();
     const what = `add to the counter ${quote(name)}`;
     const token = fence === undefined ? '' : String(fence);
-    const result = await runtime.request(what, (store) => store.add(key, id, amount, token));
+    const result = await runtime.request(what, (store) => store.add(key, id, amount, token), routeOf(key));
     if ('value' in result) return result.value;
     throw new StaleFenceError(name, fence ?? 0n, result.refused);
   }
@@ -112,7 +113,7 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
   /** Returns the counter's value, or 0 if it does not exist. */
   async get(name: string): Promise<bigint> {
     const key = this.runtime.keyOf('counter', name);
-    return this.runtime.request(`read the counter ${quote(name)}`, (store) => store.value(key));
+    return this.runtime.request(`read the counter ${quote(name)}`, (store) => store.value(key), routeOf(key));
   }
 
   /**
@@ -122,7 +123,11 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    */
   async remove(name: string): Promise<boolean> {
     const key = this.runtime.keyOf('counter', name);
-    return this.runtime.request(`remove the counter ${quote(name)}`, (store) => store.remove(key));
+    return this.runtime.request(
+      `remove the counter ${quote(name)}`,
+      (store) => store.remove(key),
+      routeOf(key),
+    );
   }
 }
 
@@ -130,4 +135,8 @@ function checkInt64(by: unknown): bigint {
   if (typeof by === 'number' && Number.isSafeInteger(by)) return BigInt(by);
   if (typeof by === 'bigint' && by <= MAX_INT64 && by >= -MAX_INT64) return by;
   throw new LockConfigurationError(`by is ${show(by)}; expected a 64-bit integer (default 1).`);
+}
+
+function routeOf(key: string): LaneRoute {
+  return { lane: 'counters', key };
 }

@@ -3,6 +3,7 @@ import { Lazy } from '../common/lazy.js';
 import { retry } from '../common/retry.js';
 import { checkSignal } from '../core/input/options.js';
 import { OwnerIds } from '../core/lease/owner.js';
+import type { LaneRoute } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -36,6 +37,7 @@ const MAX_BASE_RETRY_MS = 30_000;
 const MAX_RETRY_MS = 40_000;
 const BACKOFF = { initialMs: 50, maxMs: 500 };
 const TIMEOUT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
+const DEFAULT_ROUTE: LaneRoute = { lane: 'latches' };
 
 const runtimes = new WeakMap<LockService, LatchRuntime>();
 
@@ -152,17 +154,33 @@ export class LatchRuntime {
    * @param what as in "count down the latch"
    * @throws LockUnavailableError whose cause states whether the outcome is unknown
    */
-  async request<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
+  async request<T>(
+    what: string,
+    operation: (store: LatchStore) => Promise<T>,
+    route = DEFAULT_ROUTE,
+  ): Promise<T> {
     const store = await this.start();
-    return this.server.ask(what, () => operation(store));
+    const { group = store.batchesPerKey ? route.key : undefined } = route;
+    return this.server.ask(what, () => operation(store), { ...route, group });
   }
 
   /** Retries an idempotent operation, so that the caller does not notice a short outage. */
-  requestWithRetry<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
+  requestWithRetry<T>(
+    what: string,
+    operation: (store: LatchStore) => Promise<T>,
+    route = DEFAULT_ROUTE,
+  ): Promise<T> {
     const { settings } = this.server;
     const baseMs = Math.min(RETRY_TIMEOUTS * settings.callTimeoutMs, MAX_BASE_RETRY_MS);
     const budgetMs = Math.min(outlastingDeadlineMs(baseMs, settings), MAX_RETRY_MS);
-    return retry({ clock: this.clock, backoff: BACKOFF, budgetMs }, () => this.request(what, operation));
+    let isResend = false;
+    const send = (store: LatchStore): Promise<T> => {
+      isResend = true;
+      return operation(store);
+    };
+    return retry({ clock: this.clock, backoff: BACKOFF, budgetMs }, () =>
+      this.request(what, send, { ...route, isResend }),
+    );
   }
 }
 
@@ -183,9 +201,9 @@ async function openStore(context: RuntimeContext, topics: TopicEmitter): Promise
       return new RedisLatchStore(link, topics);
     case 'postgres':
     case 'mysql':
-      return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings.clock, topics));
+      return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings, topics));
     case 'documents': {
-      const documents = new CollectionDocumentStore(link, server.settings.clock, topics, (error) =>
+      const documents = new CollectionDocumentStore(link, server.settings, topics, (error) =>
         context.log.warn(
           `Could not delete expired latches and barriers, so a later sweep will: ${errorMessage(error)}`,
         ),

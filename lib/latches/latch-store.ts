@@ -49,6 +49,8 @@ export type ReserveResult = { readonly first: bigint } | { readonly waitMs: numb
 export interface LatchStore {
   /** How often waiters poll without a notification. */
   readonly pollMs: number;
+  /** True if concurrent operations on one key share a request. */
+  readonly batchesPerKey?: boolean;
   /** True if the polls that start in one tick share a request. */
   readonly batchesPolls?: boolean;
   /** Present if the server notifies only of topics that are watched. */

@@ -6,6 +6,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { assertKnownKeys, readOptions } from '../core/input/options.js';
+import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -92,8 +93,10 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
     this.runtime.input.checkDurations('a latch', options);
     const id = this.runtime.nextId();
     const what = `open the latch ${quote(name)}`;
-    const found = await this.runtime.requestWithRetry(what, (store) =>
-      store.openLatch(key, id, count, ttlMs),
+    const found = await this.runtime.requestWithRetry(
+      what,
+      (store) => store.openLatch(key, id, count, ttlMs),
+      routeOf(key),
     );
     if (found.count === count) return found.isNew;
     throw new LockConfigurationError(
@@ -114,7 +117,11 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
     this.runtime.input.checkName('id of countDown()', options.id);
     const id = this.runtime.nextId();
     const what = `count down the latch ${quote(name)}`;
-    const left = await this.runtime.requestWithRetry(what, (store) => store.countDown(key, id, part));
+    const left = await this.runtime.requestWithRetry(
+      what,
+      (store) => store.countDown(key, id, part),
+      routeOf(key),
+    );
     if (left === undefined) throw new LatchNotOpenError(name);
     return left;
   }
@@ -146,7 +153,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
   async inspect(name: string): Promise<LatchState | null> {
     const key = this.runtime.keyOf('latch', name);
     const what = `read the latch ${quote(name)}`;
-    return (await this.runtime.request(what, (store) => store.readLatch(key, ''))) ?? null;
+    return (await this.runtime.request(what, (store) => store.readLatch(key, ''), routeOf(key))) ?? null;
   }
 
   /** Returns the poller shared by this process's waiters on a latch. It lives as long as there are waiters. */
@@ -154,8 +161,10 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
     const { runtime, pollers } = this;
     const topic = `latch:${key}`;
     const what = `read the latch ${quote(name)}`;
+    // polls that share a timer also share a request
+    const route = { ...routeOf(key), group: runtime.pollTimer && 'polls' };
     const poll = (): Promise<LatchState | undefined> =>
-      runtime.request(what, (store) => store.readLatch(key, topic));
+      runtime.request(what, (store) => store.readLatch(key, topic), route);
     const poller =
       pollers.get(key) ??
       new StatePoller(runtime.clock, runtime.topics, { topic, poll, pollMs, timer: runtime.pollTimer }, () =>
@@ -181,4 +190,8 @@ function partOf(id: unknown): string {
   throw new LockConfigurationError(
     `id is ${show(id)}; pass a non-empty string that identifies the completed work, or omit it.`,
   );
+}
+
+function routeOf(key: string): LaneRoute {
+  return { lane: 'latches', key };
 }

@@ -33,6 +33,7 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     boot: refuse,
     isAbsent: false,
     ask: refuse,
+    limit: refuse,
     problems: new HealthProblems(),
   };
   const context: RuntimeContext = {

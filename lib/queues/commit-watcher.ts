@@ -2,6 +2,7 @@
 import { backoffMs } from '../common/backoff.js';
 import { PollLoop } from '../common/poll-loop.js';
 import { settledWithin } from '../common/timeouts.js';
+import type { Outcome } from '../core/requests/outcome.js';
 import type { QueueStore } from './queue-store.js';
 import type { QueueContext } from './request-sender.js';
 
@@ -55,13 +56,11 @@ export class CommitWatcher {
     this.loop.isSleeping ? this.loop.wake() : undefined;
 
   private expectCommits(): void {
-    const { clock, calls, closed, root } = this.context;
+    const { clock, closed, root } = this.context;
     const elapsedMs = clock.now() - this.expectedAtMs;
     if (elapsedMs < EXPECT_INTERVAL_MS || closed.aborted) return;
     this.expectedAtMs = clock.now();
-    const request = root.runInAsyncScope(() =>
-      calls.outcome(async () => this.store.expectCommits?.(this.queue)),
-    );
+    const request = root.runInAsyncScope(() => this.send(async () => this.store.expectCommits?.(this.queue)));
     if (elapsedMs >= EXPECT_VALIDITY_MS) this.expecting = settledWithin(clock, MAX_EXPECT_WAIT_MS, request);
   }
 
@@ -70,7 +69,12 @@ export class CommitWatcher {
     if (this.context.closed.aborted) return Infinity;
     this.checks++;
     this.expectCommits();
-    const outcome = await this.context.calls.outcome(async () => this.store.announceCommits?.(this.queue));
+    const outcome = await this.send(async () => this.store.announceCommits?.(this.queue));
     return outcome.ok && outcome.value === true ? backoffMs(BACKOFF, this.checks) : Infinity;
+  }
+
+  private send<T>(request: () => Promise<T>): Promise<Outcome<T>> {
+    const { calls, limit } = this.context;
+    return limit({ lane: 'pushes', queue: this.queue }, () => calls.outcome(request));
   }
 }

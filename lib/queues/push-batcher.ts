@@ -43,7 +43,7 @@ export class PushBatcher {
     private readonly context: QueueContext,
     name: string,
   ) {
-    this.sender = new RequestSender(context, name);
+    this.sender = new RequestSender(context, name, { lane: 'pushes', queue: queue.name });
     this.commits = new CommitWatcher(context, store, queue.name);
   }
 

@@ -31,7 +31,7 @@ export class QueueLifecycle {
     const rootClock = new RootClock(clock);
     const root = new AsyncResource('nestjs-interlock.queues');
     const calls = new CallRunner(rootClock, callTimeoutMs);
-    this.context = { clock: rootClock, calls, closed: this.closed.signal, root };
+    this.context = { clock: rootClock, calls, limit: this.limit, closed: this.closed.signal, root };
   }
 
   /** Aborts when receiving stops. Pending requests are still sent until the context's `closed` aborts. */
@@ -45,6 +45,13 @@ export class QueueLifecycle {
 
   /** Returns unsettled messages and sends what is pending first. */
   readonly close = (): Promise<void> => (this.closure ??= this.closeNow());
+
+  private readonly limit: QueueContext['limit'] = ({ lane, queue }, send, isResend = false) => {
+    const { server } = this.lockContext;
+    // The lock service of an older release has no limiter for queues.
+    if (!Reflect.has(server, 'limit')) return send();
+    return server.limit({ lane, key: `${server.settings.prefix}:${queue}`, isResend }, send);
+  };
 
   private async openNow(): Promise<QueueRuntime> {
     this.closing.throwIfAborted();

@@ -67,7 +67,7 @@ export class QueueReceiver {
     private readonly reporter: QueueReporter,
     private readonly poller: IdlePoller,
   ) {
-    this.sender = new RequestSender(context, name);
+    this.sender = new RequestSender(context, name, { lane: 'receives', queue: queue.name });
     this.settlements = new SettlementQueue(context);
   }
 

@@ -183,8 +183,11 @@ export class QueueRuntime {
 
   /** Reads the counts of the queues that this process has pushed to or received from. */
   readonly sample = async (): Promise<readonly QueueSample[]> => {
+    const { calls, limit } = this.context;
     const samples = [...this.handles.keys()].slice(0, MAX_SAMPLED).map(async (queue) => {
-      const outcome = await this.context.calls.outcome(() => this.store.count(queue));
+      const outcome = await limit({ lane: 'queue admin', queue }, () =>
+        calls.outcome(() => this.store.count(queue)),
+      );
       return outcome.ok ? [{ queue, ...outcome.value }] : [];
     });
     return (await Promise.all(samples)).flat();

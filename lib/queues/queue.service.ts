@@ -195,7 +195,9 @@ export class QueueService
     const { store } = this.lifecycle.runtime ?? (await this.lifecycle.open());
     const pages = store.names()[Symbol.asyncIterator]();
     for (;;) {
-      const page = await this.lockContext.server.ask('list the queues', () => pages.next());
+      const page = await this.lockContext.server.ask('list the queues', () => pages.next(), {
+        lane: 'queue admin',
+      });
       if (page.done) return;
       yield page.value;
     }
@@ -386,7 +388,7 @@ export class QueueService
   ): Promise<T> {
     this.resolver.of(queue);
     const runtime = this.lifecycle.runtime ?? (await this.lifecycle.open());
-    return this.lockContext.server.ask(what, () => operation(runtime));
+    return this.lockContext.server.ask(what, () => operation(runtime), { lane: 'queue admin' });
   }
 }
 

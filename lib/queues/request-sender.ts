@@ -2,15 +2,24 @@
 import type { AsyncResource } from 'node:async_hooks';
 import { retryOutcome } from '../common/retry.js';
 import type { CallRunner, Failure, Outcome } from '../core/requests/outcome.js';
+import type { LaneName, Send } from '../core/requests/request-lane.js';
 import type { Clock } from '../common/clock.js';
 import type { RequestId } from './queue-store.js';
 
 const BACKOFF = { initialMs: 10, maxMs: 250 };
 
+/** Where a request for a queue waits in the request limiter. */
+export interface QueueRoute {
+  readonly lane: LaneName;
+  readonly queue: string;
+}
+
 /** Dependencies shared by all queues of a service. */
 export interface QueueContext {
   readonly clock: Clock;
   readonly calls: CallRunner;
+  /** Passes a request through the limiter. Only renewals and the shared poll of idle queues bypass it. */
+  readonly limit: <T>(route: QueueRoute, send: Send<T>, isResend?: boolean) => Promise<Outcome<T>>;
   /** Aborts when the service is closed. */
   readonly closed: AbortSignal;
   /** Detaches a shared request from the async context of its first caller. */
@@ -23,10 +32,13 @@ export interface QueueContext {
  */
 export class RequestSender {
   private requests = 0;
+  /** Whether the latest request has left the limiter. */
+  private wasSent = false;
 
   constructor(
     private readonly context: QueueContext,
     private readonly name: string,
+    private readonly route: QueueRoute,
   ) {}
 
   /** @param limitMs the time limit of one attempt */
@@ -35,6 +47,7 @@ export class RequestSender {
     limitMs = this.context.calls.limitMs,
   ): Promise<Outcome<T>> {
     this.requests++;
+    this.wasSent = false;
     return this.resend(request, limitMs);
   }
 
@@ -43,11 +56,15 @@ export class RequestSender {
     request: (requestId: RequestId) => Promise<T>,
     limitMs = this.context.calls.limitMs,
   ): Promise<Outcome<T>> {
-    const { clock, calls, closed } = this.context;
+    const { clock, calls, closed, limit } = this.context;
     if (closed.aborted) return Promise.resolve(unsent(closed.reason as Error));
     const requestId = { sender: this.name, number: this.requests };
     const policy = { clock, backoff: BACKOFF, budgetMs: 2 * limitMs, signal: closed };
-    return retryOutcome(policy, () => calls.outcome(() => request(requestId), limitMs));
+    const send: Send<T> = () => {
+      this.wasSent = true;
+      return calls.outcome(() => request(requestId), limitMs);
+    };
+    return retryOutcome(policy, () => limit(this.route, send, this.wasSent));
   }
 }
 

@@ -1,5 +1,6 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
 import { evictOldest } from '../common/evict-oldest.js';
+import type { Route } from '../core/requests/request-lane.js';
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
 import type { SignalStore, SyncRequest } from './signal-store.js';
@@ -7,7 +8,10 @@ import type { SignalStore, SyncRequest } from './signal-store.js';
 export type StoreOperation<T> = (store: SignalStore) => Promise<T>;
 
 /** Runs one store operation with a timeout. */
-export type StoreCaller = <T>(what: string, operation: StoreOperation<T>) => Promise<T>;
+export type StoreCaller = <T>(what: string, operation: StoreOperation<T>, route: Route) => Promise<T>;
+
+/** A sender awaits the claim, so it must not queue behind the signals that this process sends. */
+export const CLAIM_ROUTE = { lane: 'signal claims' } as const;
 
 export type OutgoingAck = SyncRequest['acks'][number];
 
@@ -56,7 +60,11 @@ export class Inbox {
     const { id } = envelope;
     this.claimsInFlight++;
     try {
-      const outcome = await this.callStore('claim a signal', (store) => store.claim(id, this.listener));
+      const outcome = await this.callStore(
+        'claim a signal',
+        (store) => store.claim(id, this.listener),
+        CLAIM_ROUTE,
+      );
       // -1 returns the signal to its sender, if the subscriber has left meanwhile
       this.settle(envelope, outcome === 'mine' ? this.subscribers.deliver(envelope, 1) || -1 : 0);
     } catch {

@@ -126,7 +126,8 @@ class SignalMethod implements SignalSubscriber {
 
   fail(error: Error): void {
     this.markAttempted();
-    this.context.log.warn(`${this.method.site} may have missed signals: ${error.message}`, error);
+    // without its cause, because the failures of an outage are logged only once
+    this.context.log.warn(`${this.method.site} may have missed signals: ${error.message}`);
   }
 
   /** Leaves a unicast to another subscriber, such as the leader. */

@@ -5,6 +5,7 @@ import { retry } from '../common/retry.js';
 import { pause, setResponseTimer } from '../common/timeouts.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { quote } from '../common/errors.js';
+import type { Route } from '../core/requests/request-lane.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';
@@ -66,6 +67,8 @@ export class SignalPublisher {
   private readonly collectors = new Map<string, AckCollector>();
   private readonly nonce = randomBytes(12).toString('base64url');
   private ids = 0;
+  /** One read serves all pending signals. */
+  private readingAcks: Promise<void> | undefined;
 
   /** @param ackTimeoutMs also limits the retries of a request */
   constructor(
@@ -107,9 +110,13 @@ export class SignalPublisher {
   /** Withdraws a unicast by claiming it. Returns true if a listener claimed it first. */
   private async withdraw(id: string, name: string): Promise<boolean> {
     const sender = this.newId();
-    return this.requestWithRetry(`withdraw the signal ${quote(name)}`, async (store) => {
-      return (await store.claim(id, sender)) === 'gone';
-    });
+    return this.requestWithRetry(
+      `withdraw the signal ${quote(name)}`,
+      { lane: 'signal withdrawals' },
+      async (store) => {
+        return (await store.claim(id, sender)) === 'gone';
+      },
+    );
   }
 
   private async send(
@@ -125,20 +132,25 @@ export class SignalPublisher {
     let ackTimeoutMs = 0;
     let isNotified = true;
     try {
-      const awaited = await this.requestWithRetry(`send the signal ${quote(name)}`, (store) => {
-        ackTimeoutMs =
-          Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
-        isNotified = store.pollAcks === undefined;
-        const envelope = encodeEnvelope({
-          id,
-          repeats: repeats++,
-          isUnicast,
-          sender: store.address,
-          name,
-          data,
-        });
-        return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
-      });
+      const awaited = await this.requestWithRetry(
+        `send the signal ${quote(name)}`,
+        { lane: 'signals' },
+        (store) => {
+          ackTimeoutMs =
+            Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) *
+            (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
+          isNotified = store.pollAcks === undefined;
+          const envelope = encodeEnvelope({
+            id,
+            repeats: repeats++,
+            isUnicast,
+            sender: store.address,
+            name,
+            data,
+          });
+          return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
+        },
+      );
       const acknowledged = new Promise<void>((resolve) => {
         // starts after publishing, however long that took
         timer = setResponseTimer(clock, resolve, ackTimeoutMs);
@@ -160,20 +172,23 @@ export class SignalPublisher {
     for (let polls = 0; !end.aborted; polls++) {
       await pause(this.clock, backoffMs(ACK_POLLING, polls), end);
       if (end.aborted) return;
-      const texts = await this.callStore(
-        'read signal acknowledgements',
-        async (store) => (await store.pollAcks?.()) ?? [],
-      ).catch(() => []);
-      for (const text of texts) {
-        const ack = decodeAck(text);
-        if (ack) this.receive(ack);
-      }
+      await (this.readingAcks ??= this.readAcks());
+    }
+  }
+
+  private async readAcks(): Promise<void> {
+    const read: StoreOperation<readonly string[]> = async (store) => (await store.pollAcks?.()) ?? [];
+    const texts = await this.callStore('read signal acknowledgements', read, 'unqueued').catch(() => []);
+    this.readingAcks = undefined;
+    for (const text of texts) {
+      const ack = decodeAck(text);
+      if (ack) this.receive(ack);
     }
   }
 
   /** Retrying is safe because the signal id makes each operation idempotent. */
-  private requestWithRetry<T>(what: string, operation: StoreOperation<T>): Promise<T> {
+  private requestWithRetry<T>(what: string, route: Route, operation: StoreOperation<T>): Promise<T> {
     const policy = { clock: this.clock, backoff: RETRY_BACKOFF, budgetMs: this.ackTimeoutMs };
-    return retry(policy, () => this.callStore(what, operation));
+    return retry(policy, () => this.callStore(what, operation, route));
   }
 }

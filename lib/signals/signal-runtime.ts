@@ -2,13 +2,14 @@
 import { randomBytes } from 'node:crypto';
 import { Lazy } from '../common/lazy.js';
 import { RootClock } from '../common/root-clock.js';
+import type { Route } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { MessageListener } from '../spi/server-link.js';
 import { SubscriptionManager } from './subscription-manager.js';
 import { SubscriberRegistry, type SignalSubscriber } from './subscriber-registry.js';
 import { SignalPublisher, type OutgoingSignal } from './signal-publisher.js';
-import type { StoreOperation } from './inbox.js';
+import { CLAIM_ROUTE, type StoreOperation } from './inbox.js';
 import { decodeAck } from './signal-envelope.js';
 import type { SignalStore } from './signal-store.js';
 import { waitFor, type Signal, type WaitLimits } from './wait.js';
@@ -93,9 +94,14 @@ export class SignalRuntime {
     this.store.reset();
   }
 
-  private async callStore<T>(what: string, operation: StoreOperation<T>): Promise<T> {
+  private async callStore<T>(what: string, operation: StoreOperation<T>, route: Route): Promise<T> {
     const store = await this.store.get();
-    return this.access.ask(what, () => operation(store));
+    const isBatched = route === CLAIM_ROUTE && store.batchesClaims;
+    return this.access.ask(
+      what,
+      () => operation(store),
+      isBatched ? { ...CLAIM_ROUTE, group: 'claims' } : route,
+    );
   }
 
   private async connect(): Promise<SignalStore> {
@@ -110,7 +116,7 @@ export class SignalRuntime {
       missed: () => this.subscriptions.missed(),
     };
     if (link.kind === 'redis') return new RedisSignalStore(link, prefix, clock, listener);
-    if (link.kind !== 'memory') return SqlSignalStore.open(link, prefix, clock, listener);
+    if (link.kind !== 'memory') return SqlSignalStore.open(link, prefix, this.access.settings, listener);
     const store = new MemorySignalStore(link, prefix, listener);
     return link.intercept?.(store) ?? store;
   }

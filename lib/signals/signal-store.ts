@@ -46,6 +46,8 @@ export interface SignalStore {
   readonly address: Address;
   /** Leaves time for listeners that poll, however short `callTimeout` is. */
   readonly minAckTimeoutMs?: number;
+  /** True if concurrent claims share a request. */
+  readonly batchesClaims?: boolean;
   /** Fetches new acknowledgements. Defined only if the store cannot notify senders. */
   readonly pollAcks?: (() => Promise<readonly string[]>) | undefined;
   sync(sync: SyncRequest): Promise<SyncResponse>;

@@ -113,14 +113,14 @@ export class SubscriptionManager {
 
   /** @returns the retry delay after a failure */
   private async sync(): Promise<number | undefined> {
-    const { unsynced } = this;
-    const request = this.nextRequest();
-    if (!request) return undefined;
+    if (!this.hasChanges) return undefined;
+    const unsynced = this.takeUnsynced();
+    const request = this.nextRequest(unsynced);
     try {
-      const response = await this.callStore('wait for signals', (store) => store.sync(request));
+      const response = await this.callStore('wait for signals', (store) => store.sync(request), 'unqueued');
       return this.onSynced(request, response, unsynced) ? undefined : this.backoff.nextMs();
     } catch (error) {
-      this.onSyncFailed(request, unsynced, asError(error));
+      this.onSyncFailed(request, new Set([...unsynced, ...this.unsynced]), asError(error));
       return this.backoff.nextMs();
     }
   }
@@ -130,14 +130,21 @@ export class SubscriptionManager {
     return unsynced.size + removed.size + acks.length > 0 || fetchesUnacked || needsFullSync;
   }
 
-  private nextRequest(): SyncRequest | undefined {
-    if (!this.hasChanges) return undefined;
-    const { subscribers, unsynced, acks, removed, fetchesUnacked } = this;
+  /** Each pattern that is sent must be removed later, so none is added while removals fail. */
+  private takeUnsynced(): ReadonlySet<SignalSubscriber> {
+    if (this.lastError && this.removed.size > 0) return new Set();
+    const { unsynced } = this;
+    this.unsynced = new Set();
+    return unsynced;
+  }
+
+  private nextRequest(unsynced: ReadonlySet<SignalSubscriber>): SyncRequest {
+    const { subscribers, acks, removed, fetchesUnacked } = this;
     const added = new Map<string, number>();
-    if (this.needsFullSync) for (const name of subscribers.patterns) added.set(name, 0);
+    // a full sync whose response is lost would hide which patterns were missing
+    if (this.needsFullSync && !this.lastError) for (const name of subscribers.patterns) added.set(name, 0);
     for (const { pattern, isPersistent } of unsynced)
       added.set(pattern, Math.max(added.get(pattern) ?? 0, isPersistent ? MAX_REPLAYED : 1));
-    this.unsynced = new Set();
     this.acks = [];
     this.removed = new Set();
     this.fetchesUnacked = false;
@@ -160,10 +167,14 @@ export class SubscriptionManager {
   ): boolean {
     const { wasKnown, envelopes, found, pollMs = Infinity } = response;
     this.pollMs = pollMs;
+    // A failed sync may have registered the listener anew, without its patterns.
+    const hasFailed = this.lastError !== undefined;
+    const mayHaveExpired = hasFailed && this.clock.now() - this.syncedAtMs > this.leaseMs;
+    this.needsFullSync ||= hasFailed && !this.subscribers.isEmpty;
     this.lastError = undefined;
     this.syncedAtMs = this.clock.now();
-    const wasDropped = this.isRegistered && !wasKnown;
-    if (!wasDropped) this.backoff.reset();
+    const wasDropped = this.isRegistered && (!wasKnown || mayHaveExpired);
+    if (!wasDropped && !hasFailed) this.backoff.reset();
     this.isRegistered = request.leaseMs > 0;
     const lost = request.added.filter(({ name }, index) => found[index]?.isNew && this.registered.get(name));
     if (wasDropped || lost.length > 0) {
@@ -185,7 +196,7 @@ export class SubscriptionManager {
 
   private reportMissed(names: ReadonlySet<string>, unsynced: ReadonlySet<SignalSubscriber>): void {
     for (const name of names) {
-      this.registered.delete(name);
+      this.registered.set(name, false);
       for (const subscriber of this.subscribers.of(name)) {
         if (unsynced.has(subscriber) || this.unsynced.has(subscriber)) continue;
         if (subscriber.isPersistent) this.unsynced.add(subscriber);
@@ -246,7 +257,7 @@ function replayRetained(subscriber: SignalSubscriber, retained: readonly string[
 
 function missedError(name: string): LockUnavailableError {
   return new LockUnavailableError(
-    `Signals ${quote(name)} may have been missed: the server lost the subscription, for example in a restart without persistence. Check whether the event has already happened, then wait again.`,
+    `Signals ${quote(name)} may have been missed: the server lost the subscription, for example in a restart without persistence or an outage longer than ttl. Check whether the event has already happened, then wait again.`,
     { key: name },
   );
 }

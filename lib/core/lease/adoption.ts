@@ -82,7 +82,9 @@ export class Adoption {
     const sentAtMs = clock.now();
     const grants = parts.map(({ grant }) => grant);
     const outcomes = renewOutcomesOf(
-      await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants)),
+      await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants), {
+        lane: 'adoptions',
+      }),
     );
     assertRenewed(parts, outcomes);
     const lease = this.acquirer.adopt(parts, sentAtMs, options, call);

@@ -49,9 +49,14 @@ export class KeyLimiter implements Limiter {
   private isScheduled = false;
   private isDispatching = false;
 
-  constructor(readonly context: KeyLimiterContext) {
+  /** @param subject describes its requests in an error message */
+  constructor(
+    readonly context: KeyLimiterContext,
+    slotShare = SLOT_SHARE,
+    private readonly subject = 'for this key',
+  ) {
     const { clock, calls, server } = context;
-    this.capacity = Math.max(1, Math.floor(server.capacity * SLOT_SHARE));
+    this.capacity = Math.max(1, Math.floor(server.capacity * slotShare));
     this.backlog = new RequestBacklog(clock, calls.limitMs, {
       // The server's limiter decides how long the wait for a slot may take.
       progressAtMs: () => (this.inFlight === 0 ? clock.now() : this.progressAtMs),
@@ -113,7 +118,7 @@ export class KeyLimiter implements Limiter {
   private stallFailure(): Failure {
     if (this.failure?.certainty === 'denied') return this.failure;
     return notSent(
-      `the lock server has completed no request for this key for ${this.context.calls.limitMs} ms`,
+      `the lock server has completed no request ${this.subject} for ${this.context.calls.limitMs} ms`,
     );
   }
 

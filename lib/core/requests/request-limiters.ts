@@ -1,4 +1,4 @@
-/** Keeps one request limiter per lock server, and one per key that has concurrent requests. */
+/** Keeps one request limiter per lock server, one per key that has concurrent requests, and the features' lanes. */
 import type { Clock } from '../../common/clock.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { maxConcurrencyOf } from '../../spi/renamed-members.js';
@@ -7,13 +7,26 @@ import type { CallRunner, Outcome } from './outcome.js';
 import { GroupCommit, supportsBatches, supportsKeyBatches } from './group-commit.js';
 import { KeyLimiter } from './key-limiter.js';
 import { notSent } from './request-backlog.js';
+import { RequestLane, type LaneName, type LaneRoute, type Send } from './request-lane.js';
 
 /** For a remote backend without the `maxConcurrency` trait. */
 const DEFAULT_CAPACITY = 256;
+/** All lanes together may have this share of a server's capacity in flight, so that locks find a free connection. */
+const FEATURE_SHARE = 0.9;
+
+/**
+ * The lanes of one server. They do not share the limiter of its locks: a backlog of either would delay the other, and a
+ * feature's blocked table would count as an outage.
+ */
+interface ServerLanes {
+  readonly limiter: RequestLimiter;
+  readonly lanes: Map<LaneName, RequestLane>;
+}
 
 export class RequestLimiters {
   private readonly byServer = new Map<unknown, RequestLimiter>();
   private readonly byKey = new Map<string, KeyLimiter>();
+  private readonly lanesByServer = new Map<unknown, ServerLanes>();
   private readonly probed = new Set<RequestLimiter>();
 
   /** @param onCongestion called each time a long queue doubles */
@@ -26,10 +39,7 @@ export class RequestLimiters {
 
   /** The number of queued requests. */
   get waiting(): number {
-    let waiting = 0;
-    for (const limiter of this.byServer.values()) waiting += limiter.waiting;
-    for (const limiter of this.byKey.values()) waiting += limiter.waiting;
-    return waiting;
+    return this.all.reduce((sum, { waiting }) => sum + waiting, 0);
   }
 
   /** Returns the limiter of the key's server. */
@@ -37,9 +47,7 @@ export class RequestLimiters {
     const server = this.backend.serverOf?.(key);
     const existing = this.byServer.get(server);
     if (existing) return existing;
-    const { traits } = this.backend;
-    const capacity = maxConcurrencyOf(traits) ?? (traits.remote ? DEFAULT_CAPACITY : Infinity);
-    const { backend, calls } = this;
+    const { backend, calls, capacity } = this;
     const limiter = new RequestLimiter(this.clock, capacity, calls.limitMs, this.onCongestion, (slots) =>
       supportsBatches(backend)
         ? new GroupCommit(backend, calls, (outcome) => slots.leave(outcome))
@@ -88,6 +96,16 @@ export class RequestLimiters {
     });
   }
 
+  /** Sends a feature's request when its lane on the key's server has a slot. Never rejects. */
+  inLane<T>(key: string, route: LaneRoute, send: Send<T>): Promise<Outcome<T>> {
+    if (this.capacity === Infinity) return send();
+    const { clock, calls, onCongestion } = this;
+    const { limiter, lanes } = this.lanesOf(this.backend.serverOf?.(key));
+    const lane = lanes.get(route.lane) ?? new RequestLane({ clock, calls, server: limiter, onCongestion });
+    lanes.set(route.lane, lane);
+    return lane.outcome(route, send);
+  }
+
   /** Returns why the key's server is known to be down, and checks in the background whether it has recovered. */
   knownOutage(key: string): Error | undefined {
     const limiter = this.of(key);
@@ -111,6 +129,31 @@ export class RequestLimiters {
 
   close(): void {
     const failure = notSent('the lock service is shutting down');
-    for (const limiter of [...this.byKey.values(), ...this.byServer.values()]) limiter.reject(failure);
+    for (const limiter of this.all) limiter.reject(failure);
+  }
+
+  private get capacity(): number {
+    const { traits } = this.backend;
+    return maxConcurrencyOf(traits) ?? (traits.remote ? DEFAULT_CAPACITY : Infinity);
+  }
+
+  /** Each precedes the limiter from which it takes its slots. */
+  private get all(): (KeyLimiter | RequestLane | RequestLimiter)[] {
+    const ofFeatures = [...this.lanesByServer.values()].flatMap(({ lanes, limiter }) => [
+      ...lanes.values(),
+      limiter,
+    ]);
+    return [...this.byKey.values(), ...this.byServer.values(), ...ofFeatures];
+  }
+
+  private lanesOf(server: unknown): ServerLanes {
+    const existing = this.lanesByServer.get(server);
+    if (existing) return existing;
+    const { clock, calls, onCongestion } = this;
+    const slots = Math.ceil(this.capacity * FEATURE_SHARE);
+    const limiter = new RequestLimiter(clock, slots, calls.limitMs, onCongestion, () => undefined);
+    const created: ServerLanes = { limiter, lanes: new Map() };
+    this.lanesByServer.set(server, created);
+    return created;
   }
 }

@@ -7,7 +7,9 @@ import { revalidationMethods } from '../../spi/renamed-members.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import { asError, LockError, LockUnavailableError } from '../../common/errors.js';
 import { HealthProblems } from '../health/health-problems.js';
-import { outcomeOf } from '../requests/outcome.js';
+import { outcomeOf, type Outcome } from '../requests/outcome.js';
+import type { Route, Send } from '../requests/request-lane.js';
+import type { RequestLimiters } from '../requests/request-limiters.js';
 import type { ResolvedSettings } from '../input/settings.js';
 
 const CONNECT_BACKOFF = { initialMs: 100, maxMs: 1_000 };
@@ -80,6 +82,7 @@ export class BackendLifecycle {
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
+    private readonly limiters: RequestLimiters,
     private readonly host: BackendLifecycleHost,
   ) {
     const { clock, identity, ttlMs, strict, callTimeoutMs } = settings;
@@ -118,15 +121,23 @@ export class BackendLifecycle {
   }
 
   /**
-   * Makes one backend call that changes no local lease.
+   * Makes one backend call that changes no local lease. Its `callTimeout` starts when it leaves the queue.
    *
    * @throws LockUnavailableError naming the failed operation, `what`
    */
-  async ask<T>(what: string, call: () => Promise<T>): Promise<T> {
+  async ask<T>(what: string, call: () => Promise<T>, route: Route): Promise<T> {
     await this.start();
-    const outcome = await outcomeOf(this.settings.clock, this.settings.callTimeoutMs, call);
+    const { clock, callTimeoutMs } = this.settings;
+    const outcome = await this.limit(route, () => outcomeOf(clock, callTimeoutMs, call));
     if (outcome.ok) return outcome.value;
     throw new LockUnavailableError(`Could not ${what}: ${outcome.error.message}`, { cause: outcome.error });
+  }
+
+  /** Passes a request through the limiter. Never rejects. */
+  limit<T>(route: Route, send: Send<T>): Promise<Outcome<T>> {
+    // The features of an older release pass no route.
+    if (typeof route !== 'object') return send();
+    return this.limiters.inLane(route.key ?? this.settings.prefix, route, send);
   }
 
   private async awaitArrival(waitMs: number): Promise<void> {

@@ -94,7 +94,7 @@ export class OnceMarkers {
     // Abandoning the claim, the usual substitute for `evictHolder`, leaves a lingering lock in place.
     const evict = (): Promise<boolean> => backend.evictHolder?.(key, { owner, fence }) ?? backend.evict(key);
     try {
-      return await this.lifecycle.ask(`clear ${quote(name)}`, evict);
+      return await this.lifecycle.ask(`clear ${quote(name)}`, evict, { lane: 'markers', key });
     } finally {
       this.evicted(key);
     }
@@ -102,7 +102,10 @@ export class OnceMarkers {
 
   private async snapshot(name: string): Promise<LockSnapshot | null> {
     const key = namespacedKey(this.prefix, 'once', name);
-    return this.lifecycle.ask(`inspect ${quote(name)}`, () => this.backend.inspect(key));
+    return this.lifecycle.ask(`inspect ${quote(name)}`, () => this.backend.inspect(key), {
+      lane: 'markers',
+      key,
+    });
   }
 }
 

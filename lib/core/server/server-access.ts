@@ -4,6 +4,8 @@ import type { ServerLink } from '../../spi/server-link.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HealthProblems } from '../health/health-problems.js';
 import type { ResolvedSettings } from '../input/settings.js';
+import type { Outcome } from '../requests/outcome.js';
+import type { Route, Send } from '../requests/request-lane.js';
 
 type Kind = ServerLink['kind'];
 
@@ -11,7 +13,10 @@ type Kind = ServerLink['kind'];
 export class ServerAccess {
   constructor(
     private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'describeServers'>,
-    private readonly lifecycle: Pick<BackendLifecycle, 'start' | 'boot' | 'isAbsent' | 'ask' | 'problems'>,
+    private readonly lifecycle: Pick<
+      BackendLifecycle,
+      'start' | 'boot' | 'isAbsent' | 'ask' | 'limit' | 'problems'
+    >,
     readonly settings: ResolvedSettings,
   ) {}
 
@@ -83,13 +88,19 @@ export class ServerAccess {
   }
 
   /**
-   * Runs one server operation within `callTimeout`.
+   * Runs one server operation within `callTimeout`, once the request limiter has a slot for it. The operation must not
+   * call this method itself, because it may hold the only slot.
    *
    * @param what as in "take from the queue mails"
    * @throws LockUnavailableError naming the operation; its cause tells whether the outcome is unknown
    */
-  ask<T>(what: string, operation: () => Promise<T>): Promise<T> {
-    return this.lifecycle.ask(what, operation);
+  ask<T>(what: string, operation: () => Promise<T>, route: Route): Promise<T> {
+    return this.lifecycle.ask(what, operation, route);
+  }
+
+  /** Like {@link ask}, for a started feature that applies the timeout itself. Never rejects. */
+  limit<T>(route: Route, send: Send<T>): Promise<Outcome<T>> {
+    return this.lifecycle.limit(route, send);
   }
 }
 

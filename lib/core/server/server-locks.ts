@@ -115,7 +115,7 @@ export class ServerLocks {
     const names = keys.map((key) => serverKey(this.prefix, key));
     const read = (): Promise<readonly (LockSnapshot | null)[]> =>
       backend.inspectAll?.(names) ?? Promise.all(names.map((name) => backend.inspect(name)));
-    const snapshots = await this.lifecycle.ask('sample the locks', read);
+    const snapshots = await this.lifecycle.ask('sample the locks', read, { lane: 'inspection' });
     return keys.map((key, nth) => {
       const snapshot = snapshots[nth] ?? null;
       return snapshot && !isMarker(key, snapshot) ? { ...snapshot, key } : null;
@@ -170,7 +170,7 @@ export class ServerLocks {
 
   private async evict(name: string, canonical: string, send: () => Promise<boolean>): Promise<boolean> {
     try {
-      return await this.lifecycle.ask(`release ${quote(name)}`, send);
+      return await this.lifecycle.ask(`release ${quote(name)}`, send, { lane: 'inspection', key: canonical });
     } finally {
       // Also on failure, because the outcome may be unknown.
       this.evicted(canonical);
@@ -180,8 +180,10 @@ export class ServerLocks {
   /** Returns the snapshot with its key as `list` returns it. */
   private async find(key: string): Promise<LockSnapshot | null> {
     for (const canonical of candidateKeys(this.prefix, key)) {
-      const snapshot = await this.lifecycle.ask(`inspect ${quote(key)}`, () =>
-        this.backend.inspect(canonical),
+      const snapshot = await this.lifecycle.ask(
+        `inspect ${quote(key)}`,
+        () => this.backend.inspect(canonical),
+        { lane: 'inspection', key: canonical },
       );
       const listed = listedKey(this.prefix, canonical);
       if (snapshot && !isMarker(listed, snapshot)) return { ...snapshot, key: listed };
@@ -207,8 +209,10 @@ export class ServerLocks {
   private async snapshotsOf(locks: readonly { readonly key: string }[]): Promise<Snapshots> {
     if (locks.length === 0) return new Map();
     const keys = locks.map(({ key }) => key);
-    return this.lifecycle.ask('inspect the blocked locks', () =>
-      inspectKeys(this.backend, this.prefix, keys),
+    return this.lifecycle.ask(
+      'inspect the blocked locks',
+      () => inspectKeys(this.backend, this.prefix, keys),
+      { lane: 'inspection' },
     );
   }
 
@@ -217,7 +221,7 @@ export class ServerLocks {
     const items = relay(open);
     try {
       for (;;) {
-        const step = await this.lifecycle.ask('list the locks', () => items.next());
+        const step = await this.lifecycle.ask('list the locks', () => items.next(), { lane: 'inspection' });
         if (step.done) return;
         yield step.value;
       }

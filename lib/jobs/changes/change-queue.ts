@@ -3,6 +3,8 @@ import { Backoff } from '../../common/backoff.js';
 import { errorMessage, quote } from '../../common/errors.js';
 import { PollLoop } from '../../common/poll-loop.js';
 import { isRetryable } from '../../common/retry.js';
+import { isSlowFailure } from '../../common/timeouts.js';
+import { notSentAfter } from '../../core/requests/request-lane.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { outsideOfRuns } from '../run-scope.js';
 
@@ -24,10 +26,22 @@ interface PendingChange extends CommittedChange {
   readonly sinceMs: number;
 }
 
+/**
+ * A change calls `throwIfOverdue` before its first request. That throws if the change had waited for `callTimeout` when
+ * an earlier one stalled, so that the timeouts of one job's changes do not add up.
+ */
+type Change<T> = (throwIfOverdue: () => void) => Promise<T>;
+
+/** The unfinished operations on one job. */
+interface Chain {
+  tail?: Promise<unknown>;
+  /** The latest slow failure. */
+  stall?: { readonly error: unknown; readonly atMs: number };
+}
+
 /** A removal that was written late would end the next registration, so no change overtakes an earlier one. */
 export class ChangeQueue {
-  /** The last unfinished operation on each job. */
-  private readonly tails = new Map<string, Promise<unknown>>();
+  private readonly chains = new Map<string, Chain>();
   /** The committed changes that are not written yet, by job, oldest first. */
   private readonly pending = new Map<string, PendingChange[]>();
   private pendingCount = 0;
@@ -44,9 +58,19 @@ export class ChangeQueue {
 
   /** Runs after the earlier changes to the job. Fails if a committed one still cannot be written. */
   inCallOrder<T>(job: string, change: () => Promise<T>): Promise<T> {
-    return this.serialized(job, () =>
-      this.pending.has(job) ? this.writePending(job).then(change) : change(),
-    );
+    return this.withLocalEffect(job, (throwIfOverdue) => {
+      throwIfOverdue();
+      return change();
+    });
+  }
+
+  /** Like {@link inCallOrder}, for a change that takes effect in this process even during an outage. */
+  withLocalEffect<T>(job: string, change: Change<T>): Promise<T> {
+    return this.serialized(job, (throwIfOverdue) => {
+      if (!this.pending.has(job)) return change(throwIfOverdue);
+      throwIfOverdue();
+      return this.writePending(job).then(() => change(throwIfOverdue));
+    });
   }
 
   hasCommitted(job: string): boolean {
@@ -64,9 +88,12 @@ export class ChangeQueue {
     const { clock, log } = this.context;
     const entry = { ...change, sinceMs: clock.now() };
     try {
-      await this.serialized(job, () => {
-        this.pending.set(job, [...(this.pending.get(job) ?? []), entry]);
+      await this.serialized(job, (throwIfOverdue) => {
+        const changes = this.pending.get(job) ?? [];
+        changes.push(entry);
+        this.pending.set(job, changes);
         this.pendingCount++;
+        throwIfOverdue();
         return this.writePending(job);
       });
     } catch (error) {
@@ -87,13 +114,34 @@ export class ChangeQueue {
     await this.retry();
   }
 
-  private async serialized<T>(job: string, operation: () => Promise<T>): Promise<T> {
-    const result = this.tails.get(job)?.then(operation, operation) ?? operation();
-    this.tails.set(job, result);
+  private async serialized<T>(job: string, change: Change<T>): Promise<T> {
+    const chain = this.chains.get(job) ?? {};
+    const queuedAtMs = this.context.clock.now();
+    const run = (): Promise<T> => this.run(chain, queuedAtMs, change);
+    const result = chain.tail?.then(run, run) ?? run();
+    chain.tail = result;
+    this.chains.set(job, chain);
     try {
       return await result;
     } finally {
-      if (this.tails.get(job) === result) this.tails.delete(job);
+      if (chain.tail === result) this.chains.delete(job);
+    }
+  }
+
+  private async run<T>(chain: Chain, queuedAtMs: number, change: Change<T>): Promise<T> {
+    const { clock, server } = this.context;
+    const { callTimeoutMs } = server.settings;
+    const { stall } = chain;
+    const startedAtMs = clock.now();
+    try {
+      return await change(() => {
+        if (stall && stall.atMs - queuedAtMs >= callTimeoutMs) throw notSentAfter(stall.error);
+      });
+    } catch (error) {
+      const atMs = clock.now();
+      if (isRetryable(error) && isSlowFailure(atMs - startedAtMs, callTimeoutMs))
+        chain.stall = { error, atMs };
+      throw error;
     }
   }
 

@@ -90,13 +90,14 @@ export class JobChanges {
     const { runtime } = this;
     // kept for a retry, which no longer finds the registration
     let registered: JobPlan | undefined;
-    const remove = async (): Promise<void> => {
+    const remove = async (throwIfOverdue?: () => void): Promise<void> => {
       const plan = runtime.registry.get(job)?.plan;
       if (runtime.unregister(job)) registered = plan;
       if (registered && runtime.whyNoRecords !== undefined) return;
+      throwIfOverdue?.();
       await (await this.loadAdmin()).records.remove(job, actor, registered);
     };
-    if (!joined) return this.queue.inCallOrder(job, remove);
+    if (!joined) return this.queue.withLocalEffect(job, remove);
     const write = (): Promise<void> => remove().catch(ignoreNotFound);
     return this.join(call, joined, 'remove', write, () => ({ job, type: 'remove' }));
   }

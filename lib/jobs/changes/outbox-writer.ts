@@ -54,7 +54,11 @@ export class OutboxWriter {
     const execute = executorOf(target.client, CALL);
     if (!(await this.isOnJobDatabase(target, execute))) return false;
     await jobs.announce();
-    await this.context.server.ask('prepare the stored jobs for transactions', () => outbox.prepare());
+    await this.context.server.ask(
+      'prepare the stored jobs for transactions',
+      () => outbox.prepare(),
+      'unqueued',
+    );
     // a call that was not awaited may get here after the end of its transaction
     if (!target.acceptsStatements()) return false;
     await outbox.insert(execute, change.job, asciiJson(change));
@@ -86,7 +90,8 @@ export class OutboxWriter {
     const { server } = this.context;
     const link = await server.link('Stored jobs', JOB_STORE_KINDS);
     if (link.kind !== 'postgres' && link.kind !== 'mysql') return false;
-    const ask = (step: SqlStep): Promise<readonly string[]> => server.ask(step.what, () => link.ask(step));
+    const ask = (step: SqlStep): Promise<readonly string[]> =>
+      server.ask(step.what, () => link.ask(step), { lane: 'stored jobs' });
     try {
       const isSame = await isOnDatabaseOf(
         { kind: link.kind, nameOf: (part) => link.nameOf(part), ask },

@@ -1,4 +1,5 @@
 /** Reads and appends to the job logs, and caches their state. */
+import type { Route } from '../../core/requests/request-lane.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { LockError, quote } from '../../common/errors.js';
@@ -36,6 +37,8 @@ const MAX_OUTPUT_TAIL_LENGTH = 24_000;
 const OUTPUT = `${UNLISTED}output:`;
 const CONTROL = `${UNLISTED}control:`;
 const MAX_CLEAR_ATTEMPTS = 5;
+const READS: Route = { lane: 'job reads' };
+const WRITES: Route = { lane: 'job writes' };
 
 /** The local copy of one log. */
 interface CachedLog<S> {
@@ -192,7 +195,8 @@ export class JobLogClient {
     if (!isExpired(job.state)) return;
     const store = await this.store.get();
     for (const position of positions())
-      if (!isEmpty(position)) await this.access.ask('delete job records', () => store.delete(position));
+      if (!isEmpty(position))
+        await this.access.ask('delete job records', () => store.delete(position), WRITES);
     this.forgetLog(log);
   }
 
@@ -204,7 +208,12 @@ export class JobLogClient {
   /** Appends a heartbeat or departure, and reads the changes to the given jobs. */
   async addReplicaEntry(entry: ReplicaEntry, jobs: readonly string[]): Promise<void> {
     const positions = [...this.positionsOf(jobs), this.changeLog.position];
-    await this.exchange('exchange instance heartbeats', appendOf(this.replicaLog, entry), positions);
+    await this.exchange(
+      'exchange instance heartbeats',
+      appendOf(this.replicaLog, entry),
+      positions,
+      'unqueued',
+    );
   }
 
   async addChange(entry: ChangeEntry): Promise<void> {
@@ -290,21 +299,28 @@ export class JobLogClient {
     operation: string,
     append: LogAppend | undefined,
     wanted: readonly LogPosition[] | 'all',
+    route: Route = append ? WRITES : READS,
   ): Promise<ExchangeResult> {
     const store = await this.store.get();
     const send = async (part: typeof wanted, added?: LogAppend): Promise<ExchangeResult> => {
       const sequence = ++this.sent;
-      const response = await this.access.ask(operation, async () => {
-        const result = await store.exchange(added, part);
-        // also after the timeout, so that a slow server can confirm a claim
-        this.applyPages(sequence, result.pages);
-        return result;
-      });
+      const response = await this.access.ask(
+        operation,
+        async () => {
+          const result = await store.exchange(added, part);
+          // also after the timeout, so that a slow server can confirm a claim
+          this.applyPages(sequence, result.pages);
+          return result;
+        },
+        route,
+      );
       this.lastResponse = { serverMs: response.nowMs, clockMs: this.access.settings.clock.now() };
       return response;
     };
     const split = store.split?.bind(store);
-    const parts = split ? await this.access.ask(operation, () => split(wanted)) : [wanted];
+    // only listing the logs takes a request
+    const splitRoute = wanted === 'all' ? READS : 'unqueued';
+    const parts = split ? await this.access.ask(operation, () => split(wanted), splitRoute) : [wanted];
     for (const part of parts.slice(0, -1)) await send(part);
     return send(parts.at(-1) ?? [], append);
   }

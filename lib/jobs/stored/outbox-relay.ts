@@ -26,6 +26,7 @@ const PAGE_SIZE = 50;
 const MAX_CONFLICTS = 100;
 const MAX_JITTER_MS = 10;
 const WHAT = 'apply the committed changes to stored jobs';
+const ROUTE = { lane: 'stored jobs' } as const;
 
 /** Observes the rows that a process writes. */
 export interface RowListener {
@@ -77,7 +78,7 @@ export class OutboxRelay {
     let untilMs = Infinity;
     let previous: OutboxEntry | undefined;
     for (let conflicts = 0; conflicts < MAX_CONFLICTS;) {
-      const page = await access.ask(WHAT, () => this.outbox.read(PAGE_SIZE));
+      const page = await access.ask(WHAT, () => this.outbox.read(PAGE_SIZE), ROUTE);
       const [first] = page;
       if (!first || first.insertedMs > untilMs) return;
       const { nowMs, isComplete } = await this.applyPage(page);
@@ -94,10 +95,10 @@ export class OutboxRelay {
     const { access, warn, onRelayed, onReplaced } = this.host;
     const entries = new Map<string, OutboxEntry[]>();
     for (const entry of page) entries.set(entry.job, [...(entries.get(entry.job) ?? []), entry]);
-    const { nowMs, rows } = await access.ask(WHAT, () => this.store.read([...entries.keys()]));
+    const { nowMs, rows } = await access.ask(WHAT, () => this.store.read([...entries.keys()]), ROUTE);
     const current = new Map(rows.map((row) => [row.name, row]));
     const writes = [...entries].map(([name, own]) => this.plan(name, current.get(name), own, nowMs));
-    const results = await access.ask(WHAT, () => this.outbox.apply(writes));
+    const results = await access.ask(WHAT, () => this.outbox.apply(writes), ROUTE);
     for (const { name, row, warnings } of writes.filter((_, index) => results[index])) {
       const before = current.get(name);
       if (row) onRelayed(row, nowMs);

@@ -2,6 +2,8 @@ import { Batcher } from '../../common/batcher.js';
 import { Lazy } from '../../common/lazy.js';
 import { retry } from '../../common/retry.js';
 import { LockUnavailableError } from '../../common/errors.js';
+import { isSlowFailure } from '../../common/timeouts.js';
+import { notSentAfter } from '../../core/requests/request-lane.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { sendConfiningDenial } from '../../storage/documents/confine-denial.js';
 import { CONFLICT, retryOnConflict } from '../../storage/documents/retry-on-conflict.js';
@@ -44,6 +46,12 @@ export interface UpdateOptions {
   readonly until?: AbortSignal;
 }
 
+/** An operation that waits for a batch. */
+interface Queued<T> {
+  readonly item: T;
+  readonly sinceMs: number;
+}
+
 /** Reads and changes the rows of stored jobs. Concurrent operations share requests. */
 export class ScheduleClient {
   private readonly warn = (message: string): void => nestLogSink('JobService').warn(message);
@@ -51,32 +59,36 @@ export class ScheduleClient {
     const link = await this.access.link('Stored jobs', JOB_STORE_KINDS);
     const { prefix, clock, callTimeoutMs } = this.access.settings;
     const context = { clock, callTimeoutMs, warn: this.warn };
-    return this.access.ask('prepare the stored jobs', async () => createScheduleStore(link, prefix, context));
+    return this.access.ask(
+      'prepare the stored jobs',
+      async () => createScheduleStore(link, prefix, context),
+      'unqueued',
+    );
   });
   private readonly relay = new Lazy(async () => {
     const store = await this.store.get();
     const { access, times, warn, listener } = this;
     return store.outbox && new OutboxRelay({ access, times, warn, ...listener }, store, store.outbox);
   });
-  private readonly reads = new Batcher<string, RowSnapshot>({
+  private readonly reads = new Batcher<Queued<string>, RowSnapshot>({
     deferred: true,
     concurrency: MAX_REQUESTS,
     batchSize: (pending) => countWhile(pending, () => true),
-    send: (batch) => sendConfiningDenial(batch, (names) => this.readAll(names)),
+    send: (batch) => sendConfiningDenial(itemsOf(batch), (names) => this.readAll(names)),
   });
-  private readonly writes = new Batcher<ScheduleChange, boolean>({
+  private readonly writes = new Batcher<Queued<ScheduleChange>, boolean>({
     deferred: true,
     concurrency: MAX_REQUESTS,
     batchSize: (pending) => {
       const names = new Set<string>();
       let length = 0;
-      return countWhile(pending, ({ name, row }) => {
+      return countWhile(pending, ({ item: { name, row } }) => {
         length += row?.text.length ?? 0;
         return length <= MAX_BATCH_LENGTH && names.size < names.add(name).size;
       });
     },
     send: (batch) =>
-      sendConfiningDenial(batch, (changes) =>
+      sendConfiningDenial(itemsOf(batch), (changes) =>
         this.ask('write the stored jobs', (store) => store.write(changes)),
       ),
   });
@@ -94,10 +106,10 @@ export class ScheduleClient {
    */
   async ask<T>(what: string, operation: (store: ScheduleStore) => Promise<T>): Promise<T> {
     const store = await this.store.get();
-    const result = await this.access.ask(what, () => operation(store));
+    const result = await this.send(what, () => operation(store));
     if (!(result as ScheduleRead | undefined)?.isOutdated) return result;
     await this.applyCommitted();
-    return this.access.ask(what, () => operation(store));
+    return this.send(what, () => operation(store));
   }
 
   /** See {@link OutboxRelay.applyCommitted}. */
@@ -110,8 +122,13 @@ export class ScheduleClient {
     return (await this.store.get()).outbox;
   }
 
+  /** Undefined if the workers only poll. */
+  async notifications(): Promise<ScheduleStore['notifications']> {
+    return (await this.store.get()).notifications;
+  }
+
   read(name: string): Promise<RowSnapshot> {
-    return this.reads.add(name);
+    return this.reads.add(this.queued(name));
   }
 
   jobOf(row: ScheduleRow): StoredJob {
@@ -154,10 +171,30 @@ export class ScheduleClient {
     until?: AbortSignal,
   ): Promise<boolean> {
     const isWritten = await this.persist(until, () =>
-      this.writes.add({ name, expected: before?.version, row: row ?? undefined }),
+      this.writes.add(this.queued({ name, expected: before?.version, row: row ?? undefined })),
     );
     if (isWritten && before) await this.listener.onReplaced(before, row ?? undefined);
     return isWritten;
+  }
+
+  /** A slow failure also fails the operations that have waited for `callTimeout`, as in the request limiter. */
+  private async send<T>(what: string, request: () => Promise<T>): Promise<T> {
+    const { clock, callTimeoutMs } = this.access.settings;
+    const startedAtMs = clock.now();
+    try {
+      return await this.access.ask(what, request, { lane: 'stored jobs' });
+    } catch (error) {
+      const nowMs = clock.now();
+      if (!isSlowFailure(nowMs - startedAtMs, callTimeoutMs)) throw error;
+      const unsent = notSentAfter(error);
+      for (const batcher of [this.reads, this.writes])
+        batcher.rejectPending(({ sinceMs }) => (nowMs - sinceMs >= callTimeoutMs ? unsent : undefined));
+      throw error;
+    }
+  }
+
+  private queued<T>(item: T): Queued<T> {
+    return { item, sinceMs: this.access.settings.clock.now() };
   }
 
   private async readAll(names: readonly string[]): Promise<RowSnapshot[]> {
@@ -173,6 +210,10 @@ export class ScheduleClient {
     const { clock } = this.access.settings;
     return retry({ clock, backoff: RESEND_BACKOFF, budgetMs: Infinity, signal }, attempt);
   }
+}
+
+function itemsOf<T>(batch: readonly Queued<T>[]): T[] {
+  return batch.map(({ item }) => item);
 }
 
 function countWhile<T>(items: Iterable<T>, fits: (item: T) => boolean): number {

@@ -224,16 +224,16 @@ export class StoredJobs {
     }
   }
 
-  private notify(handlers: ReadonlySet<string>): Promise<void> {
-    return this.client.ask('wake the job handlers', async ({ notifications }) => {
-      if (!notifications) return;
-      await this.logs.readInstances();
-      const instances = new Set([...handlers].flatMap((handler) => this.instancesOf(handler)));
-      const addresses = [...instances].flatMap((replica) =>
-        this.logs.replicas.labelsOf(replica, ADDRESS_LABEL),
-      );
-      if (addresses.length > 0) await notifications.notify(addresses);
-    });
+  private async notify(handlers: ReadonlySet<string>): Promise<void> {
+    const notifications = await this.client.notifications();
+    if (!notifications) return;
+    await this.logs.readInstances();
+    const instances = new Set([...handlers].flatMap((handler) => this.instancesOf(handler)));
+    const addresses = [...instances].flatMap((replica) =>
+      this.logs.replicas.labelsOf(replica, ADDRESS_LABEL),
+    );
+    if (addresses.length > 0)
+      await this.client.ask('wake the job handlers', () => notifications.notify(addresses));
   }
 
   private infoOf(job: StoredJob): StoredJobInfo[] {

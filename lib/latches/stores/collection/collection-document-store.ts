@@ -1,5 +1,5 @@
 /** Updates latch, barrier and counter documents atomically in MongoDB, ZooKeeper or etcd. */
-import type { Clock } from '../../../common/clock.js';
+import type { CallerTimeout } from '../../../common/batcher.js';
 import { pause, settledWithin } from '../../../common/timeouts.js';
 import { ExpiringCollection } from '../../../storage/documents/expiring-collection.js';
 import { COUNTER_COLLECTION, type CounterCollection } from '../../../spi/counter-collection.js';
@@ -42,16 +42,17 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
 
   constructor(
     link: DocumentLink,
-    private readonly clock: Clock,
+    readonly timeout: CallerTimeout,
     private readonly topics: TopicEmitter,
     onSweepError: (error: unknown) => void,
   ) {
+    const { clock } = timeout;
     const collection = link.collection('latches-1');
     this.expiring = new ExpiringCollection(collection, clock, onSweepError);
     this.counters = new ExpiringCollection(link.collection(COUNTER_COLLECTION), clock, onSweepError);
     this.counterCollection = link.counterCollection?.();
     this.reader = new BatchReader(this.expiring);
-    this.updater = new OptimisticUpdater(clock, (what, name) =>
+    this.updater = new OptimisticUpdater(timeout, (what, name) =>
       isPaced(name) ? this.loadPaced(what, name) : this.load(what, name),
     );
     this.pacer = new ContentionPacer(clock);
@@ -82,7 +83,7 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
   /** Lets background departures, wake-ups and sweeps finish before the connection closes. Bounded; never rejects. */
   async drain(): Promise<void> {
     await Promise.all([
-      settledWithin(this.clock, DRAIN_TIMEOUT_MS, Promise.allSettled(this.inFlight)),
+      settledWithin(this.timeout.clock, DRAIN_TIMEOUT_MS, Promise.allSettled(this.inFlight)),
       this.expiring.close(),
     ]);
   }
@@ -93,7 +94,8 @@ export class CollectionDocumentStore implements AtomicDocumentStore {
   }
 
   private async loadPaced(what: string, name: string): Promise<LoadedDocument> {
-    const { clock, pacer } = this;
+    const { pacer } = this;
+    const { clock } = this.timeout;
     const delayMs = pacer.delayMs(name);
     if (delayMs > 0) await pause(clock, delayMs);
     const startedAtMs = clock.now();

@@ -25,7 +25,8 @@ export class CompactLatchStore extends DocumentLatchStore {
     super(documents);
     this.watch = documents.watch;
     this.counters =
-      documents.counterCollection && new ServerSideCounters(documents.counterCollection, documents);
+      documents.counterCollection &&
+      new ServerSideCounters(documents.counterCollection, documents, documents.timeout);
   }
 
   override add(key: string, id: string, by: bigint, fence: string): Promise<AddResult> {

@@ -1,4 +1,4 @@
-import { Batcher } from '../../../common/batcher.js';
+import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
 import type { CounterCollection, StoredCounter } from '../../../spi/counter-collection.js';
 import type { AddResult } from '../../latch-store.js';
 import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';
@@ -22,6 +22,7 @@ export class ServerSideCounters {
   constructor(
     private readonly counters: CounterCollection,
     private readonly documents: AtomicDocumentStore,
+    private readonly timeout: CallerTimeout,
   ) {}
 
   add(name: string, by: bigint, fence: string): Promise<AddResult> {
@@ -42,6 +43,8 @@ export class ServerSideCounters {
       batcher = new Batcher({
         send: (batch) => this.send(name, batch),
         batchSize,
+        deferred: true,
+        timeout: this.timeout,
         onIdle: () => this.batchers.delete(name),
       });
       this.batchers.set(name, batcher);

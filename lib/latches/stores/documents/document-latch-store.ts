@@ -24,6 +24,7 @@ export function shortId(id: string): string {
 export class DocumentLatchStore implements LatchStore {
   readonly pollMs: number;
   readonly maxCount: number;
+  readonly batchesPerKey = true;
 
   constructor(private readonly documents: AtomicDocumentStore) {
     this.pollMs = documents.pollMs;

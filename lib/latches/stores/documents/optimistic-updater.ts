@@ -1,5 +1,4 @@
-import { Batcher } from '../../../common/batcher.js';
-import type { Clock } from '../../../common/clock.js';
+import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
 import { isDocumentTooLarge } from '../../../storage/documents/expiring-collection.js';
 import { CONFLICT, retryOnConflict } from '../../../storage/documents/retry-on-conflict.js';
 import type { LatchMembers, NewDocument, Rule } from './atomic-document-store.js';
@@ -32,7 +31,7 @@ export class OptimisticUpdater {
   private readonly batchers = new Map<string, Batcher<Update, PromiseSettledResult<unknown>>>();
 
   constructor(
-    private readonly clock: Clock,
+    private readonly timeout: CallerTimeout,
     private readonly load: Load,
   ) {}
 
@@ -46,6 +45,8 @@ export class OptimisticUpdater {
     if (!batcher) {
       batcher = new Batcher({
         send: (batch) => this.applyBatch(name, batch),
+        deferred: true,
+        timeout: this.timeout,
         onIdle: () => this.batchers.delete(name),
       });
       this.batchers.set(name, batcher);
@@ -59,7 +60,7 @@ export class OptimisticUpdater {
   private async applyBatch(name: string, batch: readonly Update[]): Promise<PromiseSettledResult<unknown>[]> {
     const what = `${batch[0]!.what} ${name}`;
     try {
-      const values = await retryOnConflict(this.clock, what, () => this.attempt(what, name, batch));
+      const values = await retryOnConflict(this.timeout.clock, what, () => this.attempt(what, name, batch));
       return values.map((value) => ({ status: 'fulfilled', value }));
     } catch (reason) {
       if (batch.length === 1 || !isDocumentTooLarge(reason))

@@ -1,6 +1,6 @@
 /** Updates latch, barrier and counter documents atomically in PostgreSQL or MySQL. */
 import { randomBytes } from 'node:crypto';
-import type { Clock } from '../../../common/clock.js';
+import type { CallerTimeout } from '../../../common/batcher.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import { DIALECTS } from '../../../storage/sql/dialect.js';
 import { notificationTo, notifierOf, type Notify } from '../../../storage/sql/notifications.js';
@@ -31,17 +31,17 @@ export class SqlDocumentStore implements AtomicDocumentStore {
   private constructor(
     private readonly link: SqlLink,
     private readonly table: DocumentTable,
-    clock: Clock,
+    timeout: CallerTimeout,
     private readonly emitter: TopicEmitter,
   ) {
-    this.updater = new OptimisticUpdater(clock, (what, name, batch) => this.load(what, name, batch));
+    this.updater = new OptimisticUpdater(timeout, (what, name, batch) => this.load(what, name, batch));
     this.notify = notifierOf(link);
     this.subscription = link.listen(emitter);
     this.pollMs = this.subscription.channel === '' ? POLL_WITHOUT_MESSAGES_MS : POLL_MS;
   }
 
-  static async open(link: SqlLink, clock: Clock, emitter: TopicEmitter): Promise<SqlDocumentStore> {
-    return new SqlDocumentStore(link, await DocumentTable.open(link), clock, emitter);
+  static async open(link: SqlLink, timeout: CallerTimeout, emitter: TopicEmitter): Promise<SqlDocumentStore> {
+    return new SqlDocumentStore(link, await DocumentTable.open(link), timeout, emitter);
   }
 
   change<S extends object, T>(

@@ -1,4 +1,5 @@
 /** Writes signals to the subscribers' inboxes and collects their acknowledgements. */
+import type { CallerTimeout } from '../../../common/batcher.js';
 import { notificationTo } from '../../../storage/sql/notifications.js';
 import type { Bind } from '../../../storage/sql/statements.js';
 import type { Address } from '../../signal-envelope.js';
@@ -20,8 +21,9 @@ export class SqlPublisher {
     private readonly db: SignalSqlExecutor,
     private readonly prefix: string,
     private readonly address: Address,
+    timeout: CallerTimeout,
   ) {
-    this.claims = new UnicastClaimBatcher(db, `${prefix}:one`);
+    this.claims = new UnicastClaimBatcher(db, `${prefix}:one`, timeout);
   }
 
   async publish(request: PublishRequest): Promise<readonly string[]> {

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { Bind } from '../../../storage/sql/statements.js';
 import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
+import type { CallerTimeout } from '../../../common/batcher.js';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
 import type { Address } from '../../signal-envelope.js';
@@ -28,6 +29,7 @@ const MAX_ACK_DELAY_MS = 2_000;
 export class SqlSignalStore implements SignalStore {
   readonly address: Address;
   readonly minAckTimeoutMs = MAX_ACK_DELAY_MS;
+  readonly batchesClaims = true;
   readonly pollAcks: (() => Promise<readonly string[]>) | undefined;
   private readonly subscription: ChannelSubscription;
   private readonly pollInterval: PollInterval;
@@ -40,10 +42,11 @@ export class SqlSignalStore implements SignalStore {
     link: SqlLink,
     private readonly db: SignalSqlExecutor,
     prefix: string,
-    clock: Clock,
+    timeout: CallerTimeout,
     receiver: MessageListener,
     lacksNotifications: boolean,
   ) {
+    const { clock } = timeout;
     this.subscription = link.listen({
       receive: (text) => {
         this.pollInterval.recordNotification();
@@ -56,19 +59,19 @@ export class SqlSignalStore implements SignalStore {
     this.address = lacksNotifications ? own : { channel, mark };
     this.pollInterval = new PollInterval(lacksNotifications, clock);
     this.subscriber = new SqlSubscriber(db, prefix, this.address, clock);
-    this.publisher = new SqlPublisher(db, prefix, this.address);
+    this.publisher = new SqlPublisher(db, prefix, this.address, timeout);
     this.pollAcks = lacksNotifications ? () => this.publisher.collect() : undefined;
   }
 
   static async open(
     link: SqlLink,
     prefix: string,
-    clock: Clock,
+    timeout: CallerTimeout,
     receiver: MessageListener,
   ): Promise<SqlSignalStore> {
     const db = await SignalSqlExecutor.open(link);
-    const isNotified = await receivesNotifications(link, db, clock);
-    return new SqlSignalStore(link, db, prefix, clock, receiver, !isNotified);
+    const isNotified = await receivesNotifications(link, db, timeout.clock);
+    return new SqlSignalStore(link, db, prefix, timeout, receiver, !isNotified);
   }
 
   /** Runs serially even after a caller's timeout, because a late statement could undo the next sync. */

@@ -36,6 +36,8 @@ export class SqlSubscriber {
     const isKnown = isRegistered && (await db.change('wait for signals', (bind) => renew + bind(this.id)));
     if (!isKnown) {
       this.isLeaving = false;
+      // The insert may fail.
+      this.renewedAtMs = -Infinity;
       this.id = `${this.prefix}:${listener}.${++this.generation}`;
       const address = `${this.address.channel}|${this.address.channel && this.address.mark}`;
       const row = (bind: Bind): string =>

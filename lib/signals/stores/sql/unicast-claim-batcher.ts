@@ -1,4 +1,4 @@
-import { Batcher } from '../../../common/batcher.js';
+import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
 import type { Bind } from '../../../storage/sql/statements.js';
 import { listOf, type SignalSqlExecutor } from './signal-sql-executor.js';
 
@@ -13,16 +13,20 @@ interface Pending {
 
 /** Decides which subscriber gets each unicast signal. Claims that arrive during a request share the next one. */
 export class UnicastClaimBatcher {
-  private readonly batcher = new Batcher<Pending, Outcome>({
-    send: (batch) => this.send(batch),
-    batchSize: () => MAX_BATCH_SIZE,
-  });
+  private readonly batcher: Batcher<Pending, Outcome>;
 
   /** @param box the mailbox that maps signal IDs to their claimant, or to '' while unclaimed */
   constructor(
     private readonly db: SignalSqlExecutor,
     readonly box: string,
-  ) {}
+    timeout: CallerTimeout,
+  ) {
+    this.batcher = new Batcher({
+      send: (batch) => this.send(batch),
+      batchSize: () => MAX_BATCH_SIZE,
+      timeout,
+    });
+  }
 
   take(id: string, claimant: string): Promise<Outcome> {
     return this.batcher.add({ id, claimant });
