@@ -38,18 +38,25 @@ const CLOCK_TOLERANCE_MS = 1;
 /** With batched heartbeats, a waiter refreshes its holder information only once in this many polls. */
 const POLLS_PER_REFRESH = 10;
 
+type AcquireState =
+  /** Sends nothing, because another local waiter is ahead. */
+  | 'parked'
+  /** Its request is queued in the limiter. */
+  | 'throttled'
+  /** Awaits a response. */
+  | 'in-flight'
+  /** Has been granted permits, but an earlier local waiter still awaits its response. */
+  | 'withheld'
+  /** Waits in the server's queue or, before it has an entry there, for a local handoff. */
+  | 'waiting'
+  /** Retries a failed request after a delay. */
+  | 'backing-off'
+  /** Final. */
+  | 'settled';
+
 /**
  * One acquisition of one key. Retries on each notification, at the holder's expiry and at the poll interval; only a
  * grant from the server counts. Settles once, and on failure abandons any state it may have left on the server.
- *
- * States:
- * - parked (`role`): behind another local waiter, sends nothing
- * - throttled (`ticket`): queued in the request limiter
- * - in flight (`inFlight`, no `ticket`): awaits a response
- * - `withheld`: has permits, but an earlier local waiter still awaits its response
- * - waiting (`place`): has an entry in the server's wait queue
- * - backing off (`failure`): retries after a delay
- * - `settled`: final
  */
 export class PendingAcquire
   implements AcquireRequest, LocalWaiter, Call<Grant | PendingClaim>, QueuedRequest, Waiter
@@ -72,7 +79,7 @@ export class PendingAcquire
   private cachedClaim: Claim | undefined;
   private settled = false;
   /** A request was sent or is queued in the limiter. */
-  private inFlight = false;
+  private hasRequest = false;
   private readonly server: RequestLimiter;
   /** The limiter of the current request: that of the server or of the key. */
   private limiter: Limiter;
@@ -107,6 +114,15 @@ export class PendingAcquire
     // An exhausted wait must not become 0, which means one attempt with the full call timeout.
     this.waitMs = options.waitMs === 0 ? 0 : sinceMs + options.waitMs - startMs || -1;
     this.limiter = this.server = context.limiters.of(waitQueue.key);
+  }
+
+  /** Derived, because `place` and `failure` outlast their states: a retry keeps both. */
+  private get state(): AcquireState {
+    if (this.settled) return 'settled';
+    if (this.withheld) return 'withheld';
+    if (this.hasRequest) return this.ticket ? 'throttled' : 'in-flight';
+    if (this.role === 'parked') return 'parked';
+    return this.failure ? 'backing-off' : 'waiting';
   }
 
   get pattern(): string | undefined {
@@ -161,12 +177,12 @@ export class PendingAcquire
     }
     this.waitQueue.enter();
     this.context.pending.add(this);
-    if (this.waitMs === 0) return this.attempt(this.startMs);
+    if (this.waitMs === 0) return this.request(this.startMs);
     this.role = this.waitQueue.join(this);
     if (this.role === 'parked') return this.park();
     const windowMs =
       this.options.localHandoffMs > 0 && this.waitQueue.isHeld ? handoffWindowMs(this.options) : 0;
-    if (windowMs === 0) return this.attempt(this.startMs);
+    if (windowMs === 0) return this.request(this.startMs);
     // A local handoff may deliver the key sooner than the server.
     this.armDeadline(this.startMs);
     this.retryIn(windowMs);
@@ -190,9 +206,9 @@ export class PendingAcquire
     if (this.ticket) {
       this.limiter.withdraw(this.ticket);
       this.ticket = undefined;
-      this.inFlight = false;
+      this.hasRequest = false;
     }
-    if (!this.inFlight) this.endProbe();
+    if (!this.hasRequest) this.endProbe();
   }
 
   acceptWithheldGrant(): void {
@@ -203,7 +219,7 @@ export class PendingAcquire
   }
 
   acceptHandoff(offer: HandoffOffer): boolean {
-    const isUnsent = !this.inFlight && !this.place && !this.failure && !this.settled;
+    const isUnsent = !this.hasRequest && !this.place && !this.failure && !this.settled;
     if (!isUnsent || !offer.suits(this.options)) return false;
     const grant = offer.take();
     this.settle({ kind: 'granted', grant, uncertain: false, offer });
@@ -223,13 +239,14 @@ export class PendingAcquire
 
   /** Retries after a local release, unless the server reported waiters ahead. */
   onLocalRelease(): void {
-    if (this.inFlight) this.releasedLocally = true;
+    if (this.hasRequest) this.releasedLocally = true;
     else if (!this.place || this.isNext(this.place)) this.attempt();
   }
 
   get lastHeartbeatMs(): number | undefined {
-    // During backoff, the retry serves as the heartbeat.
-    if (!this.place || (this.inFlight && !this.ticket) || this.settled || this.failure) return undefined;
+    const { state } = this;
+    // After a failure, the retry serves as the heartbeat.
+    if (!this.place || state === 'in-flight' || state === 'settled' || this.failure) return undefined;
     return this.heartbeatAtMs;
   }
 
@@ -294,7 +311,7 @@ export class PendingAcquire
   private onBatchOutcome(outcome: Outcome<ContendedResult>): void {
     if (!outcome.ok) return this.onResponse(outcome);
     if (typeof outcome.value === 'object') return this.onResponse({ ok: true, value: outcome.value });
-    this.inFlight = false;
+    this.hasRequest = false;
     this.wasSkipped = true;
     this.sendsSingly = outcome.value !== 'postponed';
     this.attempt();
@@ -313,7 +330,7 @@ export class PendingAcquire
   private onResponse(outcome: Outcome<Grant | PendingClaim>): void {
     // Callers that abort before the call timeout must not hide an unresponsive server.
     if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
-    this.inFlight = false;
+    this.hasRequest = false;
     if (this.settled) return;
     if (!outcome.ok) return this.onFailure(outcome);
     if (!isClaimResponse(outcome.value)) return this.onFailure(INVALID_RESPONSE);
@@ -336,12 +353,14 @@ export class PendingAcquire
   }
 
   attempt(nowMs = this.context.clock.now()): void {
-    if (this.settled || this.withheld) return;
-    if (this.inFlight && !this.ticket) {
-      this.notified = true;
-      return;
-    }
-    this.inFlight = true;
+    const { state } = this;
+    if (state === 'in-flight') this.notified = true;
+    else if (state !== 'settled' && state !== 'withheld') this.request(nowMs);
+  }
+
+  /** Takes a grant that a notification has delivered, or else passes its claim to the limiter. */
+  private request(nowMs: number): void {
+    this.hasRequest = true;
     const grant = this.place?.takeOver && takeDeliveredGrant(this.place);
     if (grant) return this.onResponse({ ok: true, value: grant });
     if (this.ticket) return;
@@ -431,7 +450,7 @@ export class PendingAcquire
   /** A third-party backend may throw here. A later rejection counts as a lost notification, which is allowed. */
   private listen(place: PendingClaim): Failure | undefined {
     // A synchronous notification is treated like one that arrived before the response.
-    this.inFlight = true;
+    this.hasRequest = true;
     try {
       const listening: unknown = place.onHint(() => this.attempt());
       if (listening instanceof Promise) listening.catch(() => undefined);
@@ -439,7 +458,7 @@ export class PendingAcquire
     } catch (thrown) {
       return failureOf(thrown);
     } finally {
-      this.inFlight = false;
+      this.hasRequest = false;
     }
   }
 
@@ -501,10 +520,10 @@ export class PendingAcquire
   }
 
   private onDeadline(): void {
-    const { ticket } = this;
+    const { state, ticket } = this;
     // A first claim in flight gets a grace period, because its response explains the failure.
-    if (this.inFlight && !ticket && !this.wasBusy && !this.failure) return;
-    if (this.withheld) return;
+    if (state === 'in-flight' && !this.wasBusy && !this.failure) return;
+    if (state === 'withheld') return;
     const failure = this.failure ?? this.waitQueue.status.failure;
     if (failure) return this.settleUnavailable(failure);
     const busy = this.busy ?? this.waitQueue.status.busy;
@@ -518,11 +537,11 @@ export class PendingAcquire
 
   private settle(result: Granted | Refused): void {
     if (this.settled) return;
+    const wasSent = result.kind !== 'granted' && (this.state === 'in-flight' || this.state === 'withheld');
     this.settled = true;
     this.deadlineTimer?.clear();
     const { signal } = this.options;
     if (signal && this.onAbort) forgetAbort(signal, this.onAbort);
-    const wasSent = (this.inFlight && !this.ticket) || this.withheld !== undefined;
     if (this.ticket) this.limiter.withdraw(this.ticket);
     if (result.kind === 'granted') {
       this.waitQueue.granted(result.grant.claim);
