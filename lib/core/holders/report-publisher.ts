@@ -25,36 +25,30 @@ export class ReportPublisher {
   private waits = '';
   /** Whether the server may have a report with waits: also while one is being written, or its successor has failed. */
   private mayShowWaits = false;
-  private writtenAtMs = -Infinity;
+  private writtenAtMs = 0;
   private notBeforeMs = -Infinity;
   private historyDueAtMs = Infinity;
   private wantedAtMs = -Infinity;
 
   constructor(private readonly exchange: ReportExchange) {}
 
-  /** A release alone causes no write: readers match each reported hold with a holder on the server. */
+  /** Writes the report if it has changed, or if the last one needs a refresh. */
   async publishActivity(report: ActivityReport, nowMs: number): Promise<number> {
     const waits = waitsIn(report);
-    const { holds, isTruncated = false } = report;
-    const isChanged =
-      waits !== this.waits ||
-      isTruncated !== this.wasTruncated ||
-      holds.some((hold) => !this.isPublished(hold));
-    const refreshMs = waits ? WAITS_REFRESH_MS : holds.length > 0 ? HOLDS_REFRESH_MS : Infinity;
-    if (!isChanged && refreshMs === Infinity) return Infinity;
-    const dueAtMs = Math.max(this.notBeforeMs, isChanged ? nowMs : this.writtenAtMs + refreshMs);
+    const refreshMs = refreshIntervalMs(report, waits);
+    const neededAtMs = this.hasChanged(report, waits) ? nowMs : this.writtenAtMs + refreshMs;
+    const dueAtMs = Math.max(neededAtMs, this.notBeforeMs);
     if (dueAtMs > nowMs) return dueAtMs - nowMs;
+
     this.mayShowWaits ||= waits !== '';
-    const isWritten = await this.exchange.write('holders', report, ACTIVITY_TTL_MS);
-    if (isWritten) this.mayShowWaits = waits !== '';
-    this.notBeforeMs = nowMs + (isWritten ? MIN_INTERVAL_MS : RETRY_MS);
+    if (await this.exchange.write('holders', report, ACTIVITY_TTL_MS)) {
+      this.onWritten(report, waits, nowMs);
+      return refreshMs;
+    }
+    this.notBeforeMs = nowMs + RETRY_MS;
     // Readers ignore old waits, so their end needs no second attempt.
-    if (isWritten || !waits) this.waits = waits;
-    if (!isWritten) return RETRY_MS;
-    this.holds = new Map(holds.map((hold) => [hold.owner, hold]));
-    this.wasTruncated = isTruncated;
-    this.writtenAtMs = nowMs;
-    return refreshMs;
+    if (waits === '') this.waits = '';
+    return RETRY_MS;
   }
 
   /** Asks the instances that cannot report all their holds for those of these keys. The request expires unless repeated. */
@@ -85,12 +79,37 @@ export class ReportPublisher {
     return Infinity;
   }
 
+  /** A release alone is no change: readers match each reported hold with a holder on the server. */
+  private hasChanged({ holds, isTruncated = false }: ActivityReport, waits: string): boolean {
+    return (
+      waits !== this.waits ||
+      isTruncated !== this.wasTruncated ||
+      holds.some((hold) => !this.isPublished(hold))
+    );
+  }
+
+  private onWritten({ holds, isTruncated = false }: ActivityReport, waits: string, nowMs: number): void {
+    this.holds = new Map(holds.map((hold) => [hold.owner, hold]));
+    this.wasTruncated = isTruncated;
+    this.waits = waits;
+    this.mayShowWaits = waits !== '';
+    this.writtenAtMs = nowMs;
+    this.notBeforeMs = nowMs + MIN_INTERVAL_MS;
+  }
+
   private isPublished({ owner, site, ttlMs, atMostMs }: ReportedHold): boolean {
     const last = this.holds.get(owner);
     return last !== undefined && last.site === site && last.ttlMs === ttlMs && last.atMostMs === atMostMs;
   }
 }
 
+/** An empty report needs no refresh. */
+function refreshIntervalMs({ holds }: ActivityReport, waits: string): number {
+  if (waits !== '') return WAITS_REFRESH_MS;
+  return holds.length > 0 ? HOLDS_REFRESH_MS : Infinity;
+}
+
+/** A fingerprint of the report's waits; empty if it has none. */
 function waitsIn({ holds, waits, stuck }: ActivityReport): string {
   return [
     ...waits.map(({ key, callers }) => `${key} ${callers}`),
