@@ -1,6 +1,6 @@
 /** The framework-independent lock API that `LockService` extends. */
 import type { Observable } from 'rxjs';
-import type { LockBackend, NodeHealth } from '../spi/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import type { Census } from './telemetry/census.js';
 import { Acquirer } from './acquire/acquirer.js';
 import { AcquirePipeline, assertSupported } from './acquire/acquire-pipeline.js';
@@ -10,6 +10,7 @@ import { openScope, runInScope } from './context/context.js';
 import { asError, LockConfigurationError, quote } from '../common/errors.js';
 import { LockEvents, type EventLog, type LockEvent, type LockMessage } from './telemetry/events.js';
 import { HealthChecker, type HealthOptions, type LockHealth } from './health/health-checker.js';
+import { probeLock, reportOutage } from './health/probes.js';
 import { CallSiteSampler } from './holders/call-site-sampler.js';
 import type { HolderMonitor } from './holders/holder-monitor.js';
 import { CallRecord } from './holders/call-record.js';
@@ -43,8 +44,6 @@ import { findRunningScope, RequestScope } from './boundaries/request-scope.js';
 import { UsageWarnings } from './input/usage-warnings.js';
 import { inputWarningsOf, type InputWarnings } from './input/input-warnings.js';
 
-/** Bounds how long a health probe's lock survives a lost release. */
-const PROBE_TTL_MS = 10_000;
 const ADOPT_OPTIONS = optionNames<AdoptOptions>({ renew: true, once: true });
 
 type EventLogFactory = (settings: ResolvedSettings) => EventLog;
@@ -116,8 +115,11 @@ export class Locks {
       unavailableReason: () => this.life.obstacle,
       requests: this.acquirer.requests,
       problems: () => this.life.problems.describe(),
-      tryLock: () => this.tryLock(),
-      onNodes: (found) => this.onNodes(found),
+      tryLock: () => probeLock(this.pipeline, this.acquirer.requests.probeKey, this.resolvedDefaults),
+      onNodes: (found) => {
+        this.nodes.update(found);
+        reportOutage(found, this.acquirer.limiters, this.settings.prefix);
+      },
     });
     this.life = this.lifeOf(backend);
     this.adoption = new Adoption(backend, this.settings, this.life, this.acquirer);
@@ -491,14 +493,6 @@ export class Locks {
     });
   };
 
-  private onNodes(nodes: readonly NodeHealth[]): void {
-    this.nodes.update(nodes);
-    const [first] = nodes;
-    if (!first || nodes.some(({ state }) => state === 'up')) return;
-    const error = new Error(`a health check has found the lock server down: ${first.error ?? first.node}`);
-    this.acquirer.limiters.noteOutage(error, `${this.settings.prefix}:health`);
-  }
-
   private lifeOf(backend: LockBackend): BackendLifecycle {
     return new BackendLifecycle(backend, this.settings, this.acquirer.limiters, {
       revalidate: (owner) => {
@@ -516,26 +510,6 @@ export class Locks {
       },
       closed: () => this.events.complete(),
     });
-  }
-
-  /**
-   * Probes the normal acquisition path with a private key. A lock left by an earlier probe also shows that
-   * the server grants locks.
-   */
-  private async tryLock(): Promise<void> {
-    // A backend may reject a TTL above the default one.
-    const ttlMs = Math.min(PROBE_TTL_MS, this.settings.ttlMs);
-    const options = {
-      ...this.resolvedDefaults,
-      ttlMs,
-      waitMs: 0,
-      reentrant: false,
-      holdUntil: 'return',
-      pattern: 'health',
-    } as const;
-    const result = await this.pipeline.acquire(this.acquirer.requests.probeKey, options, {});
-    if (result instanceof HeldLease) await result.release();
-    else if (result.verdict.kind !== 'busy') throw errorOf(result);
   }
 }
 
