@@ -210,8 +210,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   }
 
   /** Adds a decorated job. Call before `bootstrap`. */
-  addDecorated(job: JobDefinition, instance: object, method: string, isDisabled: boolean): void {
-    this.registry.addDecorated(job, instance, method, isDisabled);
+  addDecorated(job: JobDefinition, instance: object, property: string | symbol, isDisabled: boolean): void {
+    this.registry.addDecorated(job, instance, property, isDisabled);
     this.listenerNames.declare(job.name, job.timerName);
     this.times.timers.observe();
   }

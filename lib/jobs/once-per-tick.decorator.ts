@@ -66,7 +66,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
     recordGuard(target, guard);
     recordDeclaration(target, { property, options });
 
-    const wrapper = wrapMethod(method, async (self, args) => {
+    const wrapper = wrapMethod(method, property, async (self, args) => {
       const service = injectedLocks(self, locks, site);
       const schedule = scheduleOfMethod(wrapper, self, property);
       if (!schedule || schedule.kind === 'timeout') {

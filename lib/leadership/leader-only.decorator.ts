@@ -1,5 +1,5 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
-import { isObservable, type Observable } from 'rxjs';
+import { from, isObservable, mergeMap, of, type Observable } from 'rxjs';
 import { readOptions } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
@@ -74,7 +74,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     const observable = returnsObservable(method, target, property);
 
     const lazy = observable ? 'hold' : 'observe';
-    const wrapper = wrapMethod(method, (self, args) => {
+    const wrapper = wrapMethod(method, property, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);
       const call: LeaderCall = {
@@ -84,13 +84,13 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
         hasTimeLimit: timeLimitTest(self, property),
         body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
-      if (observable) return observe(self, locks, call);
+      if (observable) return observe(self, locks, { ...call, body: () => flattened(call.body()) });
       const body = async (): Promise<unknown> => {
         const result = await call.body();
         // an undeclared Observable starts its work on subscription, so leadership is checked again then
         return isObservable(result) ? observe(self, locks, { ...call, body: () => result }) : result;
       };
-      const scheduled = schedule && { site, self, guard: wrapper, schedule };
+      const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
       const result = run(self, locks, { ...call, body }, scheduled);
       return observable === undefined ? lateObservable(result) : result;
     });
@@ -111,6 +111,12 @@ async function run(
 /** Each subscription checks leadership and counts as work of the term until it ends. */
 function observe(self: object, locks: string | undefined, call: LeaderCall): Observable<unknown> {
   return observeAsBoundary(() => leadersOf(self, locks, call.site).runner.observe(call));
+}
+
+/** An async wrapper below the decorator turns a declared Observable into a Promise of it. */
+function flattened(result: unknown): Observable<unknown> {
+  if (isObservable(result)) return result;
+  return from(Promise.resolve(result)).pipe(mergeMap((value) => (isObservable(value) ? value : of(value))));
 }
 
 function leadersOf(instance: unknown, name: string | undefined, site: string): LeaderService {

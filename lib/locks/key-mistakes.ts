@@ -1,9 +1,8 @@
 /** Finds valid key templates that give all calls one key, or no call any. Each result is a warning. */
 import { flawOf } from '../core/input/key-flaws.js';
 import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
-import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
 import { keyParamsOf } from './key-param.decorator.js';
-import { parametersOf } from './parameter-names.js';
+import { keyedParametersOf } from './method-key.js';
 import { sourceNamesOf } from './renamed-parameters.js';
 
 /** The parameters in the path of one HTTP handler. */
@@ -33,7 +32,7 @@ export function methodKeyMistakes(
   property: string | symbol,
   site: string,
 ): string[] {
-  const declared = parametersOf(originalOf(Reflect.get(prototype, property) as Method));
+  const declared = keyedParametersOf(prototype, property);
   const marked = keyParamsOf(prototype, property);
   const names = sourceNamesOf(declared, text);
   const { properties = [] } = declared ?? {};

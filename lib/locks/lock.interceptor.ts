@@ -43,13 +43,13 @@ export abstract class LockInterceptor implements NestInterceptor {
       options,
       lock,
       runnerOf: (service) => runtimeOf(service).calls,
-      describe: (context) => ({
+      describe: ({ args }) => ({
         options: lock,
         atMostMs,
         skips: onBusy === 'skip',
         hasOnBusy: onBusy !== undefined,
-        whenBusy: (error) => applyFallback(onBusy ?? 'throw', { error, args: context.getArgs() }),
-        outage: onUnavailable && outageHandlerOf(onUnavailable, context.getArgs()),
+        whenBusy: (error) => applyFallback(onBusy ?? 'throw', { error, args }),
+        outage: onUnavailable && outageHandlerOf(onUnavailable, args),
       }),
     });
   }

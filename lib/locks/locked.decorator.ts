@@ -108,7 +108,7 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     });
     recordDeclaration(target, { property, options, key, lock });
 
-    const wrapper = wrapMethod(method, (self, args) => {
+    const wrapper = wrapMethod(method, property, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
       // also checks the declaring class, because a scheduled override may call this method
       const isClaimed =
@@ -128,7 +128,13 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
         whenBusy: (error) => applyFallback(busy, { error, args }, self),
         outage: onUnavailable && outageHandlerOf(onUnavailable, args, self),
       };
-      return callGuarded(declared, call, self, args, schedule && { site, self, guard: wrapper, schedule });
+      return callGuarded(
+        declared,
+        call,
+        self,
+        args,
+        schedule && { site, self, property, guard: wrapper, schedule },
+      );
     });
     Object.assign(descriptor, { value: wrapper });
   };

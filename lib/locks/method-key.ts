@@ -10,6 +10,7 @@ import { withSourceNames } from './renamed-parameters.js';
 
 /** The placeholder for the name of the instance's class. */
 const CLASS_PLACEHOLDER = '<class>';
+const PARAMETERS = Symbol.for('nestjs-interlock.parameters');
 
 /** A call's key: one or more templates, or a function of the arguments with the instance as `this`. */
 export type KeySource<A extends readonly unknown[] = readonly never[], T = object> =
@@ -46,6 +47,7 @@ export function methodKeys(
   }
   const marked = keyParamsOf(target, property);
   const signatures = signaturesOf(method, target, property);
+  Reflect.defineMetadata(PARAMETERS, signatures[0], target, property);
   const parsed = (texts as readonly string[]).map((text) => {
     refuseBraces(text, signatures, marked, site);
     return new KeyTemplate(text, site);
@@ -64,6 +66,13 @@ export function methodKeys(
   return typeof source === 'string' && only
     ? only
     : (args, self) => templates.map((fill) => fill(args, self));
+}
+
+/** The parameters that a method's key templates refer to, which another decorator's wrapper may since have hidden. */
+export function keyedParametersOf(prototype: object, property: string | symbol): Parameters | null {
+  const recorded = Reflect.getMetadata(PARAMETERS, prototype, property) as Parameters | undefined;
+  // The decorators of older releases record nothing.
+  return recorded ?? parametersOf(originalOf(Reflect.get(prototype, property) as Method));
 }
 
 /**

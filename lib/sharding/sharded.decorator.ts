@@ -59,11 +59,11 @@ export function Sharded(
     const guard: ShardedGuard = { kind: 'sharded', property, subject: group, locks, sharding };
     recordGuard(target, guard);
 
-    const wrapper = wrapMethod(method, async (self) => {
+    const wrapper = wrapMethod(method, property, async (self) => {
       const service = serviceOf(self, token) as ShardService | null | undefined;
       if (!service) throw missingServiceError(self, locks, site);
       const schedule = scheduleOfMethod(wrapper, self, property);
-      const scheduled = schedule && { site, self, guard: wrapper, schedule };
+      const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
       const body = async (shards: readonly Shard[]): Promise<unknown> =>
         invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, [shards]);
       const hasTimeLimit = timeLimitTest(self, property);

@@ -7,7 +7,7 @@ export class JobRegistry {
   private readonly enabled = new Map<string, JobDefinition>();
   /** Jobs declared with `disabled: true` whose timers have not been started. */
   private readonly disabled = new Map<string, JobDefinition>();
-  private readonly methods = new WeakMap<object, Map<string, JobDefinition>>();
+  private readonly methods = new WeakMap<object, Map<string | symbol, JobDefinition>>();
   private list: readonly JobDefinition[] | undefined;
 
   /** The same array until a job is added or removed. */
@@ -28,19 +28,19 @@ export class JobRegistry {
     return this.all.filter((job) => job.timerName === timerName).map(({ name }) => name);
   }
 
-  /** Returns the job of a decorated method. */
-  jobOf({ self, guard }: ScheduledCall): JobDefinition | undefined {
-    const job = this.methods.get(self)?.get(String(Reflect.get(guard, 'name')));
+  /** Returns the job of a decorated method. An older release names the property only in `site`, after the class. */
+  jobOf({ self, site, property }: ScheduledCall): JobDefinition | undefined {
+    const job = this.methods.get(self)?.get(property ?? site.slice(site.indexOf('.') + 1));
     return job && this.enabled.has(job.name) ? job : undefined;
   }
 
   /** @throws LockConfigurationError if a registered job has the name */
-  addDecorated(job: JobDefinition, instance: object, method: string, isDisabled: boolean): void {
+  addDecorated(job: JobDefinition, instance: object, property: string | symbol, isDisabled: boolean): void {
     if (this.get(job.name)?.plan.isRegistered) throw nameInUse(job.name);
     if (isDisabled) this.disabled.set(job.name, this.disabled.get(job.name) ?? job);
     else if (!this.enabled.has(job.name)) this.set(job);
-    const methods = this.methods.get(instance) ?? new Map<string, JobDefinition>();
-    this.methods.set(instance, methods.set(method, job));
+    const methods = this.methods.get(instance) ?? new Map<string | symbol, JobDefinition>();
+    this.methods.set(instance, methods.set(property, job));
   }
 
   /**

@@ -4,7 +4,7 @@ import type { ResultListener } from '../../nest/invocation/run-storage.js';
 /** The first call of a guarded method in a job's body. */
 interface GuardedCall {
   readonly self: object | undefined;
-  readonly name: string;
+  readonly property: string | symbol;
   /** The method's decorators that the call has entered. */
   readonly wrappers: Set<object>;
   result?: unknown;
@@ -46,16 +46,19 @@ export class Delegation {
   }
 
   /** A method with several decorators is noted once for each. */
-  noteCall(self: object | undefined, wrapper: { readonly name: string }): ResultListener | undefined {
+  noteCall(
+    self: object | undefined,
+    wrapper: { readonly name: string },
+    property: string | symbol = wrapper.name,
+  ): ResultListener | undefined {
     const { call } = this;
-    const { name } = wrapper;
-    if (this.hasOwnWork || this.sites.has(`${self?.constructor.name}.${name}`)) return undefined;
+    if (this.hasOwnWork || this.sites.has(`${self?.constructor.name}.${String(property)}`)) return undefined;
     if (!call && this.isStarting) {
-      const first: GuardedCall = { self, name, wrappers: new Set([wrapper]) };
+      const first: GuardedCall = { self, property, wrappers: new Set([wrapper]) };
       this.call = first;
       return (result) => (first.result = result);
     }
-    const isInnerDecorator = call?.name === name && call.self === self && !call.wrappers.has(wrapper);
+    const isInnerDecorator = call?.property === property && call.self === self && !call.wrappers.has(wrapper);
     if (isInnerDecorator) call.wrappers.add(wrapper);
     else this.hasOwnWork = true;
     return undefined;

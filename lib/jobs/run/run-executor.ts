@@ -55,7 +55,7 @@ class Execution {
     this.scope = new RunScope(job.name, started.order, journal.isRecorded, started.dueShards, {
       hasTimeLimit: job.policy.atMostMs !== undefined,
       atMostMsOf: (site) => (job.sites.has(site) ? job.policy.atMostMs : undefined),
-      onGuardedCall: (self, wrapper) => this.delegation.noteCall(self, wrapper),
+      onGuardedCall: (...call) => this.delegation.noteCall(...call),
       onTimeLimit: (site, signal) => {
         if (job.sites.has(site)) this.watchdog.followLimit(signal);
       },

@@ -20,6 +20,7 @@ import type { GuardedCall } from './guarded-call.js';
 import type { GuardedCallRunner, RuntimeOwner } from '../service-runtime.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.js';
+import { propertyOf } from '../../nest/discovery/method-property.js';
 import { isObserved } from '../../nest/internals/handler-hook.js';
 import { replayMissedMessages } from '../../nest/internals/grpc.js';
 import { disconnectSignal } from '../../nest/requests/client-disconnect.js';
@@ -40,7 +41,7 @@ export interface InterceptorKind {
   readonly lock: GuardOptions;
   readonly runnerOf: (service: RuntimeOwner) => GuardedCallRunner;
   /** Returns the parts of a call that the options determine. */
-  readonly describe: (context: ExecutionContext) => Omit<GuardedCall, 'site' | 'keys' | 'body'>;
+  readonly describe: (request: HandlerCall) => Omit<GuardedCall, 'site' | 'keys' | 'body'>;
 }
 
 interface Interceptor extends NestInterceptor {
@@ -77,7 +78,7 @@ export function createInterceptor(
       if (!isObserved(context)) this.warnOnce(unobservedWarning(handler));
       const request = handlerCallOf(context);
       const call: GuardedCall = {
-        ...describe(context),
+        ...describe(request),
         site: handler,
         keys: () => keyFactory(context, (message) => this.warnOnce(message)),
         handler: context.getHandler(),
@@ -149,7 +150,8 @@ function isCancellable(call: HandlerCall): boolean {
 }
 
 function handlerName(context: ExecutionContext): string {
-  return `${context.getClass().name}.${context.getHandler().name}`;
+  const type = context.getClass();
+  return `${type.name}.${propertyOf(type.prototype as object, context.getHandler())}`;
 }
 
 function argumentNameWarning(handler: string, { text }: Placeholder, isRead: boolean): string {

@@ -72,7 +72,7 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
     });
     recordDeclaration(target, { property, options, key, lock });
 
-    const wrapper = wrapMethod(method, (self, args) => {
+    const wrapper = wrapMethod(method, property, (self, args) => {
       const request = currentHandlerCall(site, property);
       const call: GuardedCall = {
         ...policy.describe(args, [site], self),

@@ -35,11 +35,8 @@ export abstract class OncePerKeyInterceptor implements NestInterceptor {
       lock: policy.lock,
       options,
       runnerOf: (service) => onceRuntimeOf(runtimeOf(service), policy).calls,
-      describe: (context) =>
-        policy.describe(
-          context.getArgs(),
-          inheritedLabels(context.getClass().prototype as object, context.getHandler().name),
-        ),
+      describe: ({ args, prototype, property }) =>
+        policy.describe(args, inheritedLabels(prototype, property)),
     });
   }
 }

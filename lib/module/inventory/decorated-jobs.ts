@@ -33,7 +33,7 @@ export function addDecoratedJobs(found: GuardedClass, context: JobContext): void
     if (!schedule || own.length === 0) continue;
     const job = jobOf({ type, property, schedule, guards: own, instance }, context);
     const isDisabled = schedule.kind === 'cron' && schedule.options.disabled === true;
-    for (const one of instances) context.jobs.addDecorated(job, one, nameOf(property), isDisabled);
+    for (const one of instances) context.jobs.addDecorated(job, one, property, isDisabled);
   }
 }
 
@@ -120,8 +120,4 @@ function jobOf(
     stops: () => timers.stopsOf(schedule),
     wasStopped: (tickMs) => timers.wasStopped(schedule, tickMs),
   };
-}
-
-function nameOf(property: string | symbol): string {
-  return typeof property === 'symbol' ? `[${property.description ?? ''}]` : property;
 }

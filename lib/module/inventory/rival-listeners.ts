@@ -1,15 +1,14 @@
 /** Finds listeners of one event that share a once-per-key key, so that only one of them runs. */
 import { MetadataScanner } from '@nestjs/core';
 import { quote } from '../../common/errors.js';
-import { keyOfClass } from '../../locks/method-key.js';
-import { parametersOf } from '../../locks/parameter-names.js';
+import { keyedParametersOf, keyOfClass } from '../../locks/method-key.js';
 import { declarationsOf } from '../../nest/discovery/declared-options.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { recordsOf } from '../../nest/discovery/method-records.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
 import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
-import { originalOf, type Method } from '../../nest/invocation/method-wrapper.js';
+import type { Method } from '../../nest/invocation/method-wrapper.js';
 import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 
 /** The metadata key of `@OnSignal`, whose feature the root entry point must not load. */
@@ -64,7 +63,7 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
       // The value of a function, or of a property of the instance, is not known yet.
       if (typeof key !== 'string' || key.includes('<this.')) continue;
       const template = keyOfClass(key, prototype, property)?.(prototype) ?? key;
-      const names = enhancer ? ['data'] : sourceNamesOf(parametersOf(originalOf(method)), key);
+      const names = enhancer ? ['data'] : sourceNamesOf(keyedParametersOf(prototype, property), key);
       const keyId = withPositions(template, names);
       for (const event of events)
         if (!enhancer || event.source.startsWith('transport'))

@@ -6,6 +6,7 @@ import { tracksManualTransactions } from '../../core/boundaries/manual-transacti
 import { confine } from '../../core/context/scope-storage.js';
 import { guardsOf } from '../discovery/guard-record.js';
 import { hasLockInterceptors, lockInterceptorOptions } from '../discovery/interceptor-record.js';
+import { propertyOf } from '../discovery/method-property.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
 import { reportAbandonment } from '../requests/abandoned-call.js';
 import { prototypesReaching } from '../requests/boundary-demand.js';
@@ -154,7 +155,7 @@ function patch(consumer: Consumer): Hosts {
   consumer.intercept = function (interceptors, args, instance, method, next, ...rest) {
     const [type] = rest;
     const prototype = (Object.getPrototypeOf(instance ?? {}) ?? Object.prototype) as object;
-    const call: HandlerCall = { type, args, prototype, method, property: method?.name };
+    const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
     // An async context has a cost, so only the decorators that use the call get one.
     const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || usesOncePerKey(prototype);
     const run = isCallNeeded ? () => runAsHandler(call, next) : next;

@@ -11,9 +11,9 @@ const originals = (shared[SHARED] ??= new WeakMap());
 type Around = (self: object, args: unknown[]) => unknown;
 
 /** Wraps a method for a decorator, and reports its calls to the job run around them. */
-export function wrapMethod(method: Method, around: Around): Method {
+export function wrapMethod(method: Method, property: string | symbol, around: Around): Method {
   const wrapper = wrapTransparently(method, (self, args) => {
-    const onResult = runStorage.getStore()?.onGuardedCall?.(self, wrapper);
+    const onResult = runStorage.getStore()?.onGuardedCall?.(self, wrapper, property);
     const result = around(self, args);
     onResult?.(result);
     return result;

@@ -6,8 +6,15 @@ export type ResultListener = (result: unknown) => void;
 
 /** What decorators know of a job run. A run of an older release has no listener. */
 export interface CallListener {
-  /** @param wrapper one of the decorators around the method */
-  readonly onGuardedCall?: (self: object, wrapper: { readonly name: string }) => ResultListener | undefined;
+  /**
+   * @param wrapper one of the decorators around the method
+   * @param property absent for a plain function, and from the decorators of older releases
+   */
+  readonly onGuardedCall?: (
+    self: object,
+    wrapper: { readonly name: string },
+    property?: string | symbol,
+  ) => ResultListener | undefined;
   /** @param signal of a lock that the method at `site` holds with an `atMost` */
   readonly onTimeLimit?: (site: string, signal: AbortSignal) => void;
   /** Whether the run's job has an `atMost`. */

@@ -2,6 +2,7 @@
 import type { ExecutionContext } from '@nestjs/common';
 import { sharedStorage } from '../../common/async-storage.js';
 import { inheritedLabels } from '../discovery/method-label.js';
+import { propertyOf } from '../discovery/method-property.js';
 import { hasResponseStream } from '../internals/grpc.js';
 import { isSseHandler } from '../internals/handler-metadata.js';
 
@@ -28,7 +29,7 @@ export function currentHandlerCall(site: string, property: string | symbol): Han
   if (!call || typeof property !== 'string') return undefined;
   if (!inheritedLabels(call.prototype, property).includes(site)) return undefined;
   if (call.property === property) return call;
-  // The wrapper of another decorator may have lost the method's name.
+  // The hook of an older release passes the function's name, which another decorator may have changed.
   return Reflect.get(call.prototype, property) === call.method ? { ...call, property } : undefined;
 }
 
@@ -37,7 +38,7 @@ export function handlerCallOf(context: ExecutionContext): HandlerCall {
   const prototype = context.getClass().prototype as object;
   // The context in a user's unit test may be a partial mock.
   const args = context.getArgs?.() ?? [];
-  return { type: context.getType(), args, prototype, method, property: method.name };
+  return { type: context.getType(), args, prototype, method, property: propertyOf(prototype, method) };
 }
 
 /** Whether the handler serves server-sent events or a gRPC response stream. */
