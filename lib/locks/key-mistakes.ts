@@ -1,6 +1,7 @@
 /** Finds valid key templates that give all calls one key, or no call any. Each result is a warning. */
 import { flawOf } from '../core/input/key-flaws.js';
 import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
+import { PLATFORM_FIELDS } from '../nest/requests/request-fields.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { keyedParametersOf } from './method-key.js';
 import { sourceNamesOf } from './renamed-parameters.js';
@@ -80,8 +81,9 @@ export function requestKeyMistakes(text: string, routes: readonly RouteParameter
 
 function remedyFor({ head, path }: Placeholder, { names }: RouteParameters): string | undefined {
   const [first] = path;
-  // on Fastify, <id> is the request's own id, which would exclude nothing
-  if (first === undefined) return names.includes(head) ? `write <params.${head}>` : undefined;
+  // a field of the request hides the route parameter of its name
+  if (first === undefined)
+    return names.includes(head) && PLATFORM_FIELDS.has(head) ? `write <params.${head}>` : undefined;
   const meant = MISTAKEN_HEADS.get(head);
   if (meant !== undefined && (meant !== '' || REQUEST_PARTS.includes(first)))
     return `write <${meant}${path.join('.')}>`;

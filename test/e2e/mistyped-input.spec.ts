@@ -508,7 +508,6 @@ describe('an interceptor', () => {
     ['order/:id', 'is written <params.id>'],
     ['order:{id}', 'is written <params.id>'],
     ['order:{params.id}', 'is written <params.id>'],
-    ['order:<id>', 'write <params.id>'],
     ['order:<param.id>', 'write <params.id>'],
     ['order:<req.params.id>', 'write <params.id>'],
     ['order:<header.token>', 'write <headers.token>'],

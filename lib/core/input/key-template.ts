@@ -60,13 +60,21 @@ export class KeyTemplate {
   /**
    * The key for the values of one call.
    *
+   * @param input the head to suggest for a bare name that has no value, such as `body`
    * @throws LockKeyError when a value cannot be part of a key
    */
-  fill(lookup: Lookup): string {
+  fill(lookup: Lookup, input?: string): string {
     let key = this.literals[0] ?? '';
     const last = this.placeholders.length - 1;
     for (const [index, placeholder] of this.placeholders.entries()) {
-      const value = this.stringify(placeholder, this.follow(placeholder, lookup(placeholder)));
+      const { text, head, path } = placeholder;
+      const start = lookup(placeholder);
+      if (start === undefined && path.length === 0 && input !== undefined && head !== input)
+        throw this.keyError(
+          placeholder,
+          `${text} is undefined. If the client sends it, write <${input}.${head}>`,
+        );
+      const value = this.stringify(placeholder, this.follow(placeholder, start));
       key += (index === last ? value : this.escape(value)) + (this.literals[index + 1] ?? '');
     }
     return key;

@@ -11,7 +11,7 @@ import {
 } from '@nestjs/common';
 import { defer, finalize, mergeMap, Observable, of } from 'rxjs';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
+import { KeyTemplate } from '../../core/input/key-template.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { Keys } from '../../common/key.js';
 import { WarnOnce } from '../../common/warn-once.js';
@@ -119,10 +119,10 @@ function requestKeys(
     );
   });
   return (context, warn) => {
-    const lookup = requestFields(context, (placeholder, isRead) =>
-      warn(argumentNameWarning(handlerName(context), placeholder, isRead)),
+    const { lookup, input } = requestFields(context, ({ text }, problem) =>
+      warn(`${text} in the key of ${handlerName(context)} ${problem}`),
     );
-    return templates.map((template) => template.fill(lookup));
+    return templates.map((template) => template.fill(lookup, input));
   };
 }
 
@@ -152,11 +152,6 @@ function isCancellable(call: HandlerCall): boolean {
 function handlerName(context: ExecutionContext): string {
   const type = context.getClass();
   return `${type.name}.${propertyOf(type.prototype as object, context.getHandler())}`;
-}
-
-function argumentNameWarning(handler: string, { text }: Placeholder, isRead: boolean): string {
-  const source = isRead ? 'which the client chooses' : 'but reads the request';
-  return `${text} in the key of ${handler} names a GraphQL argument, ${source}. To lock by the argument, write <args.${text.slice(1)}; otherwise rename the argument.`;
 }
 
 function unobservedWarning(handler: string): string {

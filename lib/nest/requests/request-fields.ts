@@ -2,6 +2,7 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { Lookup, Placeholder } from '../../core/input/key-template.js';
 import { resolverCallOf } from '../internals/graphql.js';
+import { isRequestCounter } from '../internals/request-counter.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -9,7 +10,7 @@ type Fields = Readonly<Record<string, unknown>>;
 const IDENTITY_FIELDS: ReadonlySet<string> = new Set(['user', 'session', 'headers', 'cookies']);
 
 /** Fields of every HTTP request. A GraphQL argument of such a name takes precedence. */
-const PLATFORM_FIELDS: ReadonlySet<string> = new Set([
+export const PLATFORM_FIELDS: ReadonlySet<string> = new Set([
   'body',
   'host',
   'hostname',
@@ -23,24 +24,58 @@ const PLATFORM_FIELDS: ReadonlySet<string> = new Set([
   'url',
 ]);
 
-/** @param onArgumentName called for a placeholder that starts with the name of a GraphQL argument */
-export function requestFields(
-  context: ExecutionContext,
-  onArgumentName: (placeholder: Placeholder, isRead: boolean) => void,
-): Lookup {
+const REQUEST_ID_PROBLEM =
+  'reads request.id, and a value per request excludes nothing. Write <params.id> or <body.id> for the ID of a resource, or use a key function if request.id is intended.';
+const CLIENT_ID_PROBLEM =
+  'reads the ID of the connection, so it does not exclude other clients. Write <data.id> for the ID in the message, or use a key function if the connection is intended.';
+
+/** Reports a placeholder that may not read the intended value. `problem` continues a sentence about it. */
+type Warn = (placeholder: Placeholder, problem: string) => void;
+
+export interface RequestFields {
+  readonly lookup: Lookup;
+  /** The head under which a template finds the client's input. */
+  readonly input: 'body' | 'args' | 'data';
+}
+
+export function requestFields(context: ExecutionContext, warn: Warn): RequestFields {
   const kind = context.getType<string>();
-  if (kind === 'graphql') return resolverFields(context, onArgumentName);
-  if (kind === 'http') return ({ head }) => fieldOf(context.switchToHttp().getRequest(), head);
-  const message = kind === 'ws' ? context.switchToWs() : context.switchToRpc();
-  const client: unknown = 'getClient' in message ? message.getClient() : message.getContext();
-  return ({ head }) => (head === 'data' ? message.getData<unknown>() : fieldsOf(client)[head]);
+  if (kind === 'graphql') return { input: 'args', lookup: resolverFields(context, warn) };
+  if (kind === 'http') return { input: 'body', lookup: httpFields(context, warn) };
+  return { input: 'data', lookup: messageFields(context, warn) };
+}
+
+/** A bare name that the request lacks reads the route parameter. A request counter counts as lacking. */
+function httpFields(context: ExecutionContext, warn: Warn): Lookup {
+  return (placeholder) => {
+    const { head, path } = placeholder;
+    const request = fieldsOf(context.switchToHttp().getRequest());
+    if (path.length > 0) return fieldOf(request, head);
+    const field = head === 'id' ? chosenIdOf(request) : fieldOf(request, head);
+    if (head === 'id' && field !== undefined) warn(placeholder, REQUEST_ID_PROBLEM);
+    return field ?? fieldsOf(request['params'])[head];
+  };
+}
+
+function chosenIdOf(request: Fields): unknown {
+  const ids = [request['id'], fieldsOf(request['raw'])['id']];
+  return ids.find((id) => id !== undefined && id !== null && !isRequestCounter(id, request));
+}
+
+function messageFields(context: ExecutionContext, warn: Warn): Lookup {
+  const message = context.getType() === 'ws' ? context.switchToWs() : context.switchToRpc();
+  const client = fieldsOf('getClient' in message ? message.getClient() : message.getContext());
+  return (placeholder) => {
+    const { head, text } = placeholder;
+    if (head === 'data') return message.getData<unknown>();
+    if (text === '<id>' && 'id' in client && 'id' in fieldsOf(message.getData()))
+      warn(placeholder, CLIENT_ID_PROBLEM);
+    return client[head];
+  };
 }
 
 /** Earlier releases read a bare name from the arguments, so that remains the fallback. */
-function resolverFields(
-  execution: ExecutionContext,
-  onArgumentName: (placeholder: Placeholder, isRead: boolean) => void,
-): Lookup {
+function resolverFields(execution: ExecutionContext, warn: Warn): Lookup {
   const call = resolverCallOf(execution);
   const [args, context] = [fieldsOf(call.args), fieldsOf(call.context)];
   const serverField = (name: string): unknown => {
@@ -57,9 +92,14 @@ function resolverFields(
     if (!Object.hasOwn(args, head)) return field;
     const isRead =
       !IDENTITY_FIELDS.has(head) && (PLATFORM_FIELDS.has(head) || valueAt(field, path) === undefined);
-    onArgumentName(placeholder, isRead);
+    warn(placeholder, argumentNameProblem(placeholder, isRead));
     return isRead ? args[head] : field;
   };
+}
+
+function argumentNameProblem({ text }: Placeholder, isRead: boolean): string {
+  const source = isRead ? 'which the client chooses' : 'but reads the request';
+  return `names a GraphQL argument, ${source}. To lock by the argument, write <args.${text.slice(1)}; otherwise rename the argument.`;
 }
 
 /** On Fastify, middleware sets its fields on the raw request. */
