@@ -104,6 +104,7 @@ const TRAFFIC: Record<number, () => Promise<unknown>[]> = {
     shop.readPrices(),
     shop.writePrices(),
     shop.callPartner(),
+    shop.editPage(),
     shop.ship(),
     shop.webhook(idFor(2 * longMs), longMs),
     shop.checkout(idFor(8_000)),

@@ -40,6 +40,7 @@ const WORK = [
   'reader',
   'writer',
   'rate limit',
+  'edit lock',
   'transaction',
   'fenced write',
   'request lock',

@@ -149,6 +149,19 @@ export class Shop {
     return work('checkout', 1_500);
   }
 
+  /** The requests of one editor, whose heartbeats outlast the first leases. */
+  async editPage(): Promise<void> {
+    const handle = (await this.locks.tryAcquire('page:1', { ttl: '10s', renew: false }))?.handle();
+    if (handle === undefined) return;
+    for (let beat = 0; beat < 12 && !draining.signal.aborted; beat++) {
+      const lease = await this.locks.adopt(handle, { renew: false });
+      lease.handle();
+      await lease.extend('10s');
+      await work('edit lock', 1_000);
+    }
+    await (await this.locks.adopt(handle)).release();
+  }
+
   /** For the incident that ends a test. */
   @Locked('invoice', { wait: '1s', atMost: '3s' })
   async pay(workMs: number): Promise<void> {

@@ -46,6 +46,31 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
+  it.each(['expires', 'is shut down'])(
+    'stays held when an earlier adoption without renewal %s',
+    async (end) => {
+      const rig = setUp();
+      const there = rig.replica();
+      const handle = (await rig.locks.acquire('page', { ttl: '1s', renew: false })).handle();
+      await there.locks.adopt(handle, { renew: false });
+      const latest = await rig.locks.adopt(handle, { renew: false });
+      await latest.extend('10s');
+      await (end === 'expires' ? rig.clock.advance(5_000) : there.locks.stop());
+      expect(await rig.replica().locks.tryAcquire('page')).toBeNull();
+      expect(await latest.release()).toBe(true);
+    },
+  );
+
+  it('that is adopted without renewal reports work that outlasts it, and frees its key', async () => {
+    const rig = setUp();
+    const there = rig.replica();
+    const handle = (await rig.locks.acquire('page', { ttl: '1s', renew: false })).handle();
+    const { signal } = await there.locks.adopt(handle, { renew: false });
+    await rig.clock.advance(1_001);
+    expect([signal.aborted, await rig.locks.inspect('page')]).toEqual([true, null]);
+    expect(there.events.filter(({ type }) => type === 'lost')).toHaveLength(1);
+  });
+
   it('[31] survives the shutdown of its issuer', async () => {
     const rig = setUp();
     const there = rig.replica();

@@ -19,6 +19,12 @@ interface Tokens {
   onApplicationShutdown(): void;
 }
 
+interface EditLocks {
+  open(page: string): Promise<string | undefined>;
+  heartbeat(handle: string): Promise<void>;
+  close(handle: string): Promise<void>;
+}
+
 interface PartnerApi {
   get(url: string): Promise<unknown>;
 }
@@ -36,6 +42,10 @@ const { remind } = await importSnippet<{
 const { PartnerApi } = await importSnippet<{ PartnerApi: Type<PartnerApi> }>(
   'recipes',
   'Rate limit calls to a partner API',
+);
+const { EditLocks } = await importSnippet<{ EditLocks: new (locks: LockService) => EditLocks }>(
+  'recipes',
+  'Edit lock',
 );
 const { Billing, BillingJobs } = await importSnippet<{
   Billing: Type<{ charge(): Promise<string> }>;
@@ -245,5 +255,30 @@ describe('the partner recipe, on a manual clock', () => {
 
     await done;
     await driver.locks.stop();
+  });
+});
+
+describe('the edit lock recipe', () => {
+  const fixture = new ClusterFixture();
+
+  test('admits one editor through a deployment, until it closes or its heartbeats end', async () => {
+    const [old, next] = [await fixture.start(), await fixture.start()];
+    const [here, there] = [new EditLocks(next.locks), new EditLocks(old.locks)];
+    const handle = String(await there.open('1'));
+    for (const editLocks of [here, there, here, there, here, there]) {
+      await fixture.pass(10_000);
+      expect(await editLocks.open('1')).toBeUndefined();
+      await editLocks.heartbeat(handle);
+    }
+    await fixture.cluster.stop(old);
+    expect(await here.open('1')).toBeUndefined();
+
+    await here.close(handle);
+    const second = String(await here.open('1'));
+    await here.heartbeat(second);
+    await fixture.pass(30_001);
+
+    await expect(here.heartbeat(second)).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    expect([await here.open('1'), fixture.logged]).toEqual([expect.any(String), []]);
   });
 });

@@ -185,6 +185,7 @@ export class Acquirer {
       };
       const hold = this.held.add(request, granted);
       hold.wasPassedOn = wasPassedOn;
+      hold.isShown = true;
       this.monitor.onHold(hold, call);
       return hold;
     });

@@ -39,10 +39,10 @@ export class RequestScope extends Boundary {
     return confine(() => storage.run(this, body));
   }
 
-  /** Runs the body in this scope and then ends the scope. */
+  /** Runs the body, and a lazy thenable that it returns, in this scope and then ends the scope. */
   async run<T>(body: () => Promise<T> | T): Promise<T> {
     try {
-      return await this.enter(body);
+      return await this.enter(() => Promise.resolve(body()));
     } finally {
       const releasing = this.end();
       if (releasing) await releasing;

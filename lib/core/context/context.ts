@@ -38,8 +38,9 @@ export function openScope(lease: HeldLease, service: object): Scope {
   return { lease, holds: undefined, service, outer: currentScope(), request: findRequestScope(), open: true };
 }
 
-export function runInScope<T>(scope: Scope, body: (lease: Lease) => T): T {
-  return storage.run(scope, body, scope.lease);
+/** A lazy thenable that the body returns, such as a query builder, also starts in the scope. */
+export function runInScope<T>(scope: Scope, body: (lease: Lease) => Promise<T> | T): Promise<T> {
+  return storage.run(scope, () => Promise.resolve(body(scope.lease)));
 }
 
 export function currentScope(): Scope | undefined {

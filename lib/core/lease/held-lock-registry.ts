@@ -210,8 +210,9 @@ export class HeldLockRegistry implements LeaseHost {
     if (hold.handedOver) return this.releaser.emitReleased(hold, undefined);
     this.reportLoss(hold, reason);
     // After a local expiry the server may still hold the lock.
-    const mayStillBeHeld = reason === 'silent' || (reason === 'gone' && hold.uncertain);
-    if (mayStillBeHeld && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
+    const needsCleanup =
+      (reason === 'silent' && !hold.isLeftToExpire) || (reason === 'gone' && hold.uncertain);
+    if (needsCleanup && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
   }
 
   /** Emits and logs a loss. Called once per lost lock, whether a renewal, the deadline or the release revealed it. */

@@ -74,7 +74,7 @@ export class HeldLock implements Link<HeldLock> {
   handoffWindow: HandoffWindow | undefined;
   /** Whether its fencing token was reserved for a local handoff and differs from the server's. */
   wasPassedOn = false;
-  /** Whether a handle has been issued. */
+  /** Whether a handle of it exists: one was issued here, or it was adopted from one. */
   isShown = false;
   /** True when a claim of this owner may still be on its way to the server. */
   uncertain = false;
@@ -117,6 +117,14 @@ export class HeldLock implements Link<HeldLock> {
 
   get mode(): LockMode {
     return this.grant.claim.mode;
+  }
+
+  /**
+   * @internal Whether only a release may free it before its TTL. It is not renewed here, and another holder of its handle
+   *   may have extended it.
+   */
+  get isLeftToExpire(): boolean {
+    return this.isShown && !this.renews;
   }
 
   /** Whether another caller of this process waits for the key. */

@@ -164,7 +164,7 @@ export class Releaser implements ReleaseHost {
     // The loss listener of another lock may have released it.
     if (hold.state !== 'held') return;
     this.renewer.lose(hold, 'shutdown');
-    if (hold.handedOver) return;
+    if (hold.handedOver || hold.isLeftToExpire) return;
     this.pending++;
     const error = await new Promise<ReleaseResult>((resolve) => {
       this.sendAfterRenewal(hold, resolve);
