@@ -13,7 +13,7 @@ const aroundOnceHandlers = new WeakSet<Lease>();
 
 /**
  * Unsubscribing does not stop remote work, such as that of `ClientProxy.send()`; it only hides its end. Work that leads
- * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client. Neither is a failure.
+ * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client.
  */
 export class AbandonedWork {
   /** Set when the subscriber has left because of its request, rather than by its own choice. */
@@ -58,7 +58,7 @@ export class AbandonedWork {
     // Only HTTP proves that a source without values is not a quiet stream. `atMost` has its own warning.
     if (!this.isOverdue || atMostMs !== undefined || (!once && this.request?.type !== 'http')) return;
     this.running.context.log.warn(
-      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is ${once ? 'done' : 'free'}. Its outcome is unknown, and remote work may continue; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
+      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is free. Its outcome is unknown, and remote work may continue; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
     );
   }
 

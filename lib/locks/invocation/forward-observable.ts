@@ -2,13 +2,15 @@
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
 import { currentScope, runAsSubscriber } from '../../core/context/context.js';
+import { FollowedSource, markFinished } from '../../nest/invocation/followed-source.js';
 import { AbandonedWork } from './abandoned-work.js';
 import type { RunningCall } from './guarded-call.js';
 import { awaitStreamRead } from './returned-stream.js';
 
 /**
  * Resolves when the source has completed or been unsubscribed, and the Promises that it emitted have settled: a
- * transaction interceptor that returns `of(promise)` completes before its work has started.
+ * transaction interceptor that returns `of(promise)` completes before its work has started. A source that is
+ * unsubscribed before its end has not succeeded.
  *
  * @param running absent for the result of a fallback, which has no lock
  * @param untilFirstValue stays subscribed at least until the first value
@@ -25,7 +27,9 @@ export function forwardObservable(
     const abandoned = running && new AbandonedWork(running);
     const scope = running && currentScope();
     const observer = scope?.lease.observer;
+    const followed = new FollowedSource(source);
     let hasEnded = false;
+    let isCut = false;
     let values = 0;
     let last: unknown;
     const unsettled = new Set<Promise<unknown>>();
@@ -48,9 +52,12 @@ export function forwardObservable(
     };
     const cutShort = (): void => {
       if (hasEnded) return;
-      if (abandoned?.request) return abandoned.cut(() => ended.next());
-      observer?.onIncomplete();
-      ended.next();
+      isCut = true;
+      if (abandoned?.request) abandoned.cut(() => ended.next());
+      else ended.next();
+      if (followed.isFinished) markFinished(subscriber);
+      // The handler behind an interceptor may continue, so `trackHandler` judges it.
+      else if (!scope?.handler) observer?.onIncomplete();
     };
     const end = (): void => {
       if (!unsubscribed.aborted || abandoned?.isAwaited(values)) return;
@@ -66,7 +73,7 @@ export function forwardObservable(
       end();
     });
     // `takeUntil`, because the subscriber may leave on a synchronous value, before a Subscription exists
-    source.pipe(takeUntil(ended)).subscribe({
+    followed.values.pipe(takeUntil(ended)).subscribe({
       next: (value) => {
         values++;
         last = value;
@@ -77,6 +84,7 @@ export function forwardObservable(
       error: (error: Error) => afterWork(() => reject(error)),
       complete: () =>
         afterWork(() => {
+          if (running && !isCut) markFinished(subscriber);
           observer?.onResult?.({ value: last });
           const read = running && awaitStreamRead(last, running);
           // the stream's reader starts only after completion

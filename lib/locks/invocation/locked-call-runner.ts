@@ -5,7 +5,6 @@ import { errorMessage, LockError, LockTimeoutError, LockUnavailableError } from 
 import { WarnOnce } from '../../common/warn-once.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { currentScope } from '../../core/context/context.js';
-import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import { identityOf } from '../../core/lease/owner.js';
@@ -99,7 +98,6 @@ export class LockedCallRunner {
         if (subscriber.closed) return observer?.onIncomplete();
         const running = new Set<Promise<unknown>>();
         const scope = currentScope();
-        let isAbandoned = false;
         if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
         try {
           // Nest subscribes outside the handler's async context, in which a further decorator finds the request.
@@ -107,17 +105,13 @@ export class LockedCallRunner {
           const source = await (request ? runAsHandler(request, () => call.body(lease)) : call.body(lease));
           if (unsubscribed.signal.aborted) observer?.onIncomplete();
           await relay(source, lease);
-          isAbandoned = unsubscribed.signal.aborted;
           if (running.size > 0) subscriber.complete();
         } catch (error) {
           if (running.size === 0) throw error;
           subscriber.error(error);
         }
         // An inner interceptor has answered early. The response goes out, and the handler keeps the lock.
-        if (running.size === 0) return;
-        for (const late of await Promise.allSettled(running))
-          if (late.status === 'fulfilled' && needsSubscriber(late.value) && !isAbandoned)
-            observer?.onIncomplete();
+        if (running.size > 0) await Promise.allSettled(running);
       };
       // emits undefined too, because Nest treats an empty Observable as an error
       const answers = mapAnswers(call, async (answer) => relay(await answer));

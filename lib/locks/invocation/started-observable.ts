@@ -34,7 +34,7 @@ export function startIfRunning(
     missed = undefined;
     abandon({ call: request }, () => early.unsubscribe());
   };
-  // Without a request, giving up is a failure, which would let a duplicate repeat the work.
+  // Without a request, giving up cancels the work at once, which would let a duplicate repeat it.
   const timer = context.clock.setTimer(giveUp, request || !once ? offerMs : ttlOf(lease), true);
   early.add(() => timer.clear());
   const result = new Observable((subscriber) => {

@@ -1,6 +1,6 @@
 /** Calls a decorated method and applies the decorator's policy to lazy results. */
 import { finished } from 'node:stream/promises';
-import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';
+import { fromEvent, lastValueFrom, NEVER, takeUntil, tap } from 'rxjs';
 import { needsReader, needsSubscriber } from '../../core/lease/lazy-result.js';
 import { replayMissedMessages } from '../internals/grpc.js';
 import { runAsBoundary } from './boundary.js';
@@ -18,7 +18,7 @@ export interface Invocation {
    * `reject`: it covers neither. `consume`: there is no caller, so the result is consumed here.
    */
   readonly lazy: 'hold' | 'observe' | 'reject' | 'consume';
-  /** Unsubscribes from a consumed Observable. */
+  /** Unsubscribes from a consumed Observable. That has then not succeeded, so the call rejects with the reason. */
   readonly until?: AbortSignal | undefined;
 }
 
@@ -42,8 +42,8 @@ async function settle(
   const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
-      if (until?.aborted) return undefined;
-      const end = until ? fromEvent(until, 'abort') : NEVER;
+      until?.throwIfAborted();
+      const end = until ? fromEvent(until, 'abort').pipe(tap(() => until.throwIfAborted())) : NEVER;
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });

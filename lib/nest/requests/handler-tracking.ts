@@ -1,8 +1,9 @@
-import { defer, isObservable, tap } from 'rxjs';
+import { finalize, isObservable, Observable, takeWhile } from 'rxjs';
 import type { WorkObserver } from '../../core/lease/work-observer.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
-import { abandonment } from './abandoned-call.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
+import { FollowedSource } from '../invocation/followed-source.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -20,7 +21,7 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
     );
   }
   const result = run();
-  for (const { handler, lease } of scopes) {
+  for (const { handler } of scopes) {
     if (!handler) continue;
     const done = (value: unknown): void => {
       handler.running.delete(result);
@@ -28,20 +29,55 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
     };
     handler.started = true;
     handler.running.add(result);
-    lease.observer?.onHandler(result);
     result.then(done, done);
   }
   const observers = scopes.flatMap(({ lease }) => lease.observer ?? []);
-  return observers.length === 0 ? result : result.then((value) => reportFailure(value, observers));
+  return observers.length === 0 ? result : reportOutcome(result, observers);
 }
 
-/** An inner interceptor may replace the error of the handler's Observable, or cancel it and answer by itself. */
-function reportFailure(result: unknown, observers: readonly WorkObserver[]): unknown {
-  if (!isObservable(result)) return result;
+/** A handler has succeeded when it has returned, and an Observable that needs a subscriber has run to its end. */
+function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserver[]): Promise<unknown> {
+  let succeed: () => void;
+  const success = new Promise<void>((resolve) => {
+    succeed = resolve;
+  });
+  for (const observer of observers) observer.onHandler(success);
   const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
-  return defer(() => {
-    let hasValue = false;
-    const unsubscribe = (): unknown => hasValue || abandonment.call || fail();
-    return result.pipe(tap({ next: () => (hasValue = true), error: fail, unsubscribe }));
+  return result.then((value) => {
+    if (!needsSubscriber(value)) succeed();
+    return isObservable(value) ? reportEnd(value, succeed, fail) : value;
+  });
+}
+
+/**
+ * An inner interceptor may replace the error of the handler's Observable, or cancel it and answer by itself. One that
+ * leaves on a value, as `firstValueFrom` does, has taken it as the result.
+ */
+function reportEnd(source: Observable<unknown>, succeed: () => void, fail: () => void): Observable<unknown> {
+  return new Observable((subscriber) => {
+    const followed = new FollowedSource(source);
+    let hasResult = false;
+    const judge = (): void => {
+      if (hasResult || followed.isFinished) succeed();
+    };
+    const deliver = (notify: () => void): void => {
+      hasResult = true;
+      notify();
+      hasResult = subscriber.closed;
+    };
+    // `takeWhile` lets the subscriber stop a synchronous source.
+    return followed.values
+      .pipe(
+        takeWhile(() => !subscriber.closed),
+        finalize(judge),
+      )
+      .subscribe({
+        next: (value) => deliver(() => subscriber.next(value)),
+        error: (error: unknown) => {
+          fail();
+          subscriber.error(error);
+        },
+        complete: () => deliver(() => subscriber.complete()),
+      });
   });
 }

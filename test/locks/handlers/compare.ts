@@ -1,4 +1,4 @@
-/** The rules: a handler behaves as in plain Nest, and a departure neither fails its work nor unlocks it. */
+/** The rules: a handler behaves as in plain Nest, and a departure neither fails nor unlocks work that continues. */
 import { isDeepStrictEqual } from 'node:util';
 import { CALLED, cellsOf, type Cell } from './cells.js';
 import type { Handler } from './handlers.js';
@@ -77,7 +77,8 @@ export class Comparison {
     );
     if (departure === 'method' || (departure === 'work' && !this.endsWithClient(cell)))
       expectOneOf('without a client, the locks are', seen.heldWithoutClient, ...this.locksOf(setup, cell));
-    const isDone = seen.effects.includes(CALLED) && !seen.effects.includes(FAILED);
+    const isCancelled = this.endsWithClient(cell) && departure !== undefined && !seen.hasCompleted;
+    const isDone = seen.effects.includes(CALLED) && !seen.effects.includes(FAILED) && !isCancelled;
     if (setup.isOnce) expectOneOf('the key is', seen.key, isDone ? 'done' : 'free');
     return faults;
   }

@@ -105,7 +105,7 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
           expect([remote.observed, app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([
             false,
             0,
-            success,
+            'free',
           ]);
           expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
         },
@@ -122,7 +122,7 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
       await leave(app);
       for (let sent = 0; sent < after; sent++) events.next('tick');
       await until(() => !events.observed && app.locks.gauges.held === 0);
-      expect([await outcomeOf(app.locks), log.warn]).toEqual([success, []]);
+      expect([await outcomeOf(app.locks), log.warn]).toEqual(['free', []]);
     });
 
     test('a silent Observable that a handler returns after the time limit does not hold the key for ever', async () => {
@@ -134,7 +134,7 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
       gate.open(NEVER);
       await app.clock.settle();
       await app.clock.advance(TTL_MS + 1_000);
-      expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, success]);
+      expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, 'free']);
     });
   },
 );
@@ -233,7 +233,7 @@ if (NEST_MAJOR >= 12) {
     ]);
     await leave(app);
     await app.clock.advance(TTL_MS);
-    expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, 'done']);
+    expect([app.locks.gauges.held, await outcomeOf(app.locks)]).toEqual([0, 'free']);
   });
 }
 
