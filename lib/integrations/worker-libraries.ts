@@ -4,6 +4,7 @@
  */
 import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
+import { asTick } from '../nest/invocation/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
 import { patchMethod } from './patch-method.js';
@@ -40,12 +41,12 @@ export function trackHandlersOf(prototype: object | undefined): void {
     patchMethod(prototype, 'wrapFunctionInTryCatchBlocks', asHandler);
   else if (hasMethods(prototype, 'explore', 'lookupSchedulers'))
     // @nestjs/schedule calls this once for each job, and gives the result to a timer
-    patchMethod<(this: object, ...args: unknown[]) => Method>(
+    patchMethod<(this: object, method: Method, instance: object, ...rest: unknown[]) => Method>(
       prototype,
       'wrapFunctionInTryCatchBlocks',
       (original) =>
-        function (...args) {
-          return asHandler(original.apply(this, args));
+        function (method, instance, ...rest) {
+          return asHandler(original.call(this, asTick(method, instance), instance, ...rest));
         },
     );
   else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor'))

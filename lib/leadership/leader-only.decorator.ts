@@ -11,11 +11,18 @@ import { lateObservable, returnsObservable } from '../nest/invocation/late-obser
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { injectService, missingServiceError, serviceOf } from '../nest/tokens/service-property.js';
+import {
+  injectService,
+  missingServiceError,
+  mockedServiceError,
+  serviceOf,
+} from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { observeAsBoundary } from '../nest/invocation/boundary.js';
 import { invoke } from '../nest/invocation/invoke.js';
 import { timeLimitTest } from '../nest/invocation/time-limit.js';
+import { isTickOf } from '../nest/invocation/handler-ticks.js';
+import { isAutomaticMock } from '../runtime/test-doubles.js';
 
 const DECORATOR = '@LeaderOnly()';
 
@@ -25,8 +32,9 @@ const OPTIONS: ReadonlySet<string> = new Set(['onFollower', 'locks']);
 export interface LeaderOnlyOptions {
   /**
    * The behaviour of a call on a follower. `skip` resolves with undefined without running the method. `throw`
-   * rejects with a `NotLeaderError` that names the leader. Default `skip`; `throw` on handlers. Use `throw` with a
-   * third-party queue, where a skipped job would count as done; `@Consumes` receives only on the leader.
+   * rejects with a `NotLeaderError` that names the leader. Default `skip`; `throw` on handlers, except for the ticks
+   * of their schedule. Use `throw` with a third-party queue, where a skipped job would count as done; `@Consumes`
+   * receives only on the leader.
    */
   readonly onFollower?: OnFollower;
   /** The `name` of the lock service to use. Default: the unnamed service. */
@@ -80,7 +88,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       const call: LeaderCall = {
         site,
         group,
-        onFollower: onFollower ?? (isHandler ? 'throw' : 'skip'),
+        onFollower: onFollower ?? (isHandler && !(schedule && isTickOf(property)) ? 'throw' : 'skip'),
         hasTimeLimit: timeLimitTest(self, property),
         body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
@@ -120,7 +128,9 @@ function flattened(result: unknown): Observable<unknown> {
 }
 
 function leadersOf(instance: unknown, name: string | undefined, site: string): LeaderService {
-  const service = serviceOf(instance, leaderServiceToken(name)) as LeaderService | null | undefined;
-  if (service) return service;
-  throw missingServiceError(instance, name, site);
+  const token = leaderServiceToken(name);
+  const service = serviceOf(instance, token) as LeaderService | null | undefined;
+  if (!service) throw missingServiceError(instance, name, site);
+  if (!service.runner || isAutomaticMock(service)) throw mockedServiceError(token, 'LeaderService', site);
+  return service;
 }

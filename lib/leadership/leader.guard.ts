@@ -65,7 +65,7 @@ export class LeaderGuard implements CanActivate {
     const { leaders, group } = this;
     if (!leaders) {
       throw new LockConfigurationError(
-        `A handler is guarded by LeaderGuard ("${group}"), but there is no leader service for it: import LockModule.forRoot(). Nothing has run.`,
+        `A handler is guarded by LeaderGuard ("${group}"), but there is no leader service for it: import LockModule.forRoot(), or LockTestingModule in a test. Nothing has run.`,
       );
     }
     if (leaders.isLeader(group) || (await leaders.runner.grantedTerm(group))) return true;

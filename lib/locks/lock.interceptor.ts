@@ -3,7 +3,12 @@ import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nest
 import type { Observable } from 'rxjs';
 import { applyFallback } from './invocation/fallback.js';
 import { outageHandlerOf, splitOptions, type LockedOptions } from './invocation/guarded-call.js';
-import { createInterceptor, interceptorLabel, type RequestKey } from './invocation/interceptor-factory.js';
+import {
+  createInterceptor,
+  interceptorLabel,
+  warnOfMissingKey,
+  type RequestKey,
+} from './invocation/interceptor-factory.js';
 import { runtimeOf } from './runtime-of.js';
 
 export type { RequestKey };
@@ -26,6 +31,11 @@ export type { RequestKey };
  * pay() {}
  */
 export abstract class LockInterceptor implements NestInterceptor {
+  /** @internal */
+  constructor() {
+    if (new.target === LockInterceptor) warnOfMissingKey('LockInterceptor', "'order:<params.id>'");
+  }
+
   abstract intercept(context: ExecutionContext, next: CallHandler): Observable<unknown>;
 
   /**

@@ -182,8 +182,13 @@ function unknownParameterError(
   if (owner >= 0) return destructuredParameterError(text, owner, site);
   const names = [...(signatures[0]?.names ?? []), ...marked.keys()];
   const known = names.filter((name) => name !== undefined).join(', ') || 'none';
+  const [only, ...others] = signatures[0]?.names ?? [];
+  const remedy =
+    only !== undefined && others.length === 0 && !signatures[0]?.isVariadic
+      ? `For a property of ${only}, write <${only}.${text.slice(1)}. Otherwise correct the name`
+      : 'Correct the name';
   return new LockConfigurationError(
-    `${text} in the key of the lock on ${site} names no parameter (there are: ${known}). Correct the name; if a minifier renames parameters, mark the parameter with @KeyParam('${head}') or write its position, like <0>.`,
+    `${text} in the key of the lock on ${site} names no parameter (there are: ${known}). ${remedy}; if a minifier renames parameters, mark the parameter with @KeyParam('${head}') or write its position, like <0>.`,
   );
 }
 

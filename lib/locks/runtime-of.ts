@@ -1,8 +1,8 @@
 /** Finds the runtime of a lock service, whichever release created it. */
-import { LockConfigurationError } from '../common/errors.js';
 import { runtimeOfOldRelease } from '../compat/runtime-of-old-release.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
-import { missingServiceError, serviceOf } from '../nest/tokens/service-property.js';
+import { missingServiceError, mockedServiceError, serviceOf } from '../nest/tokens/service-property.js';
+import { isAutomaticMock } from '../runtime/test-doubles.js';
 import { RUNTIME, type RuntimeOwner, type ServiceRuntime } from './service-runtime.js';
 import { stubRuntime } from './stub-runtime.js';
 
@@ -26,19 +26,20 @@ export function injectedLocks(instance: unknown, name: string | undefined, site:
   const locks = serviceOf(instance, token) as RuntimeOwner | null | undefined;
   if (locks === undefined || locks === null) throw missingServiceError(instance, name, site);
   if (hasRuntime(locks)) return locks;
-  throw new LockConfigurationError(
-    `${site} is guarded by a lock, but the provider ${String(token)} is not a LockService. In tests, use LockTestingModule from nestjs-interlock/testing. Nothing has run.`,
-  );
+  throw mockedServiceError(token, 'LockService', site);
 }
 
 /** Returns a function that finds the runtime for the calls of a decorated method, or throws like {@link injectedLocks}. */
 export function runtimeFinder(name: string | undefined, site: string): (instance: unknown) => ServiceRuntime {
   const token = lockServiceToken(name);
-  return (instance) =>
-    (serviceOf(instance, token) as RuntimeOwner | undefined)?.[RUNTIME] ??
-    runtimeOf(injectedLocks(instance, name, site));
+  return (instance) => {
+    const runtime = (serviceOf(instance, token) as RuntimeOwner | undefined)?.[RUNTIME];
+    // An automatic mock has a function there.
+    return typeof runtime === 'object' ? runtime : runtimeOf(injectedLocks(instance, name, site));
+  };
 }
 
 function findRuntime(locks: RuntimeOwner): ServiceRuntime | undefined {
+  if (isAutomaticMock(locks)) return undefined;
   return locks[RUNTIME] ?? runtimeOfOldRelease(locks);
 }

@@ -16,7 +16,15 @@ export type ReplaceableClass =
   | 'CronTicks'
   | 'DuplicateRunDetector';
 
+const NEVER_DEFINED = Symbol('never defined');
+
+/** Whether a service has a value for every property, like the results of `createMock()` and `mockDeep()`. */
+export function isAutomaticMock(service: object): boolean {
+  return (service as { readonly [NEVER_DEFINED]?: unknown })[NEVER_DEFINED] !== undefined;
+}
+
 /** Returns the class to instantiate for a lock service: `type`, or the subclass that replaces it. */
 export function implementationFor<T>(locks: object, name: ReplaceableClass, type: T): T {
+  if (isAutomaticMock(locks)) return type;
   return (locks as { readonly [DOUBLES]?: Partial<Record<ReplaceableClass, T>> })[DOUBLES]?.[name] ?? type;
 }

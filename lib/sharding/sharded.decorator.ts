@@ -7,11 +7,17 @@ import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { missingServiceError, injectService, serviceOf } from '../nest/tokens/service-property.js';
+import {
+  missingServiceError,
+  mockedServiceError,
+  injectService,
+  serviceOf,
+} from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 import { timeLimitTest } from '../nest/invocation/time-limit.js';
 import { shardServiceToken } from './shard.tokens.js';
+import { isAutomaticMock } from '../runtime/test-doubles.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
 
@@ -62,6 +68,7 @@ export function Sharded(
     const wrapper = wrapMethod(method, property, async (self) => {
       const service = serviceOf(self, token) as ShardService | null | undefined;
       if (!service) throw missingServiceError(self, locks, site);
+      if (!service.run || isAutomaticMock(service)) throw mockedServiceError(token, 'ShardService', site);
       const schedule = scheduleOfMethod(wrapper, self, property);
       const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
       const body = async (shards: readonly Shard[]): Promise<unknown> =>

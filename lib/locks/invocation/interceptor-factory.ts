@@ -52,6 +52,16 @@ export function interceptorLabel(key: RequestKey): string {
   return `the interceptor on ${typeof key === 'function' ? 'a key function' : JSON.stringify(key)}`;
 }
 
+/**
+ * Reports a base class that is bound in place of the result of its `on`. Nest instantiates it wherever it is bound, and
+ * then ignores or refuses it, depending on the version.
+ */
+export function warnOfMissingKey(name: string, exampleArguments: string): void {
+  nestLogSink('LockService').warn(
+    `${name} is bound without a key, so it protects nothing. Write ${name}.on(${exampleArguments}) in its place.`,
+  );
+}
+
 /** @throws LockConfigurationError if the key is invalid */
 export function createInterceptor(
   base: abstract new () => Interceptor,
@@ -161,6 +171,6 @@ function unobservedWarning(handler: string): string {
 function missingServiceError(name: string | undefined): LockConfigurationError {
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
-    `A handler is guarded by LockInterceptor, but there is no lock service for it: import ${module}. Nothing has run.`,
+    `A handler is guarded by LockInterceptor, but there is no lock service for it: import ${module}, or LockTestingModule in a test. Nothing has run.`,
   );
 }

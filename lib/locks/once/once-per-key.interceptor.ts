@@ -2,7 +2,7 @@
 import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { inheritedLabels } from '../../nest/discovery/method-label.js';
-import { createInterceptor, interceptorLabel } from '../invocation/interceptor-factory.js';
+import { createInterceptor, interceptorLabel, warnOfMissingKey } from '../invocation/interceptor-factory.js';
 import { OncePolicy, type OncePerKeyOptions } from './once-options.js';
 import { onceRuntimeOf } from './once-runtime.js';
 import { runtimeOf } from '../runtime-of.js';
@@ -18,6 +18,12 @@ import { runtimeOf } from '../runtime-of.js';
  * checkout() {}
  */
 export abstract class OncePerKeyInterceptor implements NestInterceptor {
+  /** @internal */
+  constructor() {
+    if (new.target === OncePerKeyInterceptor)
+      warnOfMissingKey('OncePerKeyInterceptor', "'event:<body.id>', { within: '1d' }");
+  }
+
   abstract intercept(context: ExecutionContext, next: CallHandler): Observable<unknown>;
 
   /**

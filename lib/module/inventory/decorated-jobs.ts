@@ -12,6 +12,7 @@ import { membersKey } from '../../sharding/shard-group.js';
 import { shardSettings } from '../../sharding/shard-settings.js';
 import type { ShardService } from '../../sharding/shard.service.js';
 import { inheritedLabels } from '../../nest/discovery/method-label.js';
+import { asTick } from '../../nest/invocation/handler-ticks.js';
 
 /** Shorter intervals are not recorded, because each run would cost two requests. */
 const MIN_RECORDED_INTERVAL_MS = 5_000;
@@ -112,7 +113,7 @@ function jobOf(
         owned: () => context.shards.ownedMask(shards.group),
       },
     }),
-    call: async () => Reflect.apply(Reflect.get(instance, property) as () => unknown, instance, []),
+    call: async () => asTick(Reflect.get(instance, property) as () => unknown, instance).call(instance),
     isMine: () => groups.every((group) => context.leaders.isLeader(group)),
     isStopped: () => timers.isStopped(schedule),
     skipsWhileBusy: schedule.kind === 'cron' && schedule.options.waitForCompletion === true,

@@ -1,7 +1,11 @@
 /** Finds the methods that have one of this package's guards or interceptors, but are called without it. */
 import { MetadataScanner } from '@nestjs/core';
+import { OncePerTick } from '../../jobs/once-per-tick.decorator.js';
+import { LeaderOnly } from '../../leadership/leader-only.decorator.js';
 import { LeaderGuard } from '../../leadership/leader.guard.js';
 import { LockInterceptor } from '../../locks/lock.interceptor.js';
+import { Locked } from '../../locks/locked.decorator.js';
+import { OncePerKey } from '../../locks/once/once-per-key.decorator.js';
 import { OncePerKeyInterceptor } from '../../locks/once/once-per-key.interceptor.js';
 import { guardsOf, type GuardKind } from '../../nest/discovery/guard-record.js';
 import { markingDecoratorOf } from '../../nest/discovery/marked-method.js';
@@ -9,6 +13,7 @@ import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { directCallerOf, isLifecycleHook } from '../../nest/internals/direct-callers.js';
 import { interceptorsOf, nestGuardsOf } from '../../nest/internals/enhancer-metadata.js';
 import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
+import { Sharded } from '../../sharding/sharded.decorator.js';
 
 /** Each enhancer, and the decorator that does its job on any method. The names survive a minifier. */
 const ENHANCERS = [
@@ -22,6 +27,14 @@ const ENHANCERS = [
   },
 ] as const;
 
+/** Any function compiles as an argument of `@UseGuards` and `@UseInterceptors`. */
+const DECORATORS = new Map<unknown, string>(
+  Object.entries({ LeaderOnly, Locked, OncePerKey, OncePerTick, Sharded }).map(([name, decorator]) => [
+    decorator,
+    name,
+  ]),
+);
+
 const ELECTION_LISTENERS: Partial<Record<GuardKind, string>> = {
   'on-elected': '@OnElected',
   'on-deposed': '@OnDeposed',
@@ -30,9 +43,11 @@ const ELECTION_LISTENERS: Partial<Record<GuardKind, string>> = {
 /** The kinds of this package's enhancers that a class or method has. */
 export function enhancersOn(target: object): readonly (typeof ENHANCERS)[number][] {
   const declared = [...nestGuardsOf(target), ...interceptorsOf(target)];
-  return ENHANCERS.filter(({ base }) =>
-    declared.some((one) => one === base || (typeof one === 'function' ? one.prototype : one) instanceof base),
-  );
+  return ENHANCERS.filter(({ base }) => declared.some((one) => isKindOf(base, one)));
+}
+
+function isKindOf(base: (typeof ENHANCERS)[number]['base'], one: unknown): boolean {
+  return one === base || (typeof one === 'function' ? one.prototype : one) instanceof base;
 }
 
 export function* skippedEnhancerWarnings(providers: NestProviders): Iterable<string> {
@@ -49,7 +64,9 @@ function* warningsOf(prototype: object, properties: readonly string[]): Iterable
   );
   // in a class with request handlers, the enhancers of the class are meant for those
   const ofClass = enhancersOn(type).filter(() => ![...methods.values()].some(isHandlerMethod));
+  yield* bindingWarnings(type.name, type);
   for (const [property, method] of methods) {
+    yield* bindingWarnings(`${type.name}.${property}`, method);
     const isHook = isLifecycleHook(type, property);
     const enhancers = [...enhancersOn(method), ...(isHook ? [] : ofClass)];
     if (enhancers.length === 0) continue;
@@ -63,5 +80,19 @@ function* warningsOf(prototype: object, properties: readonly string[]): Iterable
     for (const { name, decorator, kind } of enhancers)
       if (!kinds.includes(kind))
         yield `${type.name}.${property} is not protected by its ${name}, because ${caller} calls it without guards and interceptors. Use ${decorator} on the method instead.`;
+  }
+}
+
+/** Reports a decorator that is bound as an enhancer, and a guard that is bound as an interceptor or the reverse. */
+function* bindingWarnings(site: string, target: object): Iterable<string> {
+  const bindings = { '@UseGuards': nestGuardsOf(target), '@UseInterceptors': interceptorsOf(target) };
+  for (const [binder, bound] of Object.entries(bindings)) {
+    for (const name of bound.flatMap((one) => DECORATORS.get(one) ?? []))
+      yield `${site} is not protected by ${binder}(${name}), because ${name} is a decorator. Put @${name}() on the method instead.`;
+    for (const { base, name } of ENHANCERS) {
+      const expected = base === LeaderGuard ? '@UseGuards' : '@UseInterceptors';
+      if (binder !== expected && bound.some((one) => isKindOf(base, one)))
+        yield `${site} is not protected by its ${name}, because that is bound with ${binder}. Use ${expected} instead.`;
+    }
   }
 }

@@ -1,6 +1,7 @@
 /** Gives decorated instances their services through hidden property injection. */
 import { Inject, Optional } from '@nestjs/common';
 import { LockConfigurationError } from '../../common/errors.js';
+import { isAutomaticMock } from '../../runtime/test-doubles.js';
 import { jobRuntimeToken, lockServiceToken } from './lock.tokens.js';
 
 /** A decorated instance, which stores each injected service under its token. */
@@ -24,7 +25,8 @@ export function injectService(prototype: object, token: symbol): void {
     // Nest's plain assignment would create an enumerable property, visible when instances are printed or compared
     set(this: object, service: unknown) {
       setService(this, token, service);
-      (service as { [ON_INJECTED]?: (instance: object) => void } | undefined)?.[ON_INJECTED]?.(this);
+      if (!service || isAutomaticMock(service)) return;
+      (service as { [ON_INJECTED]?: (instance: object) => void })[ON_INJECTED]?.(this);
     },
   });
   Inject(token)(prototype, token);
@@ -54,6 +56,13 @@ export function missingServiceError(
   }
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
-    `${site} is guarded by a lock, but no lock service was injected into this instance. Possible causes: no module imports ${module}; the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use provideLocks() from nestjs-interlock/testing. Nothing has run.`,
+    `${site} is guarded by a lock, but no lock service was injected into this instance. Possible causes: no module imports ${module}; the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use LockTestingModule or provideLocks() from nestjs-interlock/testing. Nothing has run.`,
+  );
+}
+
+/** @param type the class that the provider should have */
+export function mockedServiceError(token: symbol, type: string, site: string): LockConfigurationError {
+  return new LockConfigurationError(
+    `${site} is guarded by a lock, but the provider ${String(token)} is not a ${type}. In tests, use LockTestingModule from nestjs-interlock/testing. Nothing has run.`,
   );
 }
