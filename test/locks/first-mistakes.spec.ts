@@ -8,7 +8,7 @@ import {
   Locked,
   LockInterceptor,
   LockModule,
-  LockService,
+  lockServiceToken,
   OncePerKey,
   OncePerKeyInterceptor,
   OncePerTick,
@@ -57,7 +57,7 @@ describe('a unit test is pointed to LockTestingModule', () => {
     const job = jobWith([Locked('k')]);
     const builder = Test.createTestingModule({ imports: [LockModule.forRoot({})], providers: [job] });
     const module = closeLater(
-      await builder.overrideProvider(LockService).useValue(automaticMock()).compile(),
+      await builder.overrideProvider(lockServiceToken()).useValue(automaticMock()).compile(),
     );
     await expect((await module.init()).get(job).run()).rejects.toThrow('LockTestingModule');
   });

@@ -26,6 +26,7 @@ import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { closeLater } from '../support/apps/http-app.js';
 import { recordLog } from '../support/apps/log-recorder.js';
 import { until } from '../support/until.js';
+import { IS_SAMPLED } from '../support/variants.js';
 import { EXPRESS, serveHandler } from './once/transports.js';
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
@@ -82,124 +83,132 @@ function hostWith(
 const hour = { within: '1h' } as const;
 const everyMinute = (): MethodDecorator => Cron('* * * * *', { timeZone: 'UTC' });
 
-describe.each(STACKS)('with %s', (_name, stack) => {
-  describe('a job', () => {
-    const fixture = new ClusterFixture();
+// A sampled run takes each kind of wrapper in one position.
+describe.each(STACKS.filter((_, index) => !IS_SAMPLED || [1, 4, 5].includes(index)))(
+  'with %s',
+  (_name, stack) => {
+    describe('a job', () => {
+      const fixture = new ClusterFixture();
 
-    test.each([
-      ['@LeaderOnly', LeaderOnly()],
-      ['@Locked', Locked('job')],
-      ['@Sharded', Sharded({ group: 'job', shards: 1 }) as MethodDecorator],
-      ['@OncePerTick', OncePerTick()],
-    ])('with %s runs each tick once, is recorded, alerts and pauses', async (_guard, guard) => {
-      let runs = 0;
-      const job = hostWith('Job', [...stack(guard), everyMinute()], () => {
-        if (++runs === 2) throw new Error('disk full');
+      test.each([
+        ['@LeaderOnly', LeaderOnly()],
+        ['@Locked', Locked('job')],
+        ['@Sharded', Sharded({ group: 'job', shards: 1 }) as MethodDecorator],
+        ['@OncePerTick', OncePerTick()],
+      ])('with %s runs each tick once, is recorded, alerts and pauses', async (_guard, guard) => {
+        let runs = 0;
+        const job = hostWith('Job', [...stack(guard), everyMinute()], () => {
+          if (++runs === 2) throw new Error('disk full');
+        });
+        const { jobs } = await fixture.start(() => [job]);
+        await fixture.start(() => [job]);
+        await fixture.until('03:01:10');
+        expect((await jobs.runs('Job.run')).map(({ outcome }) => outcome)).toEqual(['failed', 'done']);
+        await fixture.cluster.finish(jobs.pause('Job.run'));
+        await fixture.until('03:02:10');
+        expect([runs, fixture.reported]).toEqual([2, ['Job.run failed error']]);
       });
-      const { jobs } = await fixture.start(() => [job]);
-      await fixture.start(() => [job]);
-      await fixture.until('03:01:10');
-      expect((await jobs.runs('Job.run')).map(({ outcome }) => outcome)).toEqual(['failed', 'done']);
-      await fixture.cluster.finish(jobs.pause('Job.run'));
-      await fixture.until('03:02:10');
-      expect([runs, fixture.reported]).toEqual([2, ['Job.run failed error']]);
+
+      test('that only calls a skipped method is recorded as skipped', async () => {
+        const inner = Locked('busy', { wait: 0, onBusy: 'skip' });
+        const service = hostWith('Service', [...stack(inner), Locked('free')], () => undefined);
+        const { jobs, locks } = await fixture.start((instance) => [
+          service,
+          hostWith('Job', [...stack(OncePerTick()), everyMinute()], () => instance.app.get(service).run()),
+        ]);
+        const lease = await locks.acquire('busy');
+        await fixture.until('03:00:05');
+        await lease.release();
+        expect(await jobs.runs('Job.run')).toMatchObject([{ outcome: 'skipped' }]);
+      });
     });
 
-    test('that only calls a skipped method is recorded as skipped', async () => {
-      const inner = Locked('busy', { wait: 0, onBusy: 'skip' });
-      const service = hostWith('Service', [...stack(inner), Locked('free')], () => undefined);
-      const { jobs, locks } = await fixture.start((instance) => [
-        service,
-        hostWith('Job', [...stack(OncePerTick()), everyMinute()], () => instance.app.get(service).run()),
-      ]);
-      const lease = await locks.acquire('busy');
-      await fixture.until('03:00:05');
-      await lease.release();
-      expect(await jobs.runs('Job.run')).toMatchObject([{ outcome: 'skipped' }]);
-    });
-  });
+    describe('a handler', () => {
+      const log = recordLog();
+      const ONCE = [
+        ['@OncePerKey', OncePerKey('k', hour)],
+        ['OncePerKeyInterceptor', UseInterceptors(OncePerKeyInterceptor.on('k', hour))],
+      ] as const;
 
-  describe('a handler', () => {
-    const log = recordLog();
-    const ONCE = [
-      ['@OncePerKey', OncePerKey('k', hour)],
-      ['OncePerKeyInterceptor', UseInterceptors(OncePerKeyInterceptor.on('k', hour))],
-    ] as const;
-
-    test.each([
-      ...ONCE,
-      ['@Locked', Locked('k')],
-      ['LockInterceptor', UseInterceptors(LockInterceptor.on('k'))],
-      ['@LeaderOnly', LeaderOnly()],
-    ] as const)('with %s answers with its Observable', async (_guard, guard) => {
-      const app = await serveHandler(
-        EXPRESS,
-        { isObservable: true, run: () => of('ok') },
-        stack(guard, true),
-      );
-      expect([await app.client.send(), app.calls.count, log.warn]).toEqual([true, 1, []]);
-    });
-
-    test.each(ONCE)(
-      'with %s is judged by its own late response, and answers a duplicate',
-      async (_guard, guard) => {
-        const statuses = [500, 200];
-        const run = (response: { sendStatus(status: unknown): void }): void =>
-          void setImmediate(() => response.sendStatus(statuses.shift()));
-        const { client, locks } = await serveHandler(
+      test.each([
+        ...ONCE,
+        ['@Locked', Locked('k')],
+        ['LockInterceptor', UseInterceptors(LockInterceptor.on('k'))],
+        ['@LeaderOnly', LeaderOnly()],
+      ] as const)('with %s answers with its Observable', async (_guard, guard) => {
+        const app = await serveHandler(
           EXPRESS,
-          { run, parameters: [Res()] },
+          { isObservable: true, run: () => of('ok') },
           stack(guard, true),
         );
-        const skipped: string[] = [];
-        locks.events$.subscribe((event) => void (event.type === 'skipped' && skipped.push(event.site)));
-        expect([await client.send(), await locks.inspectOnce('k')]).toEqual([false, null]);
-        expect([await client.send(), await client.send(), skipped]).toEqual([true, true, ['Host.run']]);
-      },
-    );
+        expect([await app.client.send(), app.calls.count, log.warn]).toEqual([true, 1, []]);
+      });
 
-    test('of an election, a job, a failure, a queue or a signal is called once', async () => {
-      const listeners = {
-        elected: OnElected(),
-        job: JobHandler('work'),
-        failure: OnJobFailed(),
-        message: Consumes('mail'),
-        signal: OnSignal('changed'),
-        deposed: OnDeposed(),
-      };
-      const calls: string[] = [];
-      const providers = Object.entries(listeners).map(([name, listener]) =>
-        hostWith(name, stack(listener as MethodDecorator), () => {
-          calls.push(name);
-          if (name === 'job') throw new Error('disk full');
-        }),
+      test.each(ONCE)(
+        'with %s is judged by its own late response, and answers a duplicate',
+        async (_guard, guard) => {
+          const statuses = [500, 200];
+          const run = (response: { sendStatus(status: unknown): void }): void =>
+            void setImmediate(() => response.sendStatus(statuses.shift()));
+          const { client, locks } = await serveHandler(
+            EXPRESS,
+            { run, parameters: [Res()] },
+            stack(guard, true),
+          );
+          const skipped: string[] = [];
+          locks.events$.subscribe((event) => void (event.type === 'skipped' && skipped.push(event.site)));
+          expect([await client.send(), await locks.inspectOnce('k')]).toEqual([false, null]);
+          expect([await client.send(), await client.send(), skipped]).toEqual([true, true, ['Host.run']]);
+        },
       );
-      const imports = [LockModule.forRoot({}), QueueModule.forRoot(), SignalModule.forRoot()];
-      const app = await (await Test.createTestingModule({ imports, providers }).compile()).init();
-      try {
-        await app.get(JobService).schedule('one', { handler: 'work', at: new Date() });
-        await app.get(QueueService).push('mail', {});
-        await app.get(SignalService).broadcast('changed');
-        await until(() => calls.length >= 5, 'five calls');
-      } finally {
-        await app.close();
-      }
-      expect(calls.toSorted()).toEqual(Object.keys(listeners).toSorted());
-    });
 
-    test('has the mistakes in its key reported at startup', async () => {
-      const providers = [
-        hostWith('Orders', stack(Locked('order/:_orderId')), () => undefined),
-        hostWith('Mails', [...stack(OncePerKey('paid:<_orderId>', hour)), OnEvent('paid')], () => undefined),
-        hostWith('Books', [OncePerKey('paid:<0>', hour), OnEvent('paid')], () => undefined),
-      ];
-      await closeLater(
-        await Test.createTestingModule({ imports: [LockModule.forRoot({})], providers }).compile(),
-      ).init();
-      expect(log.warn).toEqual([
-        expect.stringContaining('Mails.run and Books.run both listen'),
-        expect.stringContaining('a placeholder is written <_orderId>'),
-      ]);
+      test('of an election, a job, a failure, a queue or a signal is called once', async () => {
+        const listeners = {
+          elected: OnElected(),
+          job: JobHandler('work'),
+          failure: OnJobFailed(),
+          message: Consumes('mail'),
+          signal: OnSignal('changed'),
+          deposed: OnDeposed(),
+        };
+        const calls: string[] = [];
+        const providers = Object.entries(listeners).map(([name, listener]) =>
+          hostWith(name, stack(listener as MethodDecorator), () => {
+            calls.push(name);
+            if (name === 'job') throw new Error('disk full');
+          }),
+        );
+        const imports = [LockModule.forRoot({}), QueueModule.forRoot(), SignalModule.forRoot()];
+        const app = await (await Test.createTestingModule({ imports, providers }).compile()).init();
+        try {
+          await app.get(JobService).schedule('one', { handler: 'work', at: new Date() });
+          await app.get(QueueService).push('mail', {});
+          await app.get(SignalService).broadcast('changed');
+          await until(() => calls.length >= 5, 'five calls');
+        } finally {
+          await app.close();
+        }
+        expect(calls.toSorted()).toEqual(Object.keys(listeners).toSorted());
+      });
+
+      test('has the mistakes in its key reported at startup', async () => {
+        const providers = [
+          hostWith('Orders', stack(Locked('order/:_orderId')), () => undefined),
+          hostWith(
+            'Mails',
+            [...stack(OncePerKey('paid:<_orderId>', hour)), OnEvent('paid')],
+            () => undefined,
+          ),
+          hostWith('Books', [OncePerKey('paid:<0>', hour), OnEvent('paid')], () => undefined),
+        ];
+        await closeLater(
+          await Test.createTestingModule({ imports: [LockModule.forRoot({})], providers }).compile(),
+        ).init();
+        expect(log.warn).toEqual([
+          expect.stringContaining('Mails.run and Books.run both listen'),
+          expect.stringContaining('a placeholder is written <_orderId>'),
+        ]);
+      });
     });
-  });
-});
+  },
+);

@@ -19,6 +19,6 @@ export interface WorkObserver {
   onFalseCommit?(outcome: 'rolled-back' | 'unknown'): void;
   /** A guard inside the lease did not run the method with this label. */
   onDeclined(site: string): void;
-  /** The handler behind an interceptor has started. Called in its async context. */
+  /** The handler behind an interceptor has started. Called in its async context. The Promise resolves only on success. */
   onHandler(result: Promise<unknown>): void;
 }

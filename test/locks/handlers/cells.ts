@@ -118,8 +118,8 @@ function methodOf(handler: Handler, form: Cell['form'], route: string, probeOf: 
       ? async (...args: [never]) => {
           const probe = start(args[0]);
           await probe.pass('method');
-          return handler.run(probe, ...args);
+          return probe.follow(handler.run(probe, ...args));
         }
-      : (...args: [never]) => handler.run(start(args[0]), ...args);
+      : (...args: [never]) => probeOf(route).follow(handler.run(start(args[0]), ...args));
   return Object.defineProperty(method, 'name', { value: route });
 }

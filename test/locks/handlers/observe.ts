@@ -18,6 +18,7 @@ export interface Observation {
   heldWithoutClient?: number | undefined;
   /** The state of the once-per-key key in the end. */
   key?: string;
+  hasCompleted?: boolean;
   /** The step that did not end. */
   hang?: string;
 }
@@ -62,6 +63,7 @@ export async function observe(
       observations.set(cell, seen);
       await run({ transport, server, locks, flush: remote.flush }, cell, probe, seen);
       if (seen.hang) break;
+      seen.hasCompleted = probe.hasCompleted;
       if (setup.isOnce) seen.key = (await locks?.inspectOnce(cell.route))?.state ?? 'free';
     }
     return observations;

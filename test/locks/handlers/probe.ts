@@ -9,7 +9,7 @@ import {
   type ClientProxy,
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
-import { lastValueFrom } from 'rxjs';
+import { isObservable, lastValueFrom, tap } from 'rxjs';
 import { Gate } from '../../support/gate.js';
 import { tcpOptions } from './transports.js';
 
@@ -21,6 +21,8 @@ export class Probe {
   /** The point at which the call waits until its client has left. */
   stopsAt: string | undefined;
   isStopped = false;
+  /** Whether the Observable of a call that stops has run to its end. */
+  hasCompleted = false;
   readonly resumed = new Gate();
   /** The arguments of the transport. */
   args: unknown;
@@ -48,6 +50,12 @@ export class Probe {
     this.isStopped ||= point === this.stopsAt;
     await (point === this.stopsAt ? this.resumed.opened : nextTurn());
     this.pending--;
+  }
+
+  /** Leaves the result untouched unless the client leaves. */
+  follow(result: unknown): unknown {
+    if (!this.stopsAt || !isObservable(result) || 'connect' in result) return result;
+    return result.pipe(tap({ complete: () => (this.hasCompleted = true) }));
   }
 
   later(callback: () => unknown): void {
