@@ -1,5 +1,5 @@
 /**
- * The interface between loaded copies of the releases `ae6d43f` and `46d6ce0`: a `GuardRunner` on each lock service.
+ * The interface between loaded copies of the releases 0.1b and 0.1c: a `GuardRunner` on each lock service.
  * A dependency of the application may bring such a release, so none of these names may change.
  */
 import type { Clock } from '../common/clock.js';
@@ -33,7 +33,7 @@ export interface GuardRunner extends GuardedCallRunner {
   readonly traits: BackendTraits;
   readonly server: ServerAccess;
   readonly work: BackgroundWork & JobHooks;
-  /** Absent in `ae6d43f`, like the next two. */
+  /** Absent in 0.1b, like the next two. */
   readonly features?: Startup & { readonly closers: Set<() => Promise<void>> };
   readonly queueTelemetry?: QueueTelemetry;
   readonly isObserved?: boolean;

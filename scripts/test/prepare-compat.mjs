@@ -1,15 +1,27 @@
 /**
- * Prepares `.tmp/compat` for `npm run compat`. For each release, `<commit>/package` is its library, built from the git
- * history, and `<commit>/tests` has its tests, rewired to the current library.
+ * Prepares `.tmp/compat` for `npm run compat`. For each release, `<version>/package` is its library, built from the git
+ * history, and `<version>/tests` has its tests, rewired to the current entry points. A release without a list of specs
+ * also gets `<version>/checkout`, where the tests that have been edited since run on the current `lib`.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import picomatch from 'picomatch';
 import ts from 'typescript';
+import { editedRanges, markTests, selectSpecs } from '../../test/compat/edited-tests.mjs';
 import { RELEASES } from '../../test/compat/releases/index.mjs';
 import { renameTerms } from '../../test/compat/releases/wording.mjs';
 import { root, run, script } from '../run.mjs';
+import { ensure } from '../servers/prerequisites.mjs';
 import { compile } from '../ts-hooks.mjs';
 
 /** @typedef {import('../../test/compat/releases/index.mjs').Release} Release */
@@ -25,6 +37,26 @@ const CURRENT_SUPPORT = [
 ];
 
 const PROGRAMS = 'scripts/servers/programs.mjs';
+
+/** A checkout of a release uses these of the working tree. */
+const CURRENT_PATHS = [
+  'lib',
+  'dist',
+  'package.json',
+  'node_modules',
+  'test/brokers/node_modules',
+  'test/companions/node_modules',
+  'scripts/servers',
+  'scripts/ts.mjs',
+  'scripts/ts-hooks.mjs',
+];
+
+/** The subject of these specs is the repository: its manual, its tools or the text of its source. */
+const REPOSITORY_SPECS = [
+  '*',
+  '{bench,compat,docs,faults/{checkers,matrix,simulator},monitoring,package,sample,support}/**',
+  '**/{mutants,patches,matrix,call-cost}.*',
+];
 
 /** Modules without a public name. A released test that imports one gets the copy of its own release. */
 const INTERNAL =
@@ -58,8 +90,8 @@ function reexport(file, path) {
  * Compiles with tsc alone, so that the build tools of a release need not stay installed.
  * @param {Release} release
  */
-async function buildPackage({ commit, project, generator, entries }) {
-  const folder = join(FOLDER, commit, 'package');
+async function buildPackage({ version, commit, project, generator, entries }) {
+  const folder = join(FOLDER, version, 'package');
   const marker = join(folder, 'built');
   if (existsSync(marker)) return;
   await run('git', ['cat-file', '-e', `${commit}^{commit}`]).catch((cause) => {
@@ -82,8 +114,8 @@ async function buildPackage({ commit, project, generator, entries }) {
 
 /** @param {Release} release */
 function prepareTests(release) {
-  const { commit, excluded, replacements } = release;
-  const folder = join(FOLDER, commit, 'tests');
+  const { version, commit, excluded, replacements } = release;
+  const folder = join(FOLDER, version, 'tests');
   checkOut(commit, folder, 'test', 'sample', 'scripts');
   const tests = join(folder, 'test');
   const sources = readdirSync(tests, { recursive: true, encoding: 'utf8' })
@@ -102,11 +134,11 @@ function prepareTests(release) {
   for (const path of ['scripts/servers.mjs', PROGRAMS]) reexport(join(folder, path), PROGRAMS);
   for (const { file, title, why } of excluded) {
     removeTest(join(tests, file), title);
-    console.log(`${commit}: excluded "${title}": ${why}`);
+    console.log(`${version}: excluded "${title}": ${why}`);
   }
   for (const { file, before, now } of replacements)
     edit(join(tests, file), (text) => {
-      if (!text.includes(before)) throw new Error(`${file} of ${commit} does not contain: ${before}`);
+      if (!text.includes(before)) throw new Error(`${file} of ${version} does not contain: ${before}`);
       return text.replaceAll(before, () => now);
     });
   for (const source of sources) edit(source, renameTerms);
@@ -117,13 +149,13 @@ function prepareTests(release) {
  * @param {string} file
  * @param {Release} release
  */
-function rewireImports(file, { commit, entries }) {
+function rewireImports(file, { version, entries }) {
   /** @param {string} source a path in `lib`, without its extension */
   const specifierOf = (source) => {
     // the CLI has no entry point: its API is its arguments
     if (source === 'cli/run') return relative(dirname(file), join(root, 'lib/cli/run.js'));
     if (INTERNAL.test(source))
-      return relative(dirname(file), join(FOLDER, commit, `package/dist/${source}.js`));
+      return relative(dirname(file), join(FOLDER, version, `package/dist/${source}.js`));
     const entry = Object.entries(entries).find(([, index]) => source.startsWith(`${dirname(index)}/`));
     return entry ? `nestjs-interlock/${entry[0]}` : 'nestjs-interlock';
   };
@@ -148,13 +180,83 @@ function removeTest(file, title) {
   });
 }
 
+/**
+ * The text of each TypeScript file in a folder, by its path from `base`.
+ * @param {string} base
+ * @param {string} folder
+ * @returns {[string, string][]}
+ */
+function sourcesIn(base, folder) {
+  return readdirSync(join(base, folder), { withFileTypes: true }).flatMap((entry) => {
+    const path = `${folder}/${entry.name}`;
+    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : sourcesIn(base, path);
+    return path.endsWith('.ts') ? [[path, readFileSync(join(base, path), 'utf8')]] : [];
+  });
+}
+
+/**
+ * Imports each name from the file of `lib` that declares it now, or else from the release's own library.
+ * @param {string} text a released test
+ * @param {ReadonlyMap<string, string>} library
+ */
+function followMoves(text, library) {
+  return text.replace(
+    /^import \{([^}]+)\} from '([./]+)lib\/([^']+)(?<!index)\.js';/gm,
+    (_, names, up, source) =>
+      String(names).replace(/(type )?(\w+)(?: as \w+)?,?/g, (binding, type, name) => {
+        if (type) return '';
+        const exported = new RegExp(`^export ([a-z* ]+ |\\{[^}]*\\b)${name}\\b`, 'm');
+        const file = [`lib/${source}.ts`, ...library.keys()].find((path) =>
+          exported.test(library.get(path) ?? ''),
+        );
+        return `import { ${binding} } from '${up}${file?.slice(0, -3) ?? `../package/dist/${source}`}.js';`;
+      }),
+  );
+}
+
+/** Writes the selection to `checkout/specs.json`. @param {Release} release */
+async function prepareEditedTests({ version, commit, changes = [] }) {
+  const folder = join(FOLDER, version, 'checkout');
+  checkOut(commit, folder);
+  for (const path of CURRENT_PATHS) {
+    rmSync(join(folder, path), { recursive: true, force: true });
+    symlinkSync(join(root, path), join(folder, path));
+  }
+  const released = new Map(sourcesIn(folder, 'test'));
+  const library = new Map(sourcesIn(root, 'lib'));
+  const current = [...sourcesIn(root, 'test'), ...[...library].filter(([path]) => path.endsWith('.spec.ts'))];
+  const edits = editedRanges(released, new Map(current));
+
+  /** @type {typeof import('./plan.mjs')} */
+  const plan = await import(pathToFileURL(join(folder, 'scripts/test/plan.mjs')).href);
+  const durations = JSON.parse(readFileSync(join(folder, 'scripts/test/durations.json'), 'utf8'));
+  const isSampled = Boolean(process.env['INTERLOCK_SAMPLE']);
+  const listed = changes.filter(({ titles }) => !titles).map(({ file }) => file);
+  const isLeftOut = picomatch([...REPOSITORY_SPECS, ...listed].map((glob) => `test/${glob}`));
+  const candidates = [...released.keys()]
+    .filter((file) => file.endsWith('.spec.ts') && !isLeftOut(file))
+    .filter((file) => !isSampled || plan.tierOf('nest-12', file) !== 'exhaustive')
+    .map((file) => ({ file, modules: plan.modulesOf(file), seconds: durations[file] ?? 0 }));
+  const specs = selectSpecs(candidates, edits, isSampled);
+  writeFileSync(join(folder, 'specs.json'), JSON.stringify(specs));
+  for (const [file, tests] of Object.entries(specs))
+    console.log(`${version}: runs ${tests} tests of ${file}`);
+  await ensure(Object.keys(specs).flatMap((file) => plan.prerequisitesOf(file)));
+
+  for (const [file, text] of released) {
+    const rewired = followMoves(markTests(text, edits.get(file) ?? []), library);
+    // child processes start in the working tree, where their programs may have moved
+    writeFileSync(join(folder, file), rewired.replaceAll("ts.mjs', 'test/", `ts.mjs', '${folder}/test/`));
+  }
+}
+
 /** In each copy of the applications, `nestjs-interlock` resolves to the package that contains the copy. */
 async function copyApplications() {
   const sources = join(root, 'test/compat/apps');
   for (const name of readdirSync(sources)) {
     const source = join(sources, name);
     const code = await compile(pathToFileURL(source).href, readFileSync(source, 'utf8'));
-    for (const version of ['current', ...RELEASES.map(({ commit }) => commit)]) {
+    for (const version of ['current', ...RELEASES.map((release) => release.version)]) {
       const folder = join(FOLDER, version, 'package/apps');
       mkdirSync(folder, { recursive: true });
       writeFileSync(join(folder, name.replace(/\.ts$/, '.js')), code);
@@ -169,6 +271,7 @@ await script(async () => {
   for (const release of RELEASES) {
     await buildPackage(release);
     prepareTests(release);
+    if (!release.specs) await prepareEditedTests(release);
   }
   await copyApplications();
 });

@@ -55,13 +55,13 @@ async function verify({ title, claim, define, holds }) {
 /** Whether the newest release has this model, under any path. */
 async function isReleased() {
   const hash = (await run('git', ['hash-object', MODEL])).trim();
-  return (await run('git', ['ls-tree', '-r', NEWEST, 'test'])).includes(hash);
+  return (await run('git', ['ls-tree', '-r', NEWEST.commit, 'test'])).includes(hash);
 }
 
 await script(async () => {
   if (process.argv.includes('--if-changed') && (await isReleased())) {
     console.log(
-      `The Spin model is the one that was checked for ${NEWEST}. \`npm run model\` checks it again.`,
+      `The Spin model is the one that was checked for ${NEWEST.version}. \`npm run model\` checks it again.`,
     );
     return;
   }

@@ -8,8 +8,11 @@ import type { BackendKind, Commands, Request, Response } from './apps/runtime.js
 import type { ScheduleCommands } from './apps/schedules.js';
 import type { TickCommands } from './apps/ticks.js';
 
-/** The version name of the working tree; a release is named by its commit. */
+/** The version name of the working tree. */
 export const CURRENT = 'current';
+
+/** Removes the dots of versions from a name, because SQL identifiers cannot have them. */
+export const identifier = (name: string): string => name.replaceAll('.', '');
 
 /** A server that applications of different versions share. */
 export interface SharedServer {

@@ -19,7 +19,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { AppProcess } from './app-process.js';
 
-const RELEASE = '46d6ce0';
+const RELEASE = '0.1c';
 const NAME = 'mixed';
 const OLD_JOBS = ['Reports.failing', 'Reports.succeeding'];
 const SERVERS = [

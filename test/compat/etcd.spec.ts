@@ -12,11 +12,11 @@ const server = await EtcdServer.start();
 afterAll(() => server.stop());
 const shared = { kind: 'etcd', url: server.url } as const;
 
-describeSharedLocks('ae6d43f', shared);
-describeStoredData('46d6ce0', shared);
+describeSharedLocks('0.1b', shared);
+describeStoredData('0.1c', shared);
 describeSharedSchedules(shared);
 
-for (const release of releasesFrom('ae6d43f', 'ae6d43f'))
+for (const release of releasesFrom('0.1b', '0.1b'))
   it(`${release} neither lists nor removes documents that are named like its locks`, async () => {
     await using fixture = new EtcdFixture(server);
     const documents = collectionOf((await fixture.client()).backend, 'documents');

@@ -4,7 +4,7 @@ import { JobService, LockModule } from 'nestjs-interlock';
 import { redis as redisBackend } from 'nestjs-interlock/redis';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { AppProcess, CURRENT } from './app-process.js';
+import { AppProcess, CURRENT, identifier } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const HOUR_MS = 3_600_000;
@@ -15,9 +15,10 @@ afterAll(() => redis.stop());
 const eventually = (isMet: () => Promise<boolean>, what: string): Promise<void> =>
   until(isMet, what, undefined, 100);
 
-describe.each(releasesFrom('2652ebb2'))('beside %s', (release) => {
+describe.each(releasesFrom('0.3'))('beside %s', (release) => {
   it('the leadership passes in both directions, and no tick runs twice', async () => {
-    const start = (version: string) => AppProcess.start('leaders', version, server, `l${release}`);
+    const start = (version: string) =>
+      AppProcess.start('leaders', version, server, identifier(`l${release}`));
     const untilLeading = (app: Awaited<ReturnType<typeof start>>) =>
       eventually(async () => (await app.do('ticks')).length > 0, `${app.version} runs the job`);
     await using first = await start(CURRENT);
@@ -35,7 +36,8 @@ describe.each(releasesFrom('2652ebb2'))('beside %s', (release) => {
   });
 
   it('a stored job keeps its maxBackoff, and a retry that is dropped is reported once', async () => {
-    const start = (version: string) => AppProcess.start('schedules', version, server, `r${release}`);
+    const start = (version: string) =>
+      AppProcess.start('schedules', version, server, identifier(`r${release}`));
     const retry = { times: 9, backoff: '1h', maxBackoff: '3d' };
     await using writer = await start(CURRENT);
     await writer.do('schedule', 'job', { handler: 'digest', every: '10h', data: 'fail', retry });
@@ -55,9 +57,9 @@ describe.each(releasesFrom('2652ebb2'))('beside %s', (release) => {
     const id = await old.do('trigger', 'job');
     const second = await retryAfter(old, 1);
     // 0.3 waits for the whole backoff, and later releases for at least half of it
-    expect(second.delayMs).toBeGreaterThanOrEqual(release === '2652ebb2' ? HOUR_MS : HOUR_MS / 2);
+    expect(second.delayMs).toBeGreaterThanOrEqual(release === '0.3' ? HOUR_MS : HOUR_MS / 2);
     expect(second.delayMs).toBeLessThanOrEqual(HOUR_MS);
-    await using admin = await startAdmin(`r${release}`);
+    await using admin = await startAdmin(identifier(`r${release}`));
     await admin.jobs.cancel(second.id);
     expect(await old.do('runs', 'job')).toMatchObject([{ outcome: 'skipped' }, { outcome: 'failed' }]);
     await old.kill();

@@ -1,3 +1,4 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import config from '../../jest.config.js';
 import { RELEASES } from './releases/index.mjs';
@@ -9,6 +10,27 @@ const EARLIER_RELEASES = process.env['INTERLOCK_SAMPLE']
   : [];
 const common = { ...nest12, testPathIgnorePatterns: ['/node_modules/'] };
 
+/** @param {import('./releases/index.mjs').Release} release @param {number} index */
+function projectOf({ version, specs }, index) {
+  const folder = join(import.meta.dirname, '../../.tmp/compat', version, specs ? 'tests' : 'checkout');
+  const selection = specs ? {} : JSON.parse(readFileSync(join(folder, 'specs.json'), 'utf8'));
+  const files = specs?.map((glob) => `test/${glob}.spec.ts`) ?? Object.keys(selection);
+  if (files.length === 0) return [];
+  const changes = RELEASES.slice(index).flatMap((release) => release.changes ?? []);
+  // in a checkout, these share state with its support modules
+  const setup = (common.setupFilesAfterEnv ?? [])
+    .map((path) => (specs ? path : path.replace('<rootDir>', folder)))
+    .filter((path) => specs || existsSync(path));
+  return {
+    ...common,
+    displayName: version,
+    roots: [join(folder, 'test')],
+    testMatch: files.map((file) => join(folder, file)),
+    globals: { ...common.globals, RELEASED_TESTS: { folder, selection, changes } },
+    setupFilesAfterEnv: [...setup, '<rootDir>/test/compat/test-filter.ts'],
+  };
+}
+
 /** Released tests against the current library, and tests of mixed versions; scripts/test/prepare-compat.mjs prepares both. */
 export default {
   ...config,
@@ -16,12 +38,7 @@ export default {
   maxWorkers: 4,
   rootDir: join(import.meta.dirname, '../..'),
   projects: [
-    ...RELEASES.map(({ commit, specs }) => ({
-      ...common,
-      displayName: commit,
-      roots: [`<rootDir>/.tmp/compat/${commit}/tests/test`],
-      testMatch: specs.map((glob) => `<rootDir>/.tmp/compat/${commit}/tests/test/${glob}.spec.ts`),
-    })),
+    ...RELEASES.flatMap(projectOf),
     {
       ...common,
       displayName: 'data',

@@ -7,7 +7,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 import { AppProcess } from './app-process.js';
 
-const RELEASE = 'e4ddc57';
+const RELEASE = '0.2';
 const NAME = 'outbox';
 
 /** An application without handlers. */

@@ -42,7 +42,7 @@ async function startCurrent(...providers: (typeof Reports)[]) {
   };
 }
 
-describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) => {
+describe.each(releasesFrom('0.1b'))('job records shared with %s', (release) => {
   it('lead both versions to the same decision after every entry', async () => {
     const jobs = join(import.meta.dirname, `../../.tmp/compat/${release}/package/dist/jobs`);
     const path = ['records', 'state', 'records/state']
@@ -90,7 +90,7 @@ describe.each(releasesFrom('ae6d43f'))('job records shared with %s', (release) =
     for (const [current, old] of pairs) expect(current).toEqual(old);
   });
 
-  if (release === 'ae6d43f')
+  if (release === '0.1b')
     it('keep stacks, reruns and overrides when the old version compacts the log', async () => {
       await using admin = await startCurrent();
       const { jobs, journal } = admin;

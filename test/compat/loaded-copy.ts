@@ -20,7 +20,7 @@ export async function loadCopy(release?: Release): Promise<LoadedCopy> {
   const load = async (entry: string): Promise<unknown> => {
     if (!release) return import(entry === 'index' ? 'nestjs-interlock' : `nestjs-interlock/${entry}`);
     const source = release.entries[entry];
-    return source && import(join(root, `.tmp/compat/${release.commit}/package/dist/${source}.js`));
+    return source && import(join(root, `.tmp/compat/${release.version}/package/dist/${source}.js`));
   };
   const copy = { ...((await load('index')) as object) };
   for (const entry of SUBPATHS) Object.assign(copy, { [entry]: await load(entry) });

@@ -13,8 +13,8 @@ const server = await MariadbServer.start();
 afterAll(() => server.stop());
 const shared = { kind: 'mysql', url: server.url } as const;
 
-describeSharedLocks(IS_SAMPLED ? NEWEST : '6381548', shared);
-describeStoredData('ae6d43f', shared);
+describeSharedLocks(IS_SAMPLED ? NEWEST.version : '0.1a', shared);
+describeStoredData('0.1b', shared);
 describeSharedSchedules(shared);
 describeSqlRoutines(MARIADB_DATABASE, shared, async (user) => {
   await server.query(`CREATE USER ${user}`);
@@ -22,7 +22,7 @@ describeSqlRoutines(MARIADB_DATABASE, shared, async (user) => {
   return Object.assign(new URL(server.url), { username: user }).href;
 });
 
-it.each(releasesFrom('46d6ce0'))(
+it.each(releasesFrom('0.1c'))(
   '%s and the current version both acquire in batches, and respect the locks of the other',
   async (release) => {
     await using old = await AppProcess.start('locks', release, shared, 'batches');

@@ -9,6 +9,6 @@ const server = await MongodbServer.startReplicated();
 afterAll(() => server.stop());
 const shared = { kind: 'mongodb', url: server.url } as const;
 
-describeSharedLocks('46d6ce0', shared);
-describeStoredData('46d6ce0', shared);
+describeSharedLocks('0.1c', shared);
+describeStoredData('0.1c', shared);
 describeSharedSchedules(shared);

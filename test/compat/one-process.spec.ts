@@ -51,13 +51,13 @@ Logger.overrideLogger(false);
 
 const current = await loadCopy();
 for (const release of RELEASES) {
-  const { commit } = release;
+  const { version } = release;
   const released = await loadCopy(release);
-  describe(`LockModule of ${commit} with the current release`, () => {
-    describeMix(released, current, (capability) => isSupported(commit, 'host', capability));
+  describe(`LockModule of ${version} with the current release`, () => {
+    describeMix(released, current, (capability) => isSupported(version, 'host', capability));
   });
-  describe(`the current LockModule with ${commit}`, () => {
-    describeMix(current, released, (capability) => isSupported(commit, 'guest', capability));
+  describe(`the current LockModule with ${version}`, () => {
+    describeMix(current, released, (capability) => isSupported(version, 'guest', capability));
   });
 }
 
@@ -501,7 +501,7 @@ function describeMix(
           }
         }
         const app = await start([Orders], [module.signals.SignalModule.forRoot()]);
-        // repeated, because ae6d43f does not await its subscriptions at startup
+        // repeated, because 0.1b does not await its subscriptions at startup
         await until(
           async () => {
             await app.get(decorators.signals.SignalService).broadcast('order.7', 'paid');

@@ -28,191 +28,195 @@ const SERVERS = [
 
 /** The queue routines have not changed since 0.3. */
 function outdatedWarning(release: string, name: string): unknown {
-  if (releasesFrom('2652ebb2').includes(release)) return undefined;
+  if (releasesFrom('0.3').includes(release)) return undefined;
   return expect.stringMatching(
     new RegExp(`schema is outdated.*nestjs-interlock sql \\w+ .*--name ${name}`, 's'),
   );
 }
 
-describe.each(
-  releasesFrom('ae6d43f').flatMap((release) => SERVERS.map((server) => ({ release, ...server }))),
-)('queues shared with $release on $kind', ({ release, kind, start }) => {
-  const trial = new BackendFixture();
-  let server: Awaited<ReturnType<typeof start>>;
-  let old: AppProcess<FeatureCommands>;
-  const startOld = (name: string) => AppProcess.start('features', release, { kind, url: server.url }, name);
+describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => ({ release, ...server }))))(
+  'queues shared with $release on $kind',
+  ({ release, kind, start }) => {
+    const trial = new BackendFixture();
+    let server: Awaited<ReturnType<typeof start>>;
+    let old: AppProcess<FeatureCommands>;
+    const startOld = (name: string) => AppProcess.start('features', release, { kind, url: server.url }, name);
 
-  beforeAll(async () => {
-    server = await start();
-    old = await startOld(NAME);
-  });
-  afterAll(async () => {
-    await old.kill();
-    await trial.stopAll();
-    await server.stop();
-  });
-
-  async function current(queue: string, name = NAME, create = true, url = server.url): Promise<Peer> {
-    const backends = {
-      redis: () => redis(server.url),
-      postgres: () => postgres(url, { name, create }),
-      mysql: () => mysql(url, { name, create }),
-    };
-    const { backend } = await trial.start(backends[kind]());
-    const ignore = (): void => undefined;
-    const peer = new Peer(queue);
-    peer.store = createQueueStore(backend.link!() as QueueLink, name, {
-      wake: ignore,
-      wakeAll: ignore,
-      deliver: ignore,
+    beforeAll(async () => {
+      server = await start();
+      old = await startOld(NAME);
     });
-    await peer.store.open?.();
-    return peer;
-  }
-
-  it('delivers every message once, whole and in key order while both versions produce and consume', async () => {
-    const keys = [
-      ['high', -1],
-      ['normal', 0],
-      ['low', 1],
-    ] as const;
-    const payloads = Array.from({ length: 30 }, (_, n) => ({ n, text: TEXT }));
-    const backlog = 10;
-    for (const [key] of keys)
-      for (const data of payloads.slice(0, backlog))
-        await old.do('push', 'both', data, { key, priority: key });
-    const consumer = await current('both');
-    const received: Record<string, unknown[]> = { high: [], normal: [], low: [] };
-    const share = (keys.length * payloads.length) / 2;
-
-    const produce = async ([key, priority]: (typeof keys)[number]): Promise<void> => {
-      const producer = await current('both');
-      for (const data of payloads.slice(backlog))
-        if (data.n % 2) await old.do('push', 'both', data, { key, priority: key });
-        else await producer.push(JSON.stringify(data), { key, priority, metadata });
-    };
-    const consumeOld = async (): Promise<void> => {
-      for (let n = 0; n < share; n++) {
-        const { id, key = '', data } = await old.do('take', 'both');
-        received[key]?.push(data);
-        await old.do('ack', id);
-      }
-    };
-    const consumeCurrent = async (): Promise<void> => {
-      for (let n = 0; n < share; n++)
-        await until(async () => {
-          const delivery = await consumer.take();
-          if (!delivery) return false;
-          received[delivery.key]?.push(JSON.parse(delivery.data));
-          return (await consumer.end(delivery)) === true;
-        }, 'a message is acknowledged');
-    };
-    await Promise.all([...keys.map(produce), consumeOld(), consumeCurrent()]);
-
-    expect(received).toEqual({ high: payloads, normal: payloads, low: payloads });
-    expect(await old.do('inspectQueue', 'both')).toMatchObject({ waiting: 0, inFlight: 0, dead: 0 });
-  });
-
-  it('keeps metadata through the release, and shares dead letters', async () => {
-    const peer = await current('letters');
-    const data = JSON.stringify(TEXT);
-    const waiting = old.do('take', 'letters');
-    const id = await peer.push(data, { metadata });
-    expect(await waiting).toMatchObject({ id, data: TEXT, death: undefined });
-    await old.do('reject', id, 'a,b');
-    expect(await peer.store.listDead('letters', { limit: 9, maxBytes: Infinity })).toMatchObject({
-      letters: [{ id, metadata, death: { reason: 'a,b' } }],
+    afterAll(async () => {
+      await old.kill();
+      await trial.stopAll();
+      await server.stop();
     });
-    expect(await peer.store.retryDead(peer.rules(), id)).toBe('retried');
-    await peer.end(await peer.take(), 'bury', { reason: 'invalid', error: TEXT });
-    expect(await old.do('take', 'letters:dead')).toMatchObject({
-      data: TEXT,
-      death: { reason: 'invalid', deliveries: 1 },
-    });
-    expect(await old.do('ack', id)).toBe(true);
-  });
 
-  it('pages through letters that the release dead-lettered in one operation', async () => {
-    const peer = await current('paged');
-    const ids = [];
-    for (const data of ['1', '2', '3']) ids.push(await peer.push(data, { ttlMs: 1, key: 'k' }));
-    await peer.push('4', { key: 'k' });
-    await sleep(10);
-    await old.do('take', 'paged');
-    const page = await peer.store.listDead('paged', { limit: 2, maxBytes: Infinity });
-    await peer.store.deleteDead('paged', ids[1]!);
-    const rest = await peer.store.listDead('paged', { limit: 2, maxBytes: Infinity, after: page.next! });
-    expect([...page.letters, ...rest.letters].map(({ id }) => id)).toEqual(ids);
-  });
-
-  it('lets the release receive a message that is marked as timed out', async () => {
-    const peer = await current('crashed');
-    await peer.push('1');
-    await peer.take(1);
-    await until(async () => {
-      const again = await peer.take();
-      return again?.afterTimeout === true && (await peer.end(again, 'return')) === true;
-    }, 'the message is redelivered');
-    expect(await old.do('take', 'crashed')).toMatchObject({ data: 1, deliveries: 2 });
-  });
-
-  it('keeps the order when the release unblocks a message between two that are far apart', async () => {
-    const peer = await current('gap');
-    for (const key of ['a', 'b']) for (const data of ['0', `"${key}"`]) await peer.push(data, { key });
-    const first = await peer.take();
-    const second = await old.do('take', 'gap');
-    await peer.push('"c"');
-    await peer.end(first);
-    await old.do('ack', second.id);
-    expect(await peer.data()).toBe('"a""b""c"');
-  });
-
-  if (kind !== 'redis')
-    it('works on the released schema for a role that may not create routines', async () => {
-      await using installed = await startOld('restricted');
-      await installed.do('push', 'mail', 1, {});
-      const database = server as PostgresServer | MariadbServer;
-      const statements = {
-        postgres: ["CREATE ROLE app LOGIN PASSWORD 'app'", 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app'],
-        mysql: [
-          "CREATE USER app IDENTIFIED BY 'app'",
-          'GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *.* TO app',
-        ],
+    async function current(queue: string, name = NAME, create = true, url = server.url): Promise<Peer> {
+      const backends = {
+        redis: () => redis(server.url),
+        postgres: () => postgres(url, { name, create }),
+        mysql: () => mysql(url, { name, create }),
       };
-      for (const statement of statements[kind]) await database.query(statement);
-      const url = Object.assign(new URL(server.url), { username: 'app', password: 'app' }).href;
-      const peer = await current('mail', 'restricted', true, url);
-      expect(peer.store.warning).toEqual(outdatedWarning(release, 'restricted'));
-      await peer.store.expectCommits!('mail');
-      await peer.push('2');
-      expect(await peer.data()).toBe('12');
+      const { backend } = await trial.start(backends[kind]());
+      const ignore = (): void => undefined;
+      const peer = new Peer(queue);
+      peer.store = createQueueStore(backend.link!() as QueueLink, name, {
+        wake: ignore,
+        wakeAll: ignore,
+        deliver: ignore,
+      });
+      await peer.store.open?.();
+      return peer;
+    }
+
+    it('delivers every message once, whole and in key order while both versions produce and consume', async () => {
+      const keys = [
+        ['high', -1],
+        ['normal', 0],
+        ['low', 1],
+      ] as const;
+      const payloads = Array.from({ length: 30 }, (_, n) => ({ n, text: TEXT }));
+      const backlog = 10;
+      for (const [key] of keys)
+        for (const data of payloads.slice(0, backlog))
+          await old.do('push', 'both', data, { key, priority: key });
+      const consumer = await current('both');
+      const received: Record<string, unknown[]> = { high: [], normal: [], low: [] };
+      const share = (keys.length * payloads.length) / 2;
+
+      const produce = async ([key, priority]: (typeof keys)[number]): Promise<void> => {
+        const producer = await current('both');
+        for (const data of payloads.slice(backlog))
+          if (data.n % 2) await old.do('push', 'both', data, { key, priority: key });
+          else await producer.push(JSON.stringify(data), { key, priority, metadata });
+      };
+      const consumeOld = async (): Promise<void> => {
+        for (let n = 0; n < share; n++) {
+          const { id, key = '', data } = await old.do('take', 'both');
+          received[key]?.push(data);
+          await old.do('ack', id);
+        }
+      };
+      const consumeCurrent = async (): Promise<void> => {
+        for (let n = 0; n < share; n++)
+          await until(async () => {
+            const delivery = await consumer.take();
+            if (!delivery) return false;
+            received[delivery.key]?.push(JSON.parse(delivery.data));
+            return (await consumer.end(delivery)) === true;
+          }, 'a message is acknowledged');
+      };
+      await Promise.all([...keys.map(produce), consumeOld(), consumeCurrent()]);
+
+      expect(received).toEqual({ high: payloads, normal: payloads, low: payloads });
+      expect(await old.do('inspectQueue', 'both')).toMatchObject({ waiting: 0, inFlight: 0, dead: 0 });
     });
 
-  if (kind !== 'redis')
-    it('works on the released schema with create: false, and warns if it is outdated', async () => {
-      await using installed = await startOld('unmigrated');
-      await installed.do('push', 'mail', 1, { key: 'k' });
-      const peer = await current('mail', 'unmigrated', false);
-      const { store } = peer;
-      expect(store.warning).toEqual(outdatedWarning(release, 'unmigrated'));
-      await peer.push('2', { key: 'k', metadata });
-      const first = await peer.take();
-      expect(await peer.keep(first!, 60_000)).toBe('renewed');
-      expect(await peer.end(first, 'bury')).toBe(true);
-      expect(await store.count('mail')).toMatchObject({ waiting: 1, dead: 1 });
-      expect(await store.listDead('mail', { limit: 9, maxBytes: Infinity })).toMatchObject({
-        letters: [{ data: '1' }],
+    it('keeps metadata through the release, and shares dead letters', async () => {
+      const peer = await current('letters');
+      const data = JSON.stringify(TEXT);
+      const waiting = old.do('take', 'letters');
+      const id = await peer.push(data, { metadata });
+      expect(await waiting).toMatchObject({ id, data: TEXT, death: undefined });
+      await old.do('reject', id, 'a,b');
+      expect(await peer.store.listDead('letters', { limit: 9, maxBytes: Infinity })).toMatchObject({
+        letters: [{ id, metadata, death: { reason: 'a,b' } }],
       });
-      const pushing = store.pushInTransaction!({ query: async () => undefined }, peer.rules(), []);
-      if (release === 'ae6d43f') {
-        await expect(pushing).rejects.toThrow('schema is outdated');
-        await expect(store.deleteDead('mail', first!.id)).rejects.toThrow('schema is outdated');
-        expect(await store.redrive(peer.rules(), 9)).toBe(1);
-      } else {
-        await pushing;
-        expect(await store.retryDead(peer.rules(), first!.id)).toBe('retried');
-      }
-      expect(await store.findDue!(['mail', 'other'])).toEqual(['mail']);
-      expect(await peer.take()).toMatchObject({ data: '2', metadata });
+      expect(await peer.store.retryDead(peer.rules(), id)).toBe('retried');
+      await peer.end(await peer.take(), 'bury', { reason: 'invalid', error: TEXT });
+      expect(await old.do('take', 'letters:dead')).toMatchObject({
+        data: TEXT,
+        death: { reason: 'invalid', deliveries: 1 },
+      });
+      expect(await old.do('ack', id)).toBe(true);
     });
-});
+
+    it('pages through letters that the release dead-lettered in one operation', async () => {
+      const peer = await current('paged');
+      const ids = [];
+      for (const data of ['1', '2', '3']) ids.push(await peer.push(data, { ttlMs: 1, key: 'k' }));
+      await peer.push('4', { key: 'k' });
+      await sleep(10);
+      await old.do('take', 'paged');
+      const page = await peer.store.listDead('paged', { limit: 2, maxBytes: Infinity });
+      await peer.store.deleteDead('paged', ids[1]!);
+      const rest = await peer.store.listDead('paged', { limit: 2, maxBytes: Infinity, after: page.next! });
+      expect([...page.letters, ...rest.letters].map(({ id }) => id)).toEqual(ids);
+    });
+
+    it('lets the release receive a message that is marked as timed out', async () => {
+      const peer = await current('crashed');
+      await peer.push('1');
+      await peer.take(1);
+      await until(async () => {
+        const again = await peer.take();
+        return again?.afterTimeout === true && (await peer.end(again, 'return')) === true;
+      }, 'the message is redelivered');
+      expect(await old.do('take', 'crashed')).toMatchObject({ data: 1, deliveries: 2 });
+    });
+
+    it('keeps the order when the release unblocks a message between two that are far apart', async () => {
+      const peer = await current('gap');
+      for (const key of ['a', 'b']) for (const data of ['0', `"${key}"`]) await peer.push(data, { key });
+      const first = await peer.take();
+      const second = await old.do('take', 'gap');
+      await peer.push('"c"');
+      await peer.end(first);
+      await old.do('ack', second.id);
+      expect(await peer.data()).toBe('"a""b""c"');
+    });
+
+    if (kind !== 'redis')
+      it('works on the released schema for a role that may not create routines', async () => {
+        await using installed = await startOld('restricted');
+        await installed.do('push', 'mail', 1, {});
+        const database = server as PostgresServer | MariadbServer;
+        const statements = {
+          postgres: [
+            "CREATE ROLE app LOGIN PASSWORD 'app'",
+            'GRANT ALL ON ALL TABLES IN SCHEMA public TO app',
+          ],
+          mysql: [
+            "CREATE USER app IDENTIFIED BY 'app'",
+            'GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *.* TO app',
+          ],
+        };
+        for (const statement of statements[kind]) await database.query(statement);
+        const url = Object.assign(new URL(server.url), { username: 'app', password: 'app' }).href;
+        const peer = await current('mail', 'restricted', true, url);
+        expect(peer.store.warning).toEqual(outdatedWarning(release, 'restricted'));
+        await peer.store.expectCommits!('mail');
+        await peer.push('2');
+        expect(await peer.data()).toBe('12');
+      });
+
+    if (kind !== 'redis')
+      it('works on the released schema with create: false, and warns if it is outdated', async () => {
+        await using installed = await startOld('unmigrated');
+        await installed.do('push', 'mail', 1, { key: 'k' });
+        const peer = await current('mail', 'unmigrated', false);
+        const { store } = peer;
+        expect(store.warning).toEqual(outdatedWarning(release, 'unmigrated'));
+        await peer.push('2', { key: 'k', metadata });
+        const first = await peer.take();
+        expect(await peer.keep(first!, 60_000)).toBe('renewed');
+        expect(await peer.end(first, 'bury')).toBe(true);
+        expect(await store.count('mail')).toMatchObject({ waiting: 1, dead: 1 });
+        expect(await store.listDead('mail', { limit: 9, maxBytes: Infinity })).toMatchObject({
+          letters: [{ data: '1' }],
+        });
+        const pushing = store.pushInTransaction!({ query: async () => undefined }, peer.rules(), []);
+        if (release === '0.1b') {
+          await expect(pushing).rejects.toThrow('schema is outdated');
+          await expect(store.deleteDead('mail', first!.id)).rejects.toThrow('schema is outdated');
+          expect(await store.redrive(peer.rules(), 9)).toBe(1);
+        } else {
+          await pushing;
+          expect(await store.retryDead(peer.rules(), first!.id)).toBe('retried');
+        }
+        expect(await store.findDue!(['mail', 'other'])).toEqual(['mail']);
+        expect(await peer.take()).toMatchObject({ data: '2', metadata });
+      });
+  },
+);

@@ -8,6 +8,6 @@ const server = await RedisServer.start();
 afterAll(() => server.stop());
 const shared = { kind: 'redis', url: server.url } as const;
 
-describeSharedLocks('6381548', shared);
-describeStoredData('ae6d43f', shared);
+describeSharedLocks('0.1a', shared);
+describeStoredData('0.1b', shared);
 describeSharedSchedules(shared);

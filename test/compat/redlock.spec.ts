@@ -6,4 +6,4 @@ const server = await RedisQuorum.start(3);
 afterAll(() => server.stop());
 const shared = { kind: 'redlock', url: server.urls.join() } as const;
 
-describeSharedLocks('ae6d43f', shared);
+describeSharedLocks('0.1b', shared);

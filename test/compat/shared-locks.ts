@@ -3,7 +3,7 @@ import { nowMs } from '../faults/matrix/monotonic.js';
 import { IS_SAMPLED, variants } from '../support/variants.js';
 import { fenceRegressions, overlapsOf } from '../faults/checkers/overlaps.js';
 import { until } from '../support/until.js';
-import { AppProcess, CURRENT, type SharedServer } from './app-process.js';
+import { AppProcess, CURRENT, identifier, type SharedServer } from './app-process.js';
 import type { LockCommands } from './apps/locks.js';
 import { NEWEST, releasesFrom } from './releases/index.mjs';
 
@@ -19,7 +19,7 @@ const MANY = 50;
  * @param oldest the first release that has the backend
  */
 export function describeSharedLocks(oldest: string, server: SharedServer): void {
-  for (const release of releasesFrom(oldest)) describeRelease(release, server, release === NEWEST);
+  for (const release of releasesFrom(oldest)) describeRelease(release, server, release === NEWEST.version);
 }
 
 /** Hands a lock over once. On a slow machine, the waiter's poll can precede the notification. */
@@ -53,7 +53,8 @@ function describeRelease(release: string, server: SharedServer, isNewest: boolea
     it(`on ${kind}, two current instances and one of ${release} exclude each other`, async () => {
       const ring: App[] = [];
       try {
-        for (const version of [CURRENT, release, CURRENT]) ring.push(await start(version, `ring_${release}`));
+        for (const version of [CURRENT, release, CURRENT])
+          ring.push(await start(version, identifier(`ring_${release}`)));
         const beliefs = (
           await Promise.all(ring.map((each, nth) => each.do('compete', 'room', `${nth}`, 4, 15)))
         ).flat();
@@ -72,7 +73,7 @@ function describeRelease(release: string, server: SharedServer, isNewest: boolea
   describe.each(hasBothOrders ? orders : variants(orders))(
     `on ${kind}, where %s was first and %s joins,`,
     (first, second) => {
-      const namespace = `l${first}_${second}`;
+      const namespace = identifier(`l${first}_${second}`);
       let one: App;
       let other: App;
       const ways = (): [App, App][] => [
@@ -201,7 +202,7 @@ function describeRelease(release: string, server: SharedServer, isNewest: boolea
           }
         });
 
-      if (releasesFrom('2652ebb2').includes(release)) {
+      if (releasesFrom('0.3').includes(release)) {
         it('each honours and clears the once-per-key markers of the other', async () => {
           for (const [writer, reader] of ways()) {
             const key = `mail:${writer.version}`;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { until } from '../support/until.js';
 import { IS_SAMPLED } from '../support/variants.js';
-import { AppProcess, CURRENT, type SharedServer } from './app-process.js';
+import { AppProcess, CURRENT, identifier, type SharedServer } from './app-process.js';
 import type { ScheduleCommands } from './apps/schedules.js';
 import { directionsOf } from './directions.js';
 import { releasesFrom } from './releases/index.mjs';
@@ -53,10 +53,11 @@ async function readJobs(app: App) {
 /** Checks that stored jobs survive an upgrade and a rollback, and that both versions run them together. */
 export function describeSharedSchedules(server: SharedServer): void {
   const { kind } = server;
-  const directions = releasesFrom('e4ddc57').flatMap((release) => directionsOf(release, server));
+  const directions = releasesFrom('0.2').flatMap((release) => directionsOf(release, server));
 
   describe.each(directions)(`on ${kind}, stored jobs written by %s and read by %s`, (from, to) => {
-    const start = (version: string) => AppProcess.start('schedules', version, server, `s${from}_${to}`);
+    const start = (version: string) =>
+      AppProcess.start('schedules', version, server, identifier(`s${from}_${to}`));
     let written: Awaited<ReturnType<typeof writeJobs>>;
     let reader: App;
 
@@ -117,11 +118,12 @@ export function describeSharedSchedules(server: SharedServer): void {
     });
   });
 
-  describe.each(releasesFrom('e4ddc57'))(
+  describe.each(releasesFrom('0.2'))(
     `on ${kind}, stored jobs written by this version and run by %s`,
     (release) => {
       it('keep its rules for one-off jobs', async () => {
-        const start = (version: string) => AppProcess.start('schedules', version, server, `o${release}`);
+        const start = (version: string) =>
+          AppProcess.start('schedules', version, server, identifier(`o${release}`));
         await using writer = await start(CURRENT);
         await using old = await start(release);
         const options = { handler: 'digest', at: Date.now(), overlap: 'skip' } as const;
@@ -151,7 +153,8 @@ export function describeSharedSchedules(server: SharedServer): void {
     it.concurrent.each(directions)(
       `on ${kind}, a run that crashes in %s is retried by %s`,
       async (from, to) => {
-        const start = (version: string) => AppProcess.start('schedules', version, server, `c${from}_${to}`);
+        const start = (version: string) =>
+          AppProcess.start('schedules', version, server, identifier(`c${from}_${to}`));
         await using crashing = await start(from);
         await crashing.do('hang');
         await crashing.do('schedule', 'job', {

@@ -7,12 +7,12 @@ import { grantedInBatch } from '../support/backends/batches.js';
 import { granted, waitFor } from '../support/backends/redis-fixture.js';
 import { beforeExpiry } from '../support/before-expiry.js';
 import { until } from '../support/until.js';
-import { AppProcess, type SharedServer } from './app-process.js';
+import { AppProcess, identifier, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
 /** The lock routines have not changed since 0.4. */
-const WITH_CURRENT_ROUTINES = releasesFrom('462b48ed');
+const WITH_CURRENT_ROUTINES = releasesFrom('0.4');
 
 /**
  * Checks current guards against the statements of each release, and the current backend on a release's routines.
@@ -24,13 +24,13 @@ export function describeSqlRoutines(
   server: SharedServer,
   grantRuntime: (user: string) => Promise<string>,
 ): void {
-  describe.each(releasesFrom('6381548'))('%s', (release) => {
+  describe.each(releasesFrom('0.1a'))('%s', (release) => {
     it.each([
       ['exclusive', 'exclusive'],
       ['exclusive', 'shared'],
       ['shared', 'exclusive'],
     ] as const)('does not take over an expired %s lease as %s until its guard ends', async (mode, next) => {
-      const name = `guard_${release}`;
+      const name = identifier(`guard_${release}`);
       const key = `${mode}:${next}`;
       await using old = await AppProcess.start('locks', release, server, name);
       const locks = new Locks(database.backend(server.url, 2, { name }), { prefix: name });
@@ -56,12 +56,12 @@ export function describeSqlRoutines(
     });
   });
 
-  describe.each(releasesFrom('ae6d43f'))('on the routines of %s', (release) => {
+  describe.each(releasesFrom('0.1b'))('on the routines of %s', (release) => {
     it.each([
       ['with `create: false`', false],
       ['without the privilege to create routines', true],
     ])('the current version starts, warns if they are outdated, and shares locks %s', async (_, create) => {
-      const name = `previous_${release}_${create}`;
+      const name = identifier(`previous_${release}_${create}`);
       await using old = await AppProcess.start('locks', release, server, name);
       const url = await grantRuntime(name);
       const fixture = new BackendFixture();
@@ -74,7 +74,7 @@ export function describeSqlRoutines(
         const claim = () => fixture.claim({ key: `${name}:room`, queue: true });
         await backend.release(await granted(backend, claim()));
         // That release had no batch procedure on MySQL.
-        if (release !== 'ae6d43f')
+        if (release !== '0.1b')
           await backend.release(await grantedInBatch(backend, fixture.claim({ key: `${name}:batched` })));
         const first = await granted(backend, claim());
         for (let repeat = 0; repeat < 2; repeat++) expect(await backend.release(first)).toBe('released');

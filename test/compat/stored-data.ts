@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { until } from '../support/until.js';
-import { AppProcess, CURRENT, type SharedServer } from './app-process.js';
+import { AppProcess, CURRENT, identifier, type SharedServer } from './app-process.js';
 import type { FeatureCommands } from './apps/features.js';
 import { hasMessaging } from './apps/messaging.js';
 import { directionsOf } from './directions.js';
@@ -80,12 +80,13 @@ export function describeStoredData(oldest: string, server: SharedServer): void {
 
 function describeRelease(release: string, server: SharedServer): void {
   const { kind } = server;
-  // ae6d43f has neither the outbox nor operations on single dead letters.
-  const hasDeadLetterActions = hasMessaging(kind) && release !== 'ae6d43f';
+  // 0.1b has neither the outbox nor operations on single dead letters.
+  const hasDeadLetterActions = hasMessaging(kind) && release !== '0.1b';
   const hasOutbox = hasDeadLetterActions && kind !== 'redis';
 
   describe.each(directionsOf(release, server))(`on ${kind}, written by %s and read by %s:`, (from, to) => {
-    const start = (version: string) => AppProcess.start('features', version, server, `d${from}_${to}`);
+    const start = (version: string) =>
+      AppProcess.start('features', version, server, identifier(`d${from}_${to}`));
     let written: Awaited<ReturnType<typeof writeState>>;
     let messages: Awaited<ReturnType<typeof writeMessages>>;
     let letters: Awaited<ReturnType<typeof writeDeadLetters>>;

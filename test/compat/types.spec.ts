@@ -22,8 +22,8 @@ it('programs that were written for the released types are accepted', async () =>
   await run('tsc', ['-p', 'test/compat/tsconfig.programs.json']);
 });
 
-it.each(RELEASES)('no name, option or argument of $commit is gone', ({ commit }) => {
-  const then = declarationsOf(join(root, '.tmp/compat', commit, 'package'));
+it.each(RELEASES)('no name, option or argument of $version is gone', ({ version }) => {
+  const then = declarationsOf(join(root, '.tmp/compat', version, 'package'));
   expect(new LostNames(then, declarationsOf(root)).list()).toEqual([]);
 });
 

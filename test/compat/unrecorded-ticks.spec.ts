@@ -50,10 +50,10 @@ async function startCurrent(backend: LockBackend) {
 
 // Not concurrent: Jest refuses dynamic imports once the first of several concurrent tests has ended.
 it.each(SERVERS)(
-  'ticks that ae6d43f runs on $kind during a rollout and a rollback are neither repeated nor reported',
+  'ticks that 0.1b runs on $kind during a rollout and a rollback are neither repeated nor reported',
   async ({ kind, Server, backend }) => {
     await using server = await Server.start();
-    await using old = await AppProcess.start('ticks', 'ae6d43f', { kind, url: server.url }, 'mixed');
+    await using old = await AppProcess.start('ticks', '0.1b', { kind, url: server.url }, 'mixed');
     await using first = await startCurrent(backend(server.url));
     await until(async () => (await first.nextTickMs()) > 0, 'the job is recorded');
     await first[Symbol.asyncDispose]();

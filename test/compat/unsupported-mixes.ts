@@ -37,7 +37,7 @@ export type Capability = (typeof CAPABILITIES)[number];
 type Role = 'host' | 'guest';
 
 interface UnsupportedMix {
-  readonly commit: string;
+  readonly version: string;
   /** Default: both. */
   readonly role?: Role;
   readonly capabilities: readonly Capability[];
@@ -55,37 +55,37 @@ const WITHOUT_RUNNER: ReadonlySet<Capability> = new Set([
 
 const UNSUPPORTED: readonly UnsupportedMix[] = [
   {
-    commit: '6381548',
+    version: '0.1a',
     capabilities: CAPABILITIES.filter((capability) => !WITHOUT_RUNNER.has(capability)),
     why: 'it predates the shared runner and class aliases, so guarded calls fail without running',
   },
   {
-    commit: '6381548',
+    version: '0.1a',
     role: 'host',
     capabilities: ['telemetry'],
     why: 'its lock service does not report server health to the gauges',
   },
-  ...['ae6d43f', '46d6ce0'].map((commit) => ({
-    commit,
+  ...['0.1b', '0.1c'].map((version) => ({
+    version,
     capabilities: ['strict', 'storedJobs'] as const,
     why: 'it has neither tracked transactions nor stored jobs',
   })),
-  { commit: 'ae6d43f', capabilities: ['holdUntil'], why: 'it has neither the option nor request scopes' },
+  { version: '0.1b', capabilities: ['holdUntil'], why: 'it has neither the option nor request scopes' },
   {
-    commit: 'ae6d43f',
+    version: '0.1b',
     capabilities: ['consoleJobs'],
     why: 'a console cannot read the job records that another release keeps in memory',
   },
   {
-    commit: 'ae6d43f',
+    version: '0.1b',
     role: 'host',
     capabilities: ['queueModule', 'signalModule', 'telemetry'],
     why: 'its lock service has no feature lifecycle and no queue telemetry',
   },
 ];
 
-export function isSupported(commit: string, role: Role, capability: Capability): boolean {
+export function isSupported(version: string, role: Role, capability: Capability): boolean {
   return !UNSUPPORTED.some(
-    (mix) => mix.commit === commit && (mix.role ?? role) === role && mix.capabilities.includes(capability),
+    (mix) => mix.version === version && (mix.role ?? role) === role && mix.capabilities.includes(capability),
   );
 }

@@ -13,11 +13,11 @@ const server = await ZookeeperServer.start();
 afterAll(() => server.stop());
 const shared = { kind: 'zookeeper', url: server.url } as const;
 
-describeSharedLocks('ae6d43f', shared);
-describeStoredData('46d6ce0', shared);
+describeSharedLocks('0.1b', shared);
+describeStoredData('0.1c', shared);
 describeSharedSchedules(shared);
 
-for (const release of releasesFrom('ae6d43f', 'ae6d43f'))
+for (const release of releasesFrom('0.1b', '0.1b'))
   it(`${release} neither lists nor changes a document that is named like its lock`, async () => {
     await using fixture = new ZookeeperFixture(server);
     const documents = collectionOf((await fixture.start(zookeeper(server.url))).backend, 'compat');

@@ -93,7 +93,7 @@ function messagingCommands() {
     pauseQueue: queues.pause.bind(queues),
     resumeQueue: queues.resume.bind(queues),
     redrive: queues.redrive.bind(queues),
-    // Not bound, because ae6d43f lacks these methods.
+    // Not bound, because 0.1b lacks these methods.
     listDead: (queue: string) => queues.listDead(queue),
     retryDead: (queue: string, id: string) => queues.retryDead(queue, id),
     deleteDead: (queue: string, id: string) => queues.deleteDead(queue, id),

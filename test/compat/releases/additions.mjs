@@ -39,7 +39,7 @@ export const ADDITIONS = [
 ];
 
 /**
- * Counters start at 0 instead of appearing with their first event. Since the second release.
+ * Counters start at 0 instead of appearing with their first event. Since 0.1b.
  * @type {import('./index.mjs').Release['replacements']}
  */
 export const ZERO_COUNTERS = [
@@ -59,7 +59,7 @@ export const ZERO_COUNTERS = [
 ];
 
 /**
- * Errors no longer offer the deprecated option `turns`. Since the fourth release.
+ * Errors no longer offer the deprecated option `turns`. Since 0.2.
  * @type {import('./index.mjs').Release['replacements']}
  */
 export const WITHOUT_TURNS = [

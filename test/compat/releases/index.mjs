@@ -1,44 +1,56 @@
-import first from './6381548.mjs';
-import second from './ae6d43f.mjs';
-import third from './46d6ce0.mjs';
-import fourth from './e4ddc57.mjs';
-import fifth from './2652ebb2.mjs';
-import sixth from './462b48ed.mjs';
+import v01a from './0.1a.mjs';
+import v01b from './0.1b.mjs';
+import v01c from './0.1c.mjs';
+import v02 from './0.2.mjs';
+import v03 from './0.3.mjs';
+import v04 from './0.4.mjs';
+import v05 from './0.5.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
  * @typedef {object} Release
+ * @property {string} version
  * @property {string} commit
  * @property {string} project the tsconfig that compiles its library to ES modules
  * @property {string} [generator] its script that writes source files before compilation
  * @property {Readonly<Record<string, string>>} entries its entry points, and their sources in `lib`
- * @property {readonly string[]} specs globs of its tests that run against the current library
+ * @property {readonly string[]} [specs] globs of its tests that run against the current library; by default, those that have been edited since
  * @property {readonly { file: string, title: string, why: string }[]} excluded tests that rely on more than the public API
  * @property {readonly { file: string, before: string, now: string }[]} replacements edits to its tests, such as relaxed assertions on wording
+ * @property {readonly Change[]} [changes] the reasons why some of its edited tests fail
+ */
+
+/**
+ * Tests that fail on purpose. They are left out of the release that lists them, and of the earlier ones.
+ * @typedef {object} Change
+ * @property {string} file a glob of spec files
+ * @property {readonly string[]} [titles] parts of the names that Jest prints; by default, every test
+ * @property {string} [note] the words of the release's upgrade notes that describe the new behaviour
+ * @property {string} [internal] instead of a note: the internal that the tests rely on, which no user can observe
  */
 
 /** Oldest first. */
-const ALL = [first, second, third, fourth, fifth, sixth];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05];
 
-export const NEWEST = sixth.commit;
+export const NEWEST = v05;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
  * @type {readonly Release[]}
  */
-export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [first, sixth] : ALL;
+export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [v01a, NEWEST] : ALL;
 
 /**
- * The commits of the checked releases from `oldest` to `newest`.
+ * The versions of the checked releases from `oldest` to `newest`.
  * @param {string} oldest
  */
-export function releasesFrom(oldest, newest = NEWEST) {
+export function releasesFrom(oldest, newest = NEWEST.version) {
   const [start, end] = [oldest, newest].map((name) => {
-    const index = ALL.findIndex(({ commit }) => commit === name);
+    const index = ALL.findIndex(({ version }) => version === name);
     if (index < 0) throw new Error(`${name} is not a release.`);
     return index;
   });
   return ALL.slice(start, Number(end) + 1)
     .filter((release) => RELEASES.includes(release))
-    .map(({ commit }) => commit);
+    .map(({ version }) => version);
 }

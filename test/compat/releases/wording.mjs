@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 
 /**
- * Reads `<commit>.wording.json`, which maps each test file to `{ "released text": "current text" }` pairs for its
+ * Reads `<version>.wording.json`, which maps each test file to `{ "released text": "current text" }` pairs for its
  * assertions on messages. Pairs are applied in order.
- * @param {string} commit
+ * @param {string} version
  */
-export function wordingReplacements(commit) {
+export function wordingReplacements(version) {
   /** @type {Record<string, Record<string, string>>} */
-  const files = JSON.parse(readFileSync(new URL(`${commit}.wording.json`, import.meta.url), 'utf8'));
+  const files = JSON.parse(readFileSync(new URL(`${version}.wording.json`, import.meta.url), 'utf8'));
   return Object.entries(files).flatMap(([file, pairs]) =>
     Object.entries(pairs).map(([before, now]) => ({ file, before, now })),
   );

@@ -1,5 +1,5 @@
 import { HANDED_OFF_TICK, WITHOUT_TURNS } from './additions.mjs';
-import fourth from './e4ddc57.mjs';
+import previous from './0.2.mjs';
 import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
 /** The features that are new in this release. */
@@ -12,19 +12,20 @@ const ADDED = [
 ];
 
 /** Without the tests of internals, and those that repeat a behaviour on each server or transport. */
-const EARLIER = fourth.specs.map((glob) =>
+const EARLIER = previous.specs.map((glob) =>
   glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|'),
 );
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.3',
   commit: '2652ebb2',
   project: 'tsconfig.build.json',
   generator: 'scripts/build/embed-scripts.mjs',
-  entries: fourth.entries,
+  entries: previous.entries,
   specs: [...EARLIER, ...ADDED],
   excluded: [
-    ...fourth.excluded.filter(({ title }) => !title.includes('doctor')),
+    ...previous.excluded.filter(({ title }) => !title.includes('doctor')),
     ...[
       { file: 'jobs/stored.spec.ts', title: 'a job whose %s the server denies fails only its own caller' },
       {

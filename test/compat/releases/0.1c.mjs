@@ -1,14 +1,15 @@
 import { ADDITIONS } from './additions.mjs';
-import second from './ae6d43f.mjs';
+import previous from './0.1b.mjs';
 
 const DEFAULT_PREFIX = 'under the prefix "interlock" (the default; choose another with --prefix)';
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.1c',
   commit: '46d6ce0',
   project: 'tsconfig.build.json',
   generator: 'scripts/embed-lua.mjs',
-  entries: { ...second.entries, mongodb: 'backends/mongodb/index' },
+  entries: { ...previous.entries, mongodb: 'backends/mongodb/index' },
   // a selection: the features that the older releases lack
   specs: [
     'cli/{dead-letters,jobs,mongodb}',

@@ -4,6 +4,7 @@ import { wordingReplacements } from './wording.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.1b',
   commit: 'ae6d43f',
   project: 'tsconfig.build.json',
   entries: {
@@ -85,7 +86,7 @@ export default {
     ...HOLDER_DETAILS,
     ...ADDITIONS,
     ...ZERO_COUNTERS,
-    ...wordingReplacements('ae6d43f'),
+    ...wordingReplacements('0.1b'),
     // The release refused an interval, which now has ticks.
     {
       file: 'e2e/once-per-tick.spec.ts',

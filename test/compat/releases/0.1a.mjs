@@ -3,6 +3,7 @@ import { wordingReplacements } from './wording.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.1a',
   commit: '6381548',
   project: 'tsconfig.esm.json',
   entries: {
@@ -55,7 +56,7 @@ export default {
   ],
   replacements: [
     ...ADDITIONS,
-    ...wordingReplacements('6381548'),
+    ...wordingReplacements('0.1a'),
     // The release refused an interval, which now has ticks.
     {
       file: 'e2e/once-per-tick.spec.ts',

@@ -1,22 +1,9 @@
-import fifth from './2652ebb2.mjs';
+import previous from './0.3.mjs';
 import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
-/** The main tests of each feature. */
-const SAMPLE = [
-  'cli/{dead-letters,once}',
-  'core/{deprecated-names,strict}',
-  'e2e/{entry-points,error-codes,exception-filter,interceptor-http,keys,leader-only,module,once-per-tick,results,scheduled,shutdown,signals,telemetry,testing-module}',
-  'jobs/{admin-actions,listener-names,one-off,retries,retry-delays,stored}',
-  'leadership/election',
-  'locks/once/{decorator,interceptor,once}',
-  'locks/single-flight/single-flight',
-  'queues/consumes',
-  'testing/{features,triggered-jobs}',
-];
-
 /** The selection of the previous release, two of whose folders have moved, without the new tests of internals. */
-const ALL = [
-  ...fifth.specs.map((glob) =>
+const SPECS = [
+  ...previous.specs.map((glob) =>
     glob
       .replace(/^(once|single-flight)\//, 'locks/$&')
       .replace('e2e/!(', 'e2e/!(environment-values|stuck-locks|'),
@@ -26,17 +13,18 @@ const ALL = [
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.4',
   commit: '462b48ed',
   project: 'tsconfig.build.json',
   generator: 'scripts/build/embed-scripts.mjs',
   entries: {
-    ...fifth.entries,
+    ...previous.entries,
     terminus: 'integrations/terminus/index',
     opentelemetry: 'integrations/opentelemetry/index',
   },
-  specs: process.env['INTERLOCK_SAMPLE'] ? SAMPLE : ALL,
+  specs: SPECS,
   excluded: [
-    ...fifth.excluded.filter(({ file }) => file !== 'once/once.spec.ts'),
+    ...previous.excluded.filter(({ file }) => file !== 'once/once.spec.ts'),
     ...[
       "a helper's transaction outside a request is awaited only if the work uses it",
       "a helper's transaction that the work has used frees the key if it rolls back during the work",

@@ -1,13 +1,14 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
-import third from './46d6ce0.mjs';
+import previous from './0.1c.mjs';
 import { HANDED_OFF_TICK, INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
+  version: '0.2',
   commit: 'e4ddc57',
   project: 'tsconfig.build.json',
   generator: 'scripts/embed-scripts.mjs',
-  entries: { ...third.entries, backend: 'spi/index' },
+  entries: { ...previous.entries, backend: 'spi/index' },
   // without the tests of internals, and those that repeat a behaviour on each server or transport
   specs: [
     'cli/{command-line,dead-letters}',
