@@ -4,6 +4,7 @@ import { LockEvents, type LockEvent } from '../../lib/core/telemetry/events.js';
 import { RequestLimiters } from '../../lib/core/requests/request-limiters.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { CallRunner } from '../../lib/core/requests/outcome.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { changed, count, setUp } from '../support/apps/rig.js';
 
@@ -348,4 +349,13 @@ describe('pending cleanups of a service', () => {
     expect(await rig.locks.inspect('released')).toBeNull();
     expect(await rig.locks.inspect('lost')).toBeNull();
   });
+});
+
+it('a release with a non-retryable error fails at once, and is not sent again', async () => {
+  const cause = new BackendError('permission denied', 'denied', { isFinal: true });
+  const rig = setUp({ between: (backend) => changed(backend, { release: () => Promise.reject(cause) }) });
+  const lease = await rig.locks.acquire('k', { ttl: '10s' });
+  expect(await rig.failure(0, lease.release())).toMatchObject({ name: 'LockUnavailableError', cause });
+  await rig.clock.advance(10_000);
+  expect(count(rig.backend, 'release')).toBe(1);
 });

@@ -78,6 +78,12 @@ const TRANSFERS = {
     await using _to = await locks.acquire(to);
     await forever();
   },
+  tryAcquire: async (locks: LockService, from: string, to: string) => {
+    await using _from = await locks.tryAcquire(from);
+    await sleep(10);
+    await using _to = await locks.acquire(to);
+    await forever();
+  },
   'a request': (locks: LockService, from: string, to: string) =>
     locks.scope(async () => {
       await locks.using(from, { holdUntil: 'request' }, () => sleep(10));
@@ -100,6 +106,14 @@ describe('the details of a holder', () => {
       renews: true,
       waitsFor: [],
     });
+  });
+
+  it.each(['acquire', 'tryAcquire'] as const)('name the caller of %s', async (method) => {
+    const web = await instance('web');
+    const reserveSeat = (): Promise<unknown> => web[method]('seat');
+    await reserveSeat();
+    await clock.advance(3_000);
+    expect((await web.inspect('seat'))?.holders[0]?.details?.site).toContain('reserveSeat');
   });
 
   it('have a sampled call site, marked as a guess, only for keys that are acquired at a high rate', async () => {

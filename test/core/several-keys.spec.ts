@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockTimeoutError } from '../../lib/common/errors.js';
+import { LockTimeoutError, LockUnavailableError } from '../../lib/common/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, DEADLINE_GRACE_MS, setUp } from '../support/apps/rig.js';
 
@@ -18,6 +18,18 @@ describe('several keys', () => {
       'interlock:b',
       'interlock:a',
     ]);
+  });
+
+  it('keep their deadline if the first key takes exactly the whole wait', async () => {
+    const rig = setUp();
+    const { locks, backend } = rig.replica({
+      callTimeout: '5s',
+      between: (inner) => changed(inner, { claim: (claim) => rig.sleep(100).then(() => inner.claim(claim)) }),
+      plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? 'hang' : undefined),
+    });
+    await locks.start();
+    const error = await rig.failure(100 + DEADLINE_GRACE_MS, locks.acquire(['a', 'b'], { wait: 100 }));
+    expect([error, count(backend, 'claim')]).toEqual([expect.any(LockUnavailableError), 2]);
   });
 
   it('[43] {a, b} against {b, a} never deadlocks', async () => {

@@ -149,6 +149,15 @@ describe('@OnElected that throws', () => {
     expect([broken.siblingCalls.length, leads(sound)]).toEqual([2, true]);
   });
 
+  it('hands over again as soon if it had worked for minutes before its failures', async () => {
+    const broken = await start(true, [() => after(300_000).then(fail), fail]);
+    const sound = await start(true, [untilAborted]);
+    await apps.clock.advance(420_000);
+    await sound.leaders.resign('prices');
+    await apps.clock.advance(16_000);
+    expect([broken.siblingCalls.length, leads(sound)]).toEqual([2, true]);
+  });
+
   it('on many instances ends only one term of each, however long that takes', async () => {
     const all: Instance[] = [];
     while (all.length < 6) all.push(await start(true, [fail]));
