@@ -1,6 +1,10 @@
 import { LockService, type LockBackend, type LockOptions, type LockSettings } from 'nestjs-interlock';
 import type { OpenLocks } from './library.js';
 
+function assertHeld(wasHeld: boolean): void {
+  if (!wasHeld) throw new Error('A lock was lost before its release.');
+}
+
 /** Uses `LockService` without a Nest application. */
 export function through(
   backendAt: (url: string) => LockBackend,
@@ -13,7 +17,7 @@ export function through(
     return {
       async acquire(key) {
         const lease = await locks.acquire(key, options);
-        return () => lease.release();
+        return () => lease.release().then(assertHeld);
       },
       close: () => locks.stop(),
     };

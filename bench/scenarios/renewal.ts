@@ -42,7 +42,8 @@ function renewalOf(size: number, { ttls, targets }: { ttls: number; targets: rea
       extraColumn(CLIENT, 1),
       extraColumn(SERVER, 1),
       extraColumn(HEAP, 0),
-      extraColumn(LOST, 0),
+      // the worst round, because a median would hide its losses
+      { title: LOST, digits: 0, figure: (name, results) => Math.max(...extraOf(LOST, name, results)) },
     ],
     targets,
     entries: entriesOf(libraries, async (library, rig) => {

@@ -1,5 +1,6 @@
 import { whyAbsent } from '../libraries/absence.js';
 import type { Library, ServerName } from '../libraries/library.js';
+import { safeties } from '../libraries/safeties.js';
 import type { Rig } from '../harness/rig.js';
 
 /** A workload, the entries that run it, and how the results are reported. */
@@ -74,7 +75,8 @@ export function entriesOf<Who extends Library<unknown>>(
       try {
         return await measure(library, rig);
       } catch (error) {
-        if (library.name === 'interlock') throw error;
+        if (library.name.startsWith('interlock') || safeties.some(({ name }) => name === library.name))
+          throw error;
         await rig.replaceAll();
         return { remark: `failed: ${reasonOf(error)}` };
       }

@@ -71,7 +71,7 @@ function mayRemark({ name }: Section, entry: string, remark: string): boolean {
   // verrou does not retry after a deadlock
   const isDeadlock = /^failed: .*deadlock/i.test(remark);
   if (/(^|-)burst$/.test(name))
-    return entry !== 'interlock' && /^\d+ of \d+ had their lock|^failed: /.test(remark);
+    return !entry.startsWith('interlock') && /^\d+ of \d+ had their lock|^failed: /.test(remark);
   return /(^|-)herd(-|$)/.test(name) && entry !== 'interlock' && (isSlow || isDeadlock);
 }
 
