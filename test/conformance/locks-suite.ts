@@ -14,12 +14,7 @@ import { Locks } from '../../lib/core/locks.js';
 import type { LockOptions } from '../../lib/core/input/options.js';
 import type { LockSettings } from '../../lib/core/input/settings.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import {
-  checkTiming,
-  retryOnOverload,
-  timingFailure,
-  type OverloadDetector,
-} from '../../lib/testing/contract/overload-detector.js';
+import { checkTiming, retryOnOverload, timingFailure } from '../../lib/testing/contract/overload-detector.js';
 import { faulty, type FaultyBackend, type Fault } from '../../lib/testing/faulty-backend.js';
 import { evictByFence, findAndBreakDeadlock } from './holders-suite.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
@@ -221,22 +216,20 @@ function skewed(byMs: number): Clock {
 export function describeLocks(name: string, options: LocksSuiteOptions): void {
   describe(`locks on ${name}`, () => {
     let library: CompiledLibrary;
-    const runScenario = async (
-      body: (fixture: LocksFixture) => Promise<void>,
-      overload: OverloadDetector,
-    ): Promise<void> => {
+    const runScenario = async (body: (fixture: LocksFixture) => Promise<void>): Promise<void> => {
       const fixture = new LocksFixture(options, library.pathOf(CHILD));
       try {
         await body(fixture);
         await fixture.close();
       } catch (error) {
-        overload.forbidsRetry = fixture.witness.violations.length > 0;
+        const { violations } = fixture.witness;
         await fixture.abandon();
+        // replaces the error, which CI would retry if it is a timeout
+        if (violations.length > 0) throw new Error(violations.join('\n'), { cause: error });
         throw isTimeout(error) || fixture.hasUnplannedExpiry ? timingFailure(error) : error;
       }
     };
-    const scenario: Scenario = (title, body) =>
-      it(title, () => retryOnOverload((overload) => runScenario(body, overload)));
+    const scenario: Scenario = (title, body) => it(title, () => retryOnOverload(() => runScenario(body)));
     beforeAll(async () => {
       // The injected faults cause warnings.
       Logger.overrideLogger(false);

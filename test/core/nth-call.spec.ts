@@ -149,7 +149,7 @@ const SCENARIOS: Record<string, Scenario> = {
         'inner',
         10,
         subject.locks.using('k', { wait: 0 }, async (inner) => {
-          fixture.witness.hold(inner);
+          fixture.witness.join(inner);
           await fixture.sleep(10);
           fixture.witness.end(inner);
         }),
@@ -232,7 +232,7 @@ const SCENARIOS: Record<string, Scenario> = {
     if (!given) return;
     const adopted = subject.locks.adopt(given.handle());
     const lease = await fixture.timed('adopt', CALL_TIMEOUT_MS + START_TIMEOUT_MS, adopted);
-    if (lease) fixture.witness.hold(lease);
+    if (lease) fixture.witness.join(lease);
     await fixture.sleep(3_000);
     await fixture.release(lease);
     await fixture.release(given);

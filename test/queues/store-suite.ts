@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { beforeExpiry } from '../support/before-expiry.js';
+import { beforeExpiry, checkSafety } from '../support/before-expiry.js';
 import { decodeListCursor, encodeListCursor } from '../../lib/queues/list-cursor.js';
 import type {
   NewMessage,
@@ -173,11 +173,15 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       await options.wait(SHORT_MS + 50);
       const next = await beforeExpiry(2 * SHORT_MS, async () => {
         const second = await b.take(2 * SHORT_MS);
-        expect(second).toMatchObject({ id: late?.id, deliveries: 2 });
-        expect(Number(second?.fence)).toBeGreaterThan(Number(late?.fence));
+        const stale: unknown[] = [];
         for (const action of ['ack', 'nack', 'return', 'bury'] as const)
-          expect(await a.end(late, action)).toBe(false);
-        expect(await a.keep(late!, LONG_MS)).toBe('gone');
+          stale.push(await a.end(late, action));
+        stale.push(await a.keep(late!, LONG_MS));
+        checkSafety(() => {
+          expect(second).toMatchObject({ id: late?.id, deliveries: 2 });
+          expect(Number(second?.fence)).toBeGreaterThan(Number(late?.fence));
+          expect(stale).toEqual([false, false, false, false, 'gone']);
+        });
         expect(await a.take()).toBeUndefined();
         return second;
       });

@@ -28,6 +28,7 @@ const NOT_RETRIED = {
   'a refused request': `it('x', () => { if (isFirst) unavailable('it is read-only'); });`,
   'a lock that the server has lost': `it('x', () => { if (isFirst) lost('gone'); });`,
   'a failure before an expiry': `it('x', () => beforeExpiry(60_000, async () => expect(isFirst).toBe(false)));`,
+  'a safety violation after an expiry': `it('x', () => beforeExpiry(0, async () => checkSafety(() => expect(isFirst).toBe(false))));`,
   'a poll that gave up': `it('x', () => until(() => !isFirst, 'one delivery', 10));`,
   'a timeout during a poll': `withServer(); it('x', () => until(() => !isFirst, 'one delivery', 500), 50);`,
   'a timeout during a poll on every tick': `withServer(); let isOver = !isFirst; afterAll(() => { isOver = true; });
@@ -52,7 +53,7 @@ function runInCi(bodies: Record<string, string>): { status: number | null; stdou
     import { existsSync, writeFileSync } from 'node:fs';
     import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
     import { checkTiming, retryOnOverload } from '../../lib/testing/contract/overload-detector.js';
-    import { beforeExpiry } from '../../test/support/before-expiry.js';
+    import { beforeExpiry, checkSafety } from '../../test/support/before-expiry.js';
     import { until as untilTick } from '../../test/support/gate.js';
     import { GuardedProcess } from '../../test/support/processes/guarded-process.js';
     import { reportRetry } from '../../test/support/report-retry.js';

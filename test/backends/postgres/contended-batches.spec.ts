@@ -14,7 +14,7 @@ import {
 import { contendedBatch, contendedOutcomes, countBatches, times } from '../../support/backends/batches.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
-import { beforeExpiry } from '../../support/before-expiry.js';
+import { beforeExpiry, checkSafety } from '../../support/before-expiry.js';
 import { FaultProxy } from '../../support/network/fault-proxy.js';
 import { PostgresProxyConnection } from '../../support/network/sql-protocol.js';
 
@@ -79,7 +79,8 @@ describe('a PostgreSQL batch of contended keys', () => {
         expect(await contendedOutcomes(nth % 2 ? backend : other, [holder])).toEqual(['released']);
         await until(() => listener.hints > 0, 'the handoff');
         const next = place.takeOver?.() as Grant;
-        expect([next.claim, next.fence > holder.fence]).toEqual([claims[nth], true]);
+        expect(next.claim).toEqual(claims[nth]);
+        checkSafety(() => expect(next.fence).toBeGreaterThan(holder.fence));
         expect(await ownerOf('a')).toBe(next.claim.owner);
         holder = next;
       }

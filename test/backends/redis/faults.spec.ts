@@ -135,6 +135,7 @@ describe('a faulty Redis server', () => {
             expect(await fixture.admin.pttl(`${NAME}:${part}`)).toBeLessThanOrEqual(400);
           await sleep(250);
           const owners = (await backend.inspect('trial:key'))?.holders.map(({ owner }) => owner);
+          expect(owners ?? []).not.toContain(second.claim.owner);
           checkTiming(() => expect(owners).toEqual([first.claim.owner]));
           await sleep(200);
           expect(await place.retry()).toHaveProperty('fence');

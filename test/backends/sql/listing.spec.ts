@@ -50,18 +50,22 @@ describe.each([
     const listed: LockSnapshot[] = [];
     for await (const snapshot of backend.list(prefix)) if (snapshot) listed.push(snapshot);
     expect(new Set(listed.map(({ key }) => key)).size).toBe(listed.length);
+    // A stall can end the queue entries, but neither hide a held key nor add a free one.
+    const isQueuedOnly = (key: string): boolean => keys.indexOf(key) % 20 === 2;
+    const lasting = (all: readonly string[]): string[] => all.filter((key) => !isQueuedOnly(key)).sort();
+    expect(lasting(listed.map(({ key }) => key))).toEqual(lasting(keys));
     checkTiming(() => expect(listed.map(({ key }) => key).sort()).toEqual([...keys].sort()));
     // The key-only listing and the bulk inspection agree.
     const sights: KeySummary[] = [];
     for await (const page of backend.keys?.(prefix) ?? []) sights.push(...page);
+    expect(lasting(sights.map(({ key }) => key))).toEqual(lasting(keys));
     checkTiming(() =>
       expect(sights).toEqual(listed.map(({ key, waiting }) => ({ key, isWaitedFor: waiting > 0 }))),
     );
     checkTiming(() => expect(sights).toContainEqual({ key: `${prefix}1`, isWaitedFor: true }));
     const some = ['free', '1', '0'].map((name) => prefix + name);
     const [free, waitedFor, held] = (await backend.inspectAll?.(some)) ?? [];
-    checkTiming(() =>
-      expect([free, waitedFor?.waiting, held?.key, held?.holders.length]).toEqual([null, 1, some[2], 1]),
-    );
+    expect([free, held?.key, held?.holders.length]).toEqual([null, some[2], 1]);
+    checkTiming(() => expect(waitedFor?.waiting).toBe(1));
   }
 });

@@ -188,9 +188,14 @@ describe('the overlap checker', () => {
   });
 
   it('treats holders that share a grant as one', () => {
-    const shared = [hold('a', 0, 9), hold('b', 1, 9, EXCLUSIVE, 'a')];
+    const shared = [hold('a', 0, 9), { ...hold('b', 1, 9, EXCLUSIVE, 'a'), sharesGrant: true }];
     expect(worstOverlap(shared)).toBeUndefined();
     expect(worstOverlap([...shared, hold('c', 5, 9)])).toMatchObject({ us: 4_000 });
+  });
+
+  it('reports two grants with one fencing token, also to one client', () => {
+    expect(worstOverlap([hold('a', 0, 9), hold('a', 8, 9)])).toMatchObject({ us: 1_000 });
+    expect(fenceRegressions([hold('a', 0, 1), hold('a', 2, 3)])).toEqual(['k: fence 97 after 97']);
   });
 
   it('reports all overlaps, longest first', () => {
@@ -205,7 +210,7 @@ describe('the overlap checker', () => {
     expect(fenceRegressions([hold('a', 2, 3), hold('b', 0, 1)])).toEqual(fell);
     expect(fenceRegressions([hold('b', 0, 3, SHARED), hold('a', 2, 3, SHARED)])).toEqual([]);
     const again = (fromMs: number): PerceivedHold => hold('b', fromMs, 9, EXCLUSIVE, 'a');
-    expect(fenceRegressions([hold('a', 0, 5), again(4)])).toEqual([]);
+    expect(fenceRegressions([hold('a', 0, 5), { ...again(4), sharesGrant: true }])).toEqual([]);
     expect(fenceRegressions([hold('a', 0, 5), again(5)])).toEqual(['k: fence 97 after 97']);
   });
 });

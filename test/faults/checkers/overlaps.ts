@@ -7,8 +7,9 @@ import { areCompatible, type Share } from './share.js';
 export interface PerceivedHold {
   readonly key: string;
   readonly who: string;
-  /** Holders that share a grant, through reentrancy or a handle, have the same fencing token. */
   readonly fence: bigint;
+  /** Set if it continues the grant with this token, through reentrancy or a handle. Equal tokens alone excuse nothing. */
+  readonly sharesGrant?: boolean;
   readonly share: Share;
   readonly fromMs: number;
   readonly untilMs: number;
@@ -41,11 +42,10 @@ export function fenceRegressions(holds: readonly PerceivedHold[]): string[] {
   for (const ofOneKey of inOrder(holds)) {
     let newest: PerceivedHold | undefined;
     for (const hold of ofOneKey) {
-      const { key, fence, who, share, fromMs } = hold;
+      const { key, fence, share, sharesGrant } = hold;
       // Concurrent holders may receive their grants in any order.
       const together = newest?.share.mode === share.mode && share.mode !== 'exclusive';
-      const isAnother = newest?.who !== who && fromMs >= (newest?.untilMs ?? Infinity);
-      if (newest && !together && (fence < newest.fence || (fence === newest.fence && isAnother)))
+      if (newest && !together && (fence < newest.fence || (fence === newest.fence && !sharesGrant)))
         found.push(`${key}: fence ${fence} after ${newest.fence}`);
       if (!newest || fence > newest.fence) newest = hold;
     }
@@ -68,7 +68,7 @@ function* overlaps(holds: readonly PerceivedHold[]): Generator<Overlap> {
   let present: PerceivedHold[] = [];
   for (const hold of holds) {
     present = present.filter(({ untilMs }) => untilMs > hold.fromMs);
-    const others = onePerFence(present.filter(({ fence }) => fence !== hold.fence));
+    const others = onePerGrant(present.filter((other) => !isSameGrant(other, hold)));
     if (!areCompatible([hold, ...others].map(({ share }) => share))) {
       yield {
         key: hold.key,
@@ -91,11 +91,14 @@ function endOfConflict(hold: PerceivedHold, others: readonly PerceivedHold[]): n
   return hold.untilMs;
 }
 
-function onePerFence(holds: readonly PerceivedHold[]): PerceivedHold[] {
-  const latest = new Map<bigint, PerceivedHold>();
-  for (const hold of holds) {
-    const other = latest.get(hold.fence);
-    if (!other || other.untilMs < hold.untilMs) latest.set(hold.fence, hold);
-  }
-  return [...latest.values()];
+function isSameGrant(one: PerceivedHold, other: PerceivedHold): boolean {
+  return one.fence === other.fence && Boolean(one.sharesGrant || other.sharesGrant);
+}
+
+/** Keeps the hold of each grant that ends last. */
+function onePerGrant(holds: readonly PerceivedHold[]): PerceivedHold[] {
+  const kept: PerceivedHold[] = [];
+  for (const hold of holds.toSorted((one, other) => other.untilMs - one.untilMs))
+    if (!kept.some((other) => isSameGrant(other, hold))) kept.push(hold);
+  return kept;
 }

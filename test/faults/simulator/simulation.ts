@@ -290,7 +290,9 @@ export class Simulation implements CallerObserver {
         for (const [key, fence] of record.lease.fences) {
           const evictedAtMs = this.evictedAtMs.get(`${key} ${fence}`) ?? Infinity;
           const untilMs = Math.min(record.untilMs, evictedAtMs);
-          beliefs.push({ key, who: host.name, fence, share: record.share, fromMs: record.fromMs, untilMs });
+          const { share, fromMs } = record;
+          const sharesGrant = this.handedOver.has(`${key} ${fence}`);
+          beliefs.push({ key, who: host.name, fence, share, sharesGrant, fromMs, untilMs });
           if (record.share.mode !== 'exclusive' || this.plan.allModes) continue;
           this.noteHold(holds, key, fence, record, evictedAtMs);
         }

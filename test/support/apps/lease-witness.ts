@@ -24,14 +24,19 @@ export class LeaseWitness {
   }
 
   /** Records an acquisition. */
-  hold(lease: Lease, share: Share = EXCLUSIVE): void {
+  hold(lease: Lease, share: Share = EXCLUSIVE, sharesGrant = false): void {
     this.seen++;
     if (!lease.held) return;
     const fromMs = ++this.moment;
     const who = `${share.mode} ${share.take}/${share.of}`;
     for (const [key, fence] of lease.fences)
-      this.beliefs.push({ lease, key, who, fence, share, fromMs, untilMs: Infinity });
+      this.beliefs.push({ lease, key, who, fence, share, sharesGrant, fromMs, untilMs: Infinity });
     lease.signal.addEventListener('abort', () => this.end(lease), { once: true });
+  }
+
+  /** Records a lease that continues an exclusive grant, through reentrancy or a handle. */
+  join(lease: Lease): void {
+    this.hold(lease, EXCLUSIVE, true);
   }
 
   /** To be called right before the release. */

@@ -1,4 +1,5 @@
 /** Helpers for tests of `LockBackend.tryBatch` and of contended batches. */
+import assert from 'node:assert/strict';
 import type {
   ContendedBatching,
   ContendedEntry,
@@ -14,6 +15,8 @@ import {
   type LockBackend,
   type PendingClaim,
 } from '../../../lib/spi/lock-backend.js';
+import { areCompatible } from '../../faults/checkers/share.js';
+import { checkSafety } from '../before-expiry.js';
 
 /** A claim, the retry of a queued claim, or the release of a grant. */
 export type ContendedItem = Claim | { readonly claim: Claim; readonly place: PendingClaim } | Grant;
@@ -57,7 +60,15 @@ export async function contendedBatch(
     return 'place' in item ? { type: 'claim', ...item } : { type: 'claim', claim: item };
   });
   const results = await (backend as LockBackend & ContendedBatching & KeyBatching)[method](entries);
-  return Promise.all(results.map(async (result) => result));
+  const settled = await Promise.all(results.map(async (result) => result));
+  const granted = settled.flatMap((result) =>
+    typeof result !== 'string' && isGrant(result) ? [result.claim] : [],
+  );
+  for (const key of new Set(granted.map((claim) => claim.key))) {
+    const holders = [...new Set(granted)].filter((claim) => claim.key === key);
+    checkSafety(() => assert(areCompatible(holders), `One batch has granted ${key} to incompatible claims.`));
+  }
+  return settled;
 }
 
 /** Like {@link contendedBatch}, with 'granted' in place of each grant and 'busy' in place of each refusal. */

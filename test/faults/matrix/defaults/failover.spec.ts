@@ -152,11 +152,14 @@ describe('an application with default settings and every feature', () => {
     const failedAtMs = Date.now();
     await deployment.failOver();
     const tookMs = Date.now() - failedAtMs;
-    const { failoverMs = Infinity } = deployment.backend().traits;
-    if (tookMs > failoverMs) throw timingFailure(new Error(`The failover took an unusual ${tookMs} ms.`));
     const untilMs = Date.now() + SUPERVISION_MS;
     await sleep(SUPERVISION_MS);
     await workload.stopClient();
+
+    // A slow failover may end leases, but never repeats an ID.
+    expect(workload.ids.filter((id, nth, ids) => id <= (ids[nth - 1] ?? 0n))).toEqual([]);
+    const { failoverMs = Infinity } = deployment.backend().traits;
+    if (tookMs > failoverMs) throw timingFailure(new Error(`The failover took an unusual ${tookMs} ms.`));
 
     const work = [...journal.longWork].map(([kind, signals]) => [
       kind,
@@ -184,7 +187,6 @@ describe('an application with default settings and every feature', () => {
       expect(await persist(() => first.get(LatchService).countDown('steps'))).toBe(
         STEPS - workload.steps - 1,
       );
-      expect(workload.ids.filter((id, nth, ids) => id <= (ids[nth - 1] ?? 0n))).toEqual([]);
     }
     if (support === 'all') {
       await until(() => journal.messages.length >= workload.pushed, 'all messages are handled');

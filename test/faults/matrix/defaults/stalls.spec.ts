@@ -17,7 +17,7 @@ const started: AsyncDisposable[] = [];
 Logger.overrideLogger(false);
 afterAll(() => Promise.all(started.map(async (server) => server[Symbol.asyncDispose]())));
 
-/** Returns the errors that the service has reported or thrown until its first lock. */
+/** Returns the errors that the service has reported until its first lock. */
 async function errorsOfStartup(backend: LockBackend): Promise<string[]> {
   const errors: string[] = [];
   const locks = new LockService(backend, { startTimeout: '1m' });
@@ -25,10 +25,9 @@ async function errorsOfStartup(backend: LockBackend): Promise<string[]> {
   try {
     await locks.start();
     await locks.using('key', { wait: '1m' }, () => undefined);
-  } catch (error) {
-    errors.push(String(error));
+  } finally {
+    await locks.stop();
   }
-  await locks.stop();
   return errors;
 }
 
