@@ -19,7 +19,7 @@ import picomatch from 'picomatch';
 import ts from 'typescript';
 import { editedRanges, markTests, selectSpecs } from '../../test/compat/edited-tests.mjs';
 import { RELEASES } from '../../test/compat/releases/index.mjs';
-import { renameTerms } from '../../test/compat/releases/wording.mjs';
+import { renameTerms, reword } from '../../test/compat/releases/wording.mjs';
 import { root, run, script } from '../run.mjs';
 import { ensure } from '../servers/prerequisites.mjs';
 import { compile } from '../ts-hooks.mjs';
@@ -141,7 +141,7 @@ function prepareTests(release) {
       if (!text.includes(before)) throw new Error(`${file} of ${version} does not contain: ${before}`);
       return text.replaceAll(before, () => now);
     });
-  for (const source of sources) edit(source, renameTerms);
+  for (const source of sources) edit(source, (text) => reword(renameTerms(text)));
 }
 
 /**
@@ -222,7 +222,7 @@ async function prepareEditedTests({ version, commit, changes = [] }) {
     rmSync(join(folder, path), { recursive: true, force: true });
     symlinkSync(join(root, path), join(folder, path));
   }
-  const released = new Map(sourcesIn(folder, 'test'));
+  const released = new Map(sourcesIn(folder, 'test').map(([file, text]) => [file, reword(text)]));
   const library = new Map(sourcesIn(root, 'lib'));
   const current = [...sourcesIn(root, 'test'), ...[...library].filter(([path]) => path.endsWith('.spec.ts'))];
   const edits = editedRanges(released, new Map(current));

@@ -11,6 +11,13 @@ const SUITE = /^describe(\.each\b|$)/;
 const ASSERTION = /^(await )?(expect|assert|until)|^[\w.]*(violations|problems)\.push|^yield /;
 const LABEL = / ?\[(\d+(, \d+)*|seam)\] ?/g;
 const PATH = /^(\.\.?(\/|$)|(lib|test)\/)/;
+/** Replacing a deprecated name is no edit; `test/core/deprecated-names` covers these. */
+const ALIASES = new Map([
+  ['stay', 'heartbeatWaiters'],
+  ['doubt', 'revalidate'],
+  ['sideBySide', 'concurrency'],
+  ['maxConcurrency', 'concurrency'],
+]);
 /** The time that a sampled run spends on whole specs for one edited helper, unless the fastest takes longer. */
 const SAMPLE_SECONDS = 20;
 
@@ -19,7 +26,9 @@ function syntaxOf(node) {
   if (ts.isTypeNode(node)) return '';
   if (ts.isParenthesizedExpression(node)) return syntaxOf(node.expression);
   if ('text' in node && typeof node.text === 'string')
-    return PATH.test(node.text) ? 'path' : JSON.stringify(node.text.replace(LABEL, ''));
+    return PATH.test(node.text)
+      ? 'path'
+      : JSON.stringify(ALIASES.get(node.text) ?? node.text.replace(LABEL, ''));
   let children = 'operator' in node ? String(node.operator) : '';
   node.forEachChild((child) => void (children += syntaxOf(child)));
   return `${node.kind}(${children})`;

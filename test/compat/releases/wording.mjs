@@ -25,3 +25,14 @@ export function renameTerms(source) {
     .replaceAll('The guards of', 'The decorators of')
     .replaceAll('after the guard has ended', 'after the decorated call has ended');
 }
+
+/**
+ * Updates the messages that have been reworded since 0.5, in a test of any release.
+ * @param {string} source
+ */
+export function reword(source) {
+  return source.replaceAll(
+    'in unit tests use provideLocks()',
+    'in unit tests use LockTestingModule or provideLocks()',
+  );
+}
