@@ -1,5 +1,6 @@
 /** Heartbeats and failure detection for the instances that run jobs. */
 import type { Clock } from '../../common/clock.js';
+import { DEFAULT_TTL_MS } from '../../core/input/options.js';
 import { deadlineOf } from '../../core/lease/held-lock.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../../spi/failover.js';
 import type { JobLogClient } from './job-log-client.js';
@@ -20,6 +21,8 @@ export const CURRENT_RELEASE = CHANGE_LOG;
 /** Listed there too, followed by the name of a handler or by the instance's address for notifications. */
 export const HANDLER_LABEL = '~~handler:';
 export const ADDRESS_LABEL = '~~address:';
+/** Listed there by an instance that respects the whole lease. Releases up to 0.5 assume one of `REPLICA_TTL_MS`. */
+const LONG_LEASE = '~~long-lease';
 
 /** Listed there too, followed by the name of the job whose `@Cron`, `@Interval` or `@Timeout` has this name. */
 export function timerLabel(timerName: string): string {
@@ -34,8 +37,8 @@ export function stopsLabel(job: string): string {
 /**
  * Sends this instance's heartbeats and decides which others are live. Times are the server's.
  *
- * A heartbeat also renews a lease for the instance's stored runs, which hold no lock. It outlasts a failover, as far as
- * the log remembers a silent instance.
+ * A heartbeat also renews a lease for the instance's stored runs, which hold no lock. It lasts as long as a lock
+ * does by default, as far as the log remembers a silent instance.
  */
 export class Membership implements InstanceView {
   /** The time of the first heartbeat. */
@@ -45,7 +48,6 @@ export class Membership implements InstanceView {
   private labels: Readonly<Record<LabelKind, readonly string[]>> = { handlers: [], stops: [] };
   private connectedSinceMs = Infinity;
   private announced: readonly JobDefinition[] | undefined;
-  private readonly leaseMs: number;
   /** By the local clock. */
   private leaseEndMs = -Infinity;
 
@@ -54,9 +56,7 @@ export class Membership implements InstanceView {
     readonly replica: string,
     private readonly version: string | undefined,
     private readonly settings: FailoverSettings & { readonly clock: Clock },
-  ) {
-    this.leaseMs = Math.min(outlastingLeaseMs(REPLICA_TTL_MS, settings), REPLICA_RETENTION_MS);
-  }
+  ) {}
 
   /** The time for which all instances certainly consider this one's lease valid. */
   get leaseLeftMs(): number {
@@ -100,13 +100,21 @@ export class Membership implements InstanceView {
     const { logs, replica, version, joinedMs, labels } = this;
     const isKnown = jobs === this.announced && logs.replicas.knows(replica, version);
     const details = !isKnown && {
-      jobs: [CURRENT_RELEASE, ...Object.values(labels).flat(), ...jobs.flatMap(listedNamesOf)].sort(),
+      jobs: [
+        CURRENT_RELEASE,
+        LONG_LEASE,
+        ...Object.values(labels).flat(),
+        ...jobs.flatMap(listedNamesOf),
+      ].sort(),
       ...(version !== undefined && { version }),
       ...(joinedMs !== undefined && { sinceMs: joinedMs }),
     };
     const sentAtMs = this.settings.clock.now();
     await logs.addReplicaEntry({ type: 'alive', replica, ...details }, watched);
-    this.leaseEndMs = deadlineOf(sentAtMs, this.leaseMs);
+    this.leaseEndMs = deadlineOf(
+      sentAtMs,
+      this.leaseMsOf(this.isLongLeaseRespected ? DEFAULT_TTL_MS : REPLICA_TTL_MS),
+    );
     if (labels === this.labels) this.announced = jobs;
     const { nowMs } = logs;
     this.joinedMs ??= Math.floor(nowMs);
@@ -131,7 +139,10 @@ export class Membership implements InstanceView {
   }
 
   hasLease(replica: string): boolean {
-    return this.logs.replicas.isLive(replica, this.beatMs - (this.leaseMs - REPLICA_TTL_MS));
+    return this.logs.replicas.isLive(
+      replica,
+      this.beatMs - (this.leaseMsOf(DEFAULT_TTL_MS) - REPLICA_TTL_MS),
+    );
   }
 
   mayBeLive(replica: string): boolean {
@@ -141,6 +152,18 @@ export class Membership implements InstanceView {
   /** Whether this is the most recently started live instance with the job. */
   isNewest(job: string): boolean {
     return this.logs.replicas.withJob(job, this.livenessTimeMs).at(-1) === this.replica;
+  }
+
+  private leaseMsOf(baseMs: number): number {
+    return Math.min(outlastingLeaseMs(baseMs, this.settings), REPLICA_RETENTION_MS);
+  }
+
+  /** An instance that has been silent only recently counts too, because it may return. */
+  private get isLongLeaseRespected(): boolean {
+    const { replicas, nowMs } = this.logs;
+    const atMs = nowMs - (REPLICA_RETENTION_MS - REPLICA_TTL_MS);
+    const recent = replicas.all.filter(({ replica }) => replicas.isLive(replica, atMs));
+    return replicas.withJob(LONG_LEASE, atMs).length === recent.length;
   }
 
   /** Until this instance is settled, every instance on record counts as live. */

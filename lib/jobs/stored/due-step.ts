@@ -11,10 +11,10 @@ import type { StoredJob } from './stored-job.js';
 /** Bounds the work of one step. The row stays due, so the next step continues. */
 const MAX_SKIPPED = 100;
 
-/** Records the runs of dead instances, and returns those to report. */
+/** Records the runs of the instances whose lease has expired, and returns those to report. */
 export function endCrashedRuns(job: StoredJob, nowMs: number, instances: InstanceView): StoredRun[] {
   return job.openRuns
-    .filter((run) => hasCrashed(run, instances) && !(job.needsLease(run) && instances.hasLease(run.replica)))
+    .filter((run) => hasCrashed(run, instances) && !instances.hasLease(run.replica))
     .flatMap((run) => {
       const entry = diedEntryOf(job.definition.policy, run, instances.replica);
       job.apply(nowMs, entry);
