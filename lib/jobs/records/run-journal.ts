@@ -22,6 +22,8 @@ export interface RunStart {
   readonly shards?: ShardSet | undefined;
   /** False for a direct call, an interval or a timeout, which do not share their tick with other instances. */
   readonly isTimed?: boolean;
+  /** Whether a new leader catches it up. */
+  readonly isResumed?: boolean | undefined;
   /** Whether the lock of its tick was granted. */
   readonly isClaimed?: true;
   /** Whether only its record keeps other instances from running the tick too. */
@@ -41,6 +43,8 @@ export interface StartedRun {
   /** The shards in its record, and the mask of those that it must work on. */
   readonly shards?: ShardSet | undefined;
   readonly dueShards?: bigint | undefined;
+  /** Whether it was still waiting for an earlier run at the end of `shutdownTimeout`. It fails without a call. */
+  readonly isDropped?: boolean;
   /** The signal that has aborted while it waited for an earlier run. It fails with that reason, without a call. */
   readonly interruption?: AbortSignal | undefined;
 }

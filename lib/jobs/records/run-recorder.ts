@@ -33,7 +33,14 @@ import { StartQueue } from './start-queue.js';
 import type { JobEntry } from './state/job-entry.js';
 import { firstAttemptId, replicaName, runId, type JobState, type StoredRun } from './state/job-state.js';
 import type { OutputEntry } from './state/output-state.js';
-import { explain, NOT_DUE, SHARDS_HAVE_RUN, SUPERSEDED, type Explanation } from './state/run-reasons.js';
+import {
+  dateOf,
+  explain,
+  NOT_DUE,
+  SHARDS_HAVE_RUN,
+  SUPERSEDED,
+  type Explanation,
+} from './state/run-reasons.js';
 import { startedShards, storedShards } from './state/shard-progress.js';
 
 /** The number of entries buffered while writes fail. */
@@ -80,6 +87,8 @@ export class RunRecorder implements RunJournal {
   private readonly blocked: BlockedTicks;
   private readonly starts: StartQueue;
   private readonly reports = new Set<Promise<void>>();
+  /** The waiting ticks that the shutdown has dropped, by job. */
+  private readonly dropped = new Map<string, StoredRun[]>();
 
   /** @param version the application version, if configured */
   constructor(
@@ -115,9 +124,7 @@ export class RunRecorder implements RunJournal {
   }
 
   begin(start: RunStart): Promise<StartedRun | Refusal> {
-    const recording = this.record(start);
-    // runs on the same shard exclude each other anyway
-    return start.isTimed && !start.shards ? this.starts.join(start, recording) : recording;
+    return this.starts.join(start, this.record(start));
   }
 
   /** Starts a pending run, unless another instance has. @param mask the shards that it is for */
@@ -209,8 +216,11 @@ export class RunRecorder implements RunJournal {
     scope.lines = scope.lines.filter((line) => !lines.includes(line));
   }
 
-  /** Waits up to `limitMs` for outcomes that are being written. */
+  /** Waits up to `limitMs` for outcomes that are being written, and reports the dropped ticks. Call after the drain. */
   async flush(limitMs: number): Promise<void> {
+    await this.starts.emptied();
+    for (const [job, runs] of this.dropped) this.listener.failed(job, summaryOf(runs));
+    this.dropped.clear();
     if (this.reports.size > 0)
       await settledWithin(this.context.clock, limitMs, Promise.allSettled(this.reports));
   }
@@ -379,7 +389,7 @@ export class RunRecorder implements RunJournal {
 
   private async report(
     job: JobDefinition,
-    { order, isNoted, beganMs, shards }: StartedRun,
+    { order, isNoted, beganMs, shards, isDropped }: StartedRun,
     ending: RunEnding,
     lines: readonly LogLine[],
   ): Promise<void> {
@@ -403,6 +413,8 @@ export class RunRecorder implements RunJournal {
     };
     const hasOutput = lines.length > 0 || stack !== undefined;
     const run = { ...order, ...whole };
+    if (isFinalFailure(ending) && isDropped)
+      this.dropped.set(job.name, [...(this.dropped.get(job.name) ?? []), run]);
     const checkRetry = async (isWritten: boolean): Promise<void> => {
       if (!ending.needsReport || !retry) return;
       if (!isWritten) return this.listener.failed(job.name, run, stack);
@@ -414,7 +426,7 @@ export class RunRecorder implements RunJournal {
       hasOutput && this.writeOrBuffer(job, output),
       this.writeOrBuffer(job, entry, checkRetry),
     ]);
-    if (isFinalFailure(ending)) this.listener.failed(job.name, run, stack);
+    if (isFinalFailure(ending) && !isDropped) this.listener.failed(job.name, run, stack);
     else if (ending.reason === 'guard' && !isOneOff(job.plan)) this.reviewDeclined(job, order.id);
     this.listener.changed(job);
   }
@@ -470,6 +482,17 @@ export class RunRecorder implements RunJournal {
       return undefined;
     }
   }
+}
+
+/** The record of the latest dropped tick, which stands for all of them. */
+function summaryOf(runs: readonly StoredRun[]): StoredRun {
+  const latest = runs.reduce((a, b) => (a.tickMs > b.tickMs ? a : b));
+  if (runs.length === 1) return latest;
+  const first = dateOf(Math.min(...runs.map(({ tickMs }) => tickMs)));
+  return {
+    ...latest,
+    error: `${latest.error} In all, ${runs.length} ticks were dropped, starting at ${first}.`,
+  };
 }
 
 function orderOf({ id, tickMs, cause, attempt, by }: RunRequest): RunRequest {

@@ -28,6 +28,8 @@ type PreviousRun = Promise<LocalRun | undefined> | undefined;
 export class StartQueue {
   private readonly latest = new WeakMap<JobDefinition, PreviousRun>();
   private readonly ends = new WeakMap<StartedRun, () => void>();
+  /** Each resolves when its tick has started, or was dropped and has ended. */
+  private readonly waiting = new Set<Promise<void>>();
 
   constructor(
     private readonly context: RuntimeContext,
@@ -36,6 +38,7 @@ export class StartQueue {
 
   /** Resolves when it is the tick's turn. @param recording the write of its start */
   async join(start: RunStart, recording: Promise<StartedRun | Refusal>): Promise<StartedRun | Refusal> {
+    if (!waitsForLateRun(start)) return recording;
     const previous = this.latest.get(start.job);
     let pass!: (run: LocalRun | PreviousRun) => void;
     const turn: PreviousRun = new Promise((resolve) => {
@@ -45,7 +48,9 @@ export class StartQueue {
     try {
       const recorded = await recording;
       if ('why' in recorded) return recorded;
-      const { started, run } = await this.wait(start, recorded, previous);
+      const wait = this.wait(start, recorded, previous);
+      this.track(wait.then(({ started, run }) => (started.isDropped ? run.ended : undefined)));
+      const { started, run } = await wait;
       pass(run);
       return started;
     } finally {
@@ -59,6 +64,17 @@ export class StartQueue {
     this.ends.get(started)?.();
   }
 
+  /** Resolves when the ticks that are waiting now have started or ended. */
+  async emptied(): Promise<void> {
+    await Promise.all(this.waiting);
+  }
+
+  private track(wait: Promise<void>): void {
+    const forget = (): void => void this.waiting.delete(tracked);
+    const tracked = wait.then(forget, forget);
+    this.waiting.add(tracked);
+  }
+
   private async wait(
     { job, tickMs, onRecorded }: RunStart,
     recorded: StartedRun,
@@ -66,13 +82,14 @@ export class StartQueue {
   ): Promise<{ readonly started: StartedRun; readonly run: LocalRun }> {
     const { clock, shutdown } = this.context;
     const sinceMs = clock.now();
+    const wasDrained = shutdown.drained.aborted;
     onRecorded?.();
     const isAlone = await unlessAborted(shutdown.drained, this.awaitLocal(tickMs, previous));
     // the ticks of other jobs stay with the instance that holds their lock
-    if (job.isOncePerTick) await this.awaitRemote(job, recorded);
+    if (job.isOncePerTick) await unlessAborted(shutdown.drained, this.awaitRemote(job, recorded));
     // a tick that has not waited runs even if its leader has just resigned, because the lock is kept for it
-    const interruption = clock.now() - sinceMs >= 1 ? this.interruption() : undefined;
-    const started = { ...recorded, interruption };
+    const interruption = clock.now() - sinceMs >= 1 ? lostLeaseSignal() : undefined;
+    const started = { ...recorded, interruption, isDropped: shutdown.drained.aborted && !wasDrained };
     const ended = new Promise<void>((resolve) => {
       this.ends.set(started, resolve);
     });
@@ -101,11 +118,17 @@ export class StartQueue {
       if (leftMs() > 0) await settledWithin(clock, leftMs(), logs.readJobs([name]));
     }
   }
+}
 
-  /** Returns an aborted signal if the time for a shutdown is up, or the caller has lost a lock or its leadership. */
-  private interruption(): AbortSignal | undefined {
-    const { closing, drained } = this.context.shutdown;
-    if (drained.aborted) return closing;
-    return enclosingScopes().find(({ open, lease }) => open && lease.signal.aborted)?.lease.signal;
-  }
+function waitsForLateRun({ job, isTimed, isResumed, shards }: RunStart): boolean {
+  // runs on the same shard exclude each other anyway
+  if (!isTimed || shards) return false;
+  const { overlap = job.skipsWhileBusy ? 'skip' : 'allow' } = job.policy;
+  // a tick that is caught up is not skipped for the one that was caught up before it
+  return !(job.isOncePerTick && overlap === 'skip') || isResumed === true;
+}
+
+/** Returns an aborted signal if the caller has lost a lock or its leadership. */
+function lostLeaseSignal(): AbortSignal | undefined {
+  return enclosingScopes().find(({ open, lease }) => open && lease.signal.aborted)?.lease.signal;
 }

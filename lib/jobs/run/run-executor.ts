@@ -3,22 +3,25 @@ import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { describeError, truncate } from '../../common/describe-error.js';
 import { LockError } from '../../common/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
-import { CLOSING, type CallGrant } from '../../nest/invocation/job-tracker.js';
+import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { CLOSING, skipCall, type CallGrant } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
 import { describeShards } from '../definitions/shard-mask.js';
+import { tickKey } from '../definitions/tick-key.js';
 import type { RunEnding, RunSink, StartedRun } from '../records/run-journal.js';
 import { isTriggered } from '../records/state/job-state.js';
-import { explain, INTERRUPTED, type JobReason } from '../records/state/run-reasons.js';
+import { DROPPED, explain, INTERRUPTED, type JobReason } from '../records/state/run-reasons.js';
 import { retryAfterCrash, retryAfterFailure } from '../rules/retry-rule.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, RunScope } from '../run-scope.js';
 import { Delegation } from './delegation.js';
 import { storedResultOf } from './run-result.js';
 import { RunWatchdog } from './run-watchdog.js';
+import type { StartCheck } from './start-check.js';
 
 /** A grant for a run, which may hold the lock of its tick. */
 export interface RunGrant extends CallGrant {
@@ -28,6 +31,10 @@ export interface RunGrant extends CallGrant {
   readonly onStarted?: () => void;
   /** The name of a stored job's handler. */
   readonly handler?: string;
+  /** The call of the decorator that has issued it. */
+  readonly call?: ScheduledCall;
+  /** Absent for a stored job, which waits before it is recorded. */
+  readonly startCheck?: StartCheck;
 }
 
 /** One run in this process. */
@@ -73,6 +80,11 @@ class Execution {
     });
   }
 
+  skip(why: string, reason: JobReason): void {
+    this.scope.leftOut = why;
+    this.skipReason = reason;
+  }
+
   retryInMs(rule: typeof retryAfterFailure): number | undefined {
     const { order, isCancelled } = this.scope;
     return rule(this.job.policy, { attempt: order.attempt, isCancelled });
@@ -110,6 +122,8 @@ export class RunExecutor {
     const { atMostMs } = job.policy;
     if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
     try {
+      if (this.skipIfRefused(scope)) return this.end(execution, this.endingOf(execution, undefined));
+      if (started.isDropped) return this.interrupt(execution, DROPPED);
       if (started.interruption) scope.cancelling.abort(started.interruption.reason);
       started.interruption?.throwIfAborted();
       const result = await runStorage.run(scope, () => this.continue(scope, grant));
@@ -126,7 +140,8 @@ export class RunExecutor {
   }
 
   /** Runs the body under a further grant of a run that has started, such as that of an inner guard. */
-  async continue(scope: RunScope, grant: CallGrant): Promise<unknown> {
+  async continue(scope: RunScope, grant: RunGrant): Promise<unknown> {
+    if (this.skipIfRefused(scope, grant.call)) return undefined;
     const { body, signals = [], shards, timeLimit } = grant;
     const execution = this.executions.get(scope);
     if (execution && (grant.blocksTicks || shards)) execution.blocksTicks = true;
@@ -147,13 +162,30 @@ export class RunExecutor {
     }
   }
 
+  /** Marks a run as skipped if the operator has stopped it before its method was called, and returns whether it did. */
+  skipIfRefused(scope: RunScope, call?: ScheduledCall): boolean {
+    const execution = this.executions.get(scope);
+    const refusal = execution?.grant.startCheck?.refusal(call);
+    if (!execution || !refusal) return false;
+    const { job, grant } = execution;
+    const [site = job.name] = job.sites;
+    const markSkipped = (): void => execution.skip(refusal.error, refusal.reason);
+    scope.isCancelled ||= refusal.reason === 'cancelled';
+    grant.retainClaim?.();
+    skipCall(
+      this.context,
+      { markSkipped },
+      { site, key: tickKey(job.name, scope.order.tickMs), why: refusal.error },
+    );
+    return true;
+  }
+
   /** Marks the enclosing run as skipped, if `site` is one of its guards or the method that it delegates to. */
   markSkipped(site: string, why: string, reason: JobReason = 'guard'): void {
     const scope = currentRunScope();
     const execution = scope && this.executions.get(scope);
     if (!execution?.job.sites.has(site)) return execution?.delegation.noteSkip(why);
-    execution.scope.leftOut = why;
-    execution.skipReason = reason;
+    execution.skip(why, reason);
   }
 
   private endingOf(execution: Execution, result: unknown): RunEnding {
@@ -200,13 +232,13 @@ export class RunExecutor {
   }
 
   /** Records the run now, because the connection closes next. Whatever the body does later is not recorded. */
-  private interrupt(execution: Execution): void {
+  private interrupt(execution: Execution, cause = INTERRUPTED): void {
     const { job, scope, started, grant } = execution;
     const retryInMs = execution.retryInMs(retryAfterCrash);
     // without a record, the release of its lock lets another instance take over
     if (retryInMs !== undefined && !started.isNoted) this.executions.delete(scope);
     else grant.retainClaim?.();
-    this.end(execution, { ...this.failureOf(execution, INTERRUPTED), retryInMs });
+    this.end(execution, { ...this.failureOf(execution, cause), retryInMs });
     scope.cancelling.abort(
       new LockError(
         `This run of ${job.name} must stop: the application is closing, and shutdownTimeout has passed.`,

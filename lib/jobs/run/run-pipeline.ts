@@ -7,7 +7,7 @@
  *    a lock, so the record of the next step serves as their claim. That saves a request per run, at a price: while
  *    records cannot be written, their ticks wait.
  * 3. **Record** the start, which also applies pauses and dependencies, and waits for a run that has started late.
- * 4. **Execute**, and record the end.
+ * 4. **Execute**, unless the operator has stopped the run while it waited, and record the end.
  *
  * A requested run, such as a retry, is recorded first, because the log assigns it to one instance. It then passes the
  * same steps inside that record, as do the inner guards of a method. A stored job is admitted by a free slot of its
@@ -30,6 +30,7 @@ import type { TickCall } from '../definitions/tick-call.js';
 import { claimedAs, tickKey } from '../definitions/tick-key.js';
 import type { Recording } from '../records/recording.js';
 import type { RunSink, RunStart, StartedRun } from '../records/run-journal.js';
+import { explainCancelled, PAUSED, REMOVED } from '../records/state/run-reasons.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, type RunScope } from '../run-scope.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
@@ -38,6 +39,7 @@ import { DirectCallWarner } from './direct-call-warner.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
 import type { LeaderHandoff } from './leader-handoff.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
+import { StartCheck } from './start-check.js';
 import type { TickAdmission } from './tick-admission.js';
 import type { RunOutcome, TickClaim, TickClaimer } from './tick-claimer.js';
 import type { TickGrants } from './tick-grants.js';
@@ -78,7 +80,7 @@ export class RunPipeline {
 
   /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    const { registry, scheduler, recording, handoff } = this.parts;
+    const { registry, scheduler, recording, handoff, executor } = this.parts;
     const job = registry.jobOf(call);
     const enclosing = scopeOf(job?.name);
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
@@ -86,7 +88,8 @@ export class RunPipeline {
     const timed = job && tick?.tickMs !== undefined && tick.origin !== 'call' && { job, tickMs: tick.tickMs };
     const started =
       timed && timed.job.shards ? recording.recorder?.startedShards(timed.job, timed.tickMs) : 0n;
-    return this.admit(run, admission, () =>
+    let hasEntered = false;
+    const policy = (): Promise<unknown> =>
       admission.admit({
         excludedShards: enclosing?.shards === undefined ? (started ?? 0n) : ~enclosing.shards,
         ownsTick: ownsTick(run),
@@ -95,13 +98,20 @@ export class RunPipeline {
           timed &&
           recording.recorder?.declined.add(timed.job, { ...timed, part: partOf(key), why, reason: 'guard' }),
         enter: async (grant) => {
+          hasEntered = true;
           const refusal = handoff.refusalOf(job, tick);
           const why = refusal && (await refusal);
           if (why !== undefined) return this.skip(run, admission, why);
           return this.resultOf(run, admission, await this.record(run, grant, claimOf(run, grant)));
         },
-      }),
-    );
+      });
+    try {
+      return await this.admit(run, admission, policy);
+    } catch (error) {
+      // a cancellation ends the wait for an inner lock, which is no failure
+      if (enclosing && !hasEntered && executor.skipIfRefused(enclosing, call)) return undefined;
+      throw error;
+    }
   }
 
   /**
@@ -152,7 +162,11 @@ export class RunPipeline {
     this.requests.add(order.id);
     await context.shutdown.track(async () => {
       const started = await recorder.beginRequested(job, order, shards);
-      if ('order' in started) await this.runRecorded(job, started, recorder, { body: () => job.call() });
+      if ('order' in started)
+        await this.runRecorded(job, started, recorder, {
+          body: () => job.call(),
+          startCheck: this.startCheckOf(job, started),
+        });
     });
     this.requests.delete(order.id);
   }
@@ -205,29 +219,51 @@ export class RunPipeline {
     return this.resultOf(run, { key: () => tickKey(settings.job, tickMs) }, outcome);
   }
 
-  private async record({ job, tick }: Run, grant: RunGrant, claim: RunClaim): Promise<RunOutcome> {
+  private async record({ call, job, tick }: Run, grant: RunGrant, claim: RunClaim): Promise<RunOutcome> {
     const { registry, recording, executor } = this.parts;
     const enclosing = scopeOf(job?.name);
-    if (enclosing) return { result: await executor.continue(enclosing, grant) };
-    if (tick?.source?.isRegistered && !registry.get(tick.source.job)) return { why: 'the job was removed' };
+    if (enclosing) return { result: await executor.continue(enclosing, { ...grant, call }) };
+    if (tick?.source?.isRegistered && !registry.get(tick.source.job)) return { why: REMOVED.error };
     if (job && tick && recording.opening) await recording.opening;
     const journal = job && tick && recording.journalOf(job);
     if (!journal) return { result: await grant.body() };
-    const { tickMs = wallNowMs(), source } = tick;
+    const { tickMs = wallNowMs(), source, isResumed } = tick;
     const { shards, signals } = grant;
     const onRecorded = (): void => [tick, grant].forEach(({ onStarted }) => onStarted?.());
-    const start = { job, tickMs, source, shards, signals, isTimed: tick.origin !== 'call', onRecorded };
+    const start = {
+      job,
+      tickMs,
+      source,
+      isResumed,
+      shards,
+      signals,
+      isTimed: tick.origin !== 'call',
+      onRecorded,
+    };
     const started = await journal.begin({ ...start, ...claim });
     if ('why' in started) return started;
     onRecorded();
+    const checked = { ...grant, call, startCheck: this.startCheckOf(job, started) };
     try {
-      return { result: await executor.execute(job, started, journal, grant), isNoted: started.isNoted };
+      return { result: await executor.execute(job, started, journal, checked), isNoted: started.isNoted };
     } catch (thrown) {
       // Nest's scheduler logs the error too, but without the job's name
       if (tick.origin === 'scheduler')
         this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, errorMessage(thrown));
       throw thrown;
     }
+  }
+
+  /** Uses the job's log as last read, which each heartbeat does while the run is open. */
+  private startCheckOf({ name, plan }: JobDefinition, { order }: StartedRun): StartCheck {
+    const { registry, recording } = this.parts;
+    return new StartCheck(() => {
+      if (plan.isRegistered && !registry.get(name)) return REMOVED;
+      const state = recording.recorder?.logs.job(name);
+      const cancelledBy = state?.run(order.id)?.cancelledBy;
+      if (cancelledBy !== undefined) return explainCancelled(cancelledBy);
+      return state?.data.paused && order.cause !== 'manual' ? PAUSED : undefined;
+    });
   }
 
   private resultOf(run: Run, subject: Subject, outcome: RunOutcome): unknown {

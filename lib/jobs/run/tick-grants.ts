@@ -71,7 +71,14 @@ export class TickGrants {
     const { job, overlap = 'allow' } = call.settings;
     const body = (): unknown => call.body(claimed.lease);
     if (overlap === 'allow') return body();
-    const lock = await this.overlaps.acquire(call.settings, claimed, claimed.lease.signal);
+    const lock = await this.overlaps
+      .acquire(call.settings, claimed, claimed.lease.signal)
+      .catch((error: unknown) => {
+        const scope = currentRunScope();
+        // a cancellation ends the wait, which is no failure
+        if (!scope || !this.executor.skipIfRefused(scope)) throw error;
+      });
+    if (lock === undefined) return undefined;
     if (typeof lock === 'string') return this.skip(call, overlapKey(job), lock, 'overlap');
     try {
       return await this.under(lock, body, true);

@@ -7,7 +7,7 @@ import { asciiJson } from '../job-log-store.js';
 import { allShards, parseMask } from '../../definitions/shard-mask.js';
 import {
   dateOf,
-  explain,
+  explainCancelled,
   explainMissed,
   reasonOf,
   SUPERSEDED,
@@ -368,7 +368,7 @@ export class JobState {
   private cancel(atMs: number, { id, by }: Entry<'cancel'>): void {
     const run = this.run(id);
     const order = this.order(id);
-    if (order) this.skip(atMs, order, explain('cancelled', `${by} cancelled it.`));
+    if (order) this.skip(atMs, order, explainCancelled(by));
     else if (run && run.outcome === undefined) this.change(run, { cancelledBy: by });
   }
 

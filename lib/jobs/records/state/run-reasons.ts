@@ -33,7 +33,7 @@ export type JobReason =
   | 'superseded'
   /** `skipped`: its instance was shutting down. */
   | 'shutdown'
-  /** `skipped`: it was due while the job was paused. */
+  /** `skipped`: it was due, or waiting to start, while the job was paused. */
   | 'paused'
   /** `skipped`: a user cancelled it before it started. */
   | 'cancelled'
@@ -60,10 +60,15 @@ export const SUPERSEDED = explain('superseded', 'Superseded by the next tick.');
 export const SHARDS_HAVE_RUN = explain('already-run', 'its shards have already run for this tick');
 export const OVERLAPPING = explain('overlap', 'an earlier run was still in progress');
 export const PAUSED = explain('paused', 'The job was paused.');
+export const REMOVED = explain('not-due', 'the job was removed');
 export const REPLACED = explain('replaced', 'Its schedule was replaced.');
 export const INTERRUPTED = explain(
   'interrupted',
   'It was interrupted by the shutdown of its instance, at the end of shutdownTimeout.',
+);
+export const DROPPED = explain(
+  'interrupted',
+  'It was still waiting for an earlier run when its instance shut down.',
 );
 
 /** Ticks that share one `missed` record. */
@@ -137,6 +142,10 @@ export function reasonOf({ outcome = '', error = '', reason }: ExplainedRun): Jo
   const matches = (sentence: RegExp | string): boolean =>
     typeof sentence === 'string' ? sentence === error : sentence.test(error);
   return LEGACY_SENTENCES[outcome]?.find(([sentence]) => matches(sentence))?.[1] ?? DEFAULT_REASONS[outcome];
+}
+
+export function explainCancelled(by: string): Explanation {
+  return explain('cancelled', `${by} cancelled it.`);
 }
 
 export function explainMissed(ticks: MissedTicks): Explanation & MissedRange {
