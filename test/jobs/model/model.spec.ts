@@ -65,6 +65,22 @@ it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
   },
 );
 
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 14 }, (_, seed) => seed))(
+  'an outage of less than half the lease aborts no run (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS['short-outages'](seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
+  'no waiting tick starts after its instance has learned of a pause or cancellation (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS.backlogs(seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
 it.each(Array.from({ length: IS_SAMPLED ? 1 : 14 }, (_, index) => 12 + index))(
   'the seed %i gives the same trace again',
   async (seed) => {

@@ -6,7 +6,15 @@ export interface Mutant {
   /** The end of the oracle's message. */
   readonly violation: string;
   /** Default: `ticks`. */
-  readonly scenario?: 'one-offs' | 'blocking' | 'slow-shards' | 'dropped-retries' | 'roll-outs' | 'network';
+  readonly scenario?:
+    | 'one-offs'
+    | 'blocking'
+    | 'slow-shards'
+    | 'dropped-retries'
+    | 'roll-outs'
+    | 'network'
+    | 'short-outages'
+    | 'backlogs';
   readonly patches: readonly Patch[];
 }
 
@@ -326,6 +334,54 @@ export const MUTANTS: readonly Mutant[] = [
       {
         file: 'jobs/stored/stored-runs.ts',
         find: 'if (job.needsLease(record))',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    name: 'a stored run has a shorter lease than a lock',
+    violation: 'was aborted by a short disturbance',
+    scenario: 'short-outages',
+    patches: [
+      {
+        file: 'jobs/records/membership.ts',
+        find: 'this.isLongLeaseRespected ?',
+        replace: 'false ?',
+      },
+    ],
+  },
+  {
+    name: 'a stored run is taken for crashed during its lease',
+    violation: 'was aborted by a short disturbance',
+    scenario: 'short-outages',
+    patches: [
+      {
+        file: 'jobs/stored/due-step.ts',
+        find: ' && !instances.hasLease(run.replica)',
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'a waiting tick ignores a pause',
+    violation: 'knew of the pause',
+    scenario: 'backlogs',
+    patches: [
+      {
+        file: 'jobs/run/run-pipeline.ts',
+        find: 'return state?.data.paused &&',
+        replace: 'return false &&',
+      },
+    ],
+  },
+  {
+    name: 'a waiting tick ignores its cancellation',
+    violation: 'knew of its cancellation',
+    scenario: 'backlogs',
+    patches: [
+      {
+        file: 'jobs/run/run-pipeline.ts',
+        find: 'if (cancelledBy !== undefined)',
         replace: 'if (false)',
       },
     ],

@@ -4,7 +4,9 @@ import { timeOf } from './calendar.js';
 import { intersect, type Span } from './timeline.js';
 
 export type Attempt = Pick<JobRecord, 'id' | 'job' | 'tick' | 'cause' | 'attempt' | 'shards'>;
-export type Skip = Attempt & Pick<JobRecord, 'startedAt' | 'error' | 'reason'>;
+export type Skip = Attempt &
+  Pick<JobRecord, 'startedAt' | 'error' | 'reason'> &
+  Partial<Pick<JobRecord, 'endedAt'>>;
 
 /** One call of a job's method or handler. */
 export interface Execution extends Span, Attempt {
@@ -14,6 +16,7 @@ export interface Execution extends Span, Attempt {
   limitMs?: number;
   /** When its signal aborted for any reason. */
   abortedMs?: number;
+  abortReason?: string;
   /** `stopped`: by the shutdown of its instance. */
   ending: 'running' | 'returned' | 'threw' | 'stopped' | 'crashed';
 }
@@ -47,6 +50,8 @@ export class Observations {
   /** The `skipped` records that the history has shown, by id. */
   readonly skips = new Map<string, Skip>();
   readonly disturbances: Disturbance[] = [];
+  /** The exact times of the outages and partitions among them. */
+  readonly cuts: Span[] = [];
   /** Those in which the server was slow or lost messages. */
   readonly overloads: Disturbance[] = [];
   /** Those in which all responses were lost. */
@@ -55,6 +60,8 @@ export class Observations {
   readonly departures: Span[] = [];
   /** The `missed` and `died` records that the history has shown, by id. */
   readonly found = new Map<string, JobRecord>();
+  /** Likewise, those of interrupted runs. */
+  readonly interrupted = new Map<string, JobRecord>();
 
   /** The failures that appear only in the history, because the instance that recorded them may have ended at once. */
   get unsentAlerts(): JobRecord[] {

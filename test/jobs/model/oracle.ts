@@ -9,6 +9,7 @@ import { timeOf } from './calendar.js';
 import type { Attempt, Execution, Observations, Skip } from './observations.js';
 import { hasOverrun, overrunViolationsOf } from './overruns.js';
 import { isOncePerTick, SHARDS } from './plan.js';
+import { progressViolationsOf } from './progress.js';
 import { intersect, type Duty, type Span, type Timeline } from './timeline.js';
 
 /** The longest time for which the locks, leadership and shards of a lost instance can keep a tick from running. */
@@ -23,6 +24,7 @@ const HEARTBEAT_MS = 3_400;
 const CALL_TIMEOUT_MS = 1_000;
 const HISTORY_LENGTH = 20;
 const LEFT_HISTORY = /its own record has left the history/;
+const DROPPED_TICKS = /(\d+) ticks were dropped/;
 const MISSED_TICKS = /, starting at (\S+Z)\./;
 
 type InstanceSpan = Span & Pick<Execution, 'instance'>;
@@ -132,6 +134,7 @@ class Oracle {
       yield* this.checkStart(run);
       yield* this.checkOverlap(run, account);
       yield* overrunViolationsOf(run, this.seen);
+      yield* progressViolationsOf(run, this.timeline, this.seen);
       yield* this.checkBlocking(run);
       if (!isCutOff) yield* this.checkEnd(run, account, isJudged);
     }
@@ -144,7 +147,7 @@ class Oracle {
     if (fromMs < tickOf(run)) yield 'ran early';
     if (cause === 'manual' && run.attempt > 1 && !reruns.has(run.id)) yield 'was rerun unasked';
     if (cause === 'misfire' && misfire === 'skip') yield 'was caught up against its options';
-    // under the other options, a run may have started before the pause and waited for its turn
+    // a run that waits for its turn hears of the pause only with a heartbeat, which `progress.ts` checks
     const isPaused = pauses.some(
       (pause) => pause.fromMs < fromMs && fromMs < pause.toMs && !this.mayHaveWaited(run, pause.fromMs),
     );
@@ -253,7 +256,8 @@ class Oracle {
   private isExcused(skip: Skip): boolean {
     const { spec, cancelled, pauses } = this.timeline;
     const waited = { fromMs: tickOf(skip), toMs: skip.startedAt.getTime() };
-    if (cancelled.has(skip.id) || pauses.some((pause) => intersect(pause, waited))) return true;
+    const untilEnd = { ...waited, toMs: Number(skip.endedAt ?? skip.startedAt) };
+    if (cancelled.has(skip.id) || pauses.some((pause) => intersect(pause, untilEnd))) return true;
     // a new leader catches up only the latest tick
     if (spec.kind === 'leader' && skip.reason === 'superseded')
       return [...this.duties.keys()].some((ms) => waited.fromMs < ms && ms <= waited.toMs);
@@ -308,7 +312,7 @@ class Oracle {
     );
   }
 
-  /** One report covers several missed ticks, and names the first, the last and their number. */
+  /** One report covers several missed or dropped ticks, and names the first, the last and their number. */
   private expand(alert: JobRecord): JobRecord[] {
     const [, first] = MISSED_TICKS.exec(alert.error ?? '') ?? [];
     if (first === undefined) return [alert];
@@ -318,13 +322,16 @@ class Oracle {
     const handled = [
       ...[...this.runs, ...crashes].filter(({ cause }) => cause !== 'manual'),
       ...this.skips,
+      ...[...this.seen.interrupted.values()].filter(
+        ({ job, replica }) => job === alert.job && replica !== alert.replica,
+      ),
     ].map(tickOf);
     // if the number is too high, it takes in ticks that have run
     const rankOf = (ms: number): number => (handled.includes(ms) ? 2 : this.duties.get(ms) === 'due' ? 0 : 1);
     const between = [...this.duties.keys()]
       .filter((ms) => firstMs < ms && ms < tickOf(alert) && !this.timeline.triggers.has(ms))
       .sort((a, b) => rankOf(a) - rankOf(b))
-      .slice(0, (alert.missedTicks ?? 0) - 2);
+      .slice(0, (alert.missedTicks ?? Number(DROPPED_TICKS.exec(alert.error ?? '')?.[1])) - 2);
     return [firstMs, ...between, tickOf(alert)].map((ms) => ({ ...alert, tick: new Date(ms) }));
   }
 }

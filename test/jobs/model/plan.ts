@@ -45,6 +45,7 @@ export interface JobSpec {
   readonly schedules: Choices<Schedule>;
   /** Set if its runs fit their period: none lasts longer, and none hangs. */
   readonly maxRunMs?: number;
+  readonly minRunMs?: number;
 }
 
 export interface Plan {
@@ -65,6 +66,8 @@ export interface Plan {
   readonly hasLatency?: true;
   /** The kind of every overload. Default: any. */
   readonly trouble?: keyof typeof TROUBLES;
+  /** The shortest and longest outage or partition. */
+  readonly cutMs?: readonly [number, number];
   readonly settings?: ClusterSettings;
 }
 
@@ -203,6 +206,47 @@ export function rollOutsPlanOf(seed: number): Plan {
     events: ['deploy', 'rollOut', 'exit', 'exit'],
     isHealthy: true,
   };
+}
+
+/** Any kind of job, in outages and partitions that last almost half of its lease. */
+export function shortOutagesPlanOf(seed: number): Plan {
+  const kind = seed % 2 === 0 ? 'stored' : (KINDS[seed % KINDS.length] as Kind);
+  const choices = [{ overlap: 'queue' }, { onCrash: 'retry' }, {}] as const;
+  const options = (isOncePerTick(kind) && choices[seed % 3]) || {};
+  const spec: JobSpec = {
+    name: 'Main.run',
+    kind,
+    options,
+    schedules: [kind === 'interval' ? PERIODS[0] : DAY[0]],
+  };
+  return {
+    ...slowShardsPlanOf(seed),
+    store: seed % 5 === 4 ? 'documents' : 'memory',
+    jobs: [spec],
+    events: ['deploy', 'outage', 'partition', 'partition'],
+    cutMs: [leaseMsOf(spec) * 0.4, leaseMsOf(spec) / 2 - 1],
+  };
+}
+
+/** A frequent job whose ticks queue up in long outages, and then meet admin actions and shutdowns. */
+export function backlogsPlanOf(seed: number): Plan {
+  const kind = seed % 2 === 0 ? 'cron' : 'registered';
+  const overlap = (['allow', 'skip', 'queue'] as const)[seed % 3] ?? 'allow';
+  const schedules = [{ cron: '*/3 * * * * *', timeZone: 'UTC' }] as const;
+  return {
+    ...slowShardsPlanOf(seed),
+    store: 'memory',
+    jobs: [{ ...fitting({ name: 'Main.run', kind, options: { overlap }, schedules }), minRunMs: 2_000 }],
+    events: ['outage', 'outage', 'togglePause', 'togglePause', 'cancel', 'cancel', 'rollOut'],
+    cutMs: [30_000, 45_000],
+  };
+}
+
+/** The documented default of the shortest lease that a run depends on. */
+export function leaseMsOf({ kind, options }: JobSpec): number {
+  if (kind === 'leader') return 15_000;
+  const isRepeated = options.retry !== undefined || options.onCrash === 'retry';
+  return kind === 'sharded' || (isRepeated && kind !== 'stored') ? 10_000 : 30_000;
 }
 
 /** Whether it takes the options of `@OncePerTick` and can be rescheduled. */

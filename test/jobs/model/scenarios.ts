@@ -1,9 +1,11 @@
 import { simulateOneOffs } from './one-off/simulation.js';
 import {
+  backlogsPlanOf,
   blockingPlanOf,
   droppedRetriesPlanOf,
   networkPlanOf,
   rollOutsPlanOf,
+  shortOutagesPlanOf,
   slowShardsPlanOf,
 } from './plan.js';
 import { simulate } from './simulation.js';
@@ -25,6 +27,10 @@ export const SCENARIOS = {
   'roll-outs': (seed: number) => simulate(seed, rollOutsPlanOf(seed)),
   /** Puts a job whose runs fit their period through deployments and every trouble of the network. */
   network: (seed: number) => simulate(seed, networkPlanOf(seed)),
+  /** Cuts instances off for less than half of the job's lease, which excuses no aborted run. */
+  'short-outages': (seed: number) => simulate(seed, shortOutagesPlanOf(seed)),
+  /** Pauses, cancels and shuts down while the ticks of an outage wait for each other. */
+  backlogs: (seed: number) => simulate(seed, backlogsPlanOf(seed)),
   /** Keeps a sharded job on an overloaded document server. */
   'slow-shards': (seed: number) => simulate(seed, slowShardsPlanOf(seed)),
 };

@@ -47,6 +47,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   private started = 0;
   /** When an override was last removed. */
   private resetMs = 0;
+  /** The process that took the latest admin action. */
+  private lastActor = '';
   /** A process without jobs or listeners, like the CLI. */
   private console!: JobService;
 
@@ -196,7 +198,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
             error: 'overdue',
           });
     await this.act(`${action} ${timeline.spec.name}`, (jobs) => jobs[action](timeline.spec.name));
-    timeline[action](Date.now());
+    timeline[action](Date.now(), this.lastActor);
   }
 
   async trigger({ timeline }: ScheduleRules): Promise<void> {
@@ -227,8 +229,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     const open = [...running, ...(await this.pendingOf(name))];
     if (open.length === 0) return false;
     const run = this.pick(open);
-    timeline.cancelled.add(run.id);
     await this.act(`cancel ${labelOf({ ...run, job: name })}`, (jobs) => jobs.cancel(run.id));
+    timeline.cancelled.set(run.id, { fromMs: Date.now(), through: this.lastActor });
     return true;
   }
 
@@ -306,7 +308,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   private async act<T>(title: string, action: (jobs: JobService) => Promise<T>): Promise<T> {
     await this.readSkips();
     const instance = this.random.chance(0.3) ? undefined : this.pick(this.live);
-    this.seen.note(`${title} through ${instance?.name ?? 'console'}`);
+    this.lastActor = instance?.name ?? 'console';
+    this.seen.note(`${title} through ${this.lastActor}`);
     return this.cluster.finish(action(instance?.jobs ?? this.console));
   }
 
@@ -345,7 +348,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   /** An instance that is cut off can follow only the admin actions that it has heard of, so they get time to spread. */
   private async cut(title: string, instances: readonly Instance[]): Promise<void> {
     await this.pass(HEARTBEAT_MS);
-    const ms = this.random.integer(500, 45_000);
+    const ms = this.random.integer(...(this.plan.cutMs ?? ([500, 45_000] as const)));
+    this.seen.cuts.push({ fromMs: Date.now(), toMs: Date.now() + ms });
     const fault = this.random.pick(['before', 'hang', 'one-sided'] as const);
     const names = instances.map(({ name }) => name);
     this.seen.note(`${title} of ${names.join(' ')} for ${ms} ms (${fault})`);
@@ -392,6 +396,7 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     for (const { timeline } of jobs)
       for (const record of timeline.candidates.length > 0 ? await this.historyOf(timeline.spec.name) : [])
         if (record.outcome === 'skipped') this.seen.addSkip(record);
+        else if (record.reason === 'interrupted') this.seen.interrupted.set(record.id, record);
         else if (record.outcome === 'missed' || record.outcome === 'died')
           this.seen.found.set(record.id, record);
   }

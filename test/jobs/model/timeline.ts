@@ -10,17 +10,23 @@ export interface Span {
   toMs: number;
 }
 
+export interface AdminAction {
+  readonly fromMs: number;
+  /** The process that has taken it. */
+  readonly through: string;
+}
+
 export function intersect(a: Span, b: Span): boolean {
   return a.fromMs <= b.toMs && b.fromMs <= a.toMs;
 }
 
 export class Timeline {
-  readonly pauses: Span[] = [];
+  readonly pauses: (Span & AdminAction)[] = [];
   readonly removals: number[] = [];
   readonly triggers = new Set<number>();
   /** The ids of the attempts that were requested with `rerun`, and of those that were cancelled. */
   readonly reruns = new Set<string>();
-  readonly cancelled = new Set<string>();
+  readonly cancelled = new Map<string, AdminAction>();
   /** From its time on, one of each entry's schedules is in force. */
   private readonly entries: { readonly fromMs: number; readonly schedules: readonly Schedule[] }[] = [];
 
@@ -47,8 +53,8 @@ export class Timeline {
     return new Set(during.flatMap(({ schedules }) => schedules)).size > 1;
   }
 
-  pause(fromMs: number): void {
-    this.pauses.push({ fromMs, toMs: Infinity });
+  pause(fromMs: number, through: string): void {
+    this.pauses.push({ fromMs, toMs: Infinity, through });
   }
 
   resume(atMs: number): void {

@@ -28,6 +28,7 @@ interface RunOptions {
   readonly shards?: readonly Shard[] | undefined;
   readonly hangs?: boolean;
   readonly maxRunMs?: number | undefined;
+  readonly minRunMs?: number | undefined;
 }
 
 export class Workload {
@@ -66,7 +67,11 @@ export class Workload {
   }
 
   /** The body of every job. It stops at its signal, unless it hangs. */
-  async run(instance: Instance, run: JobRun, { shards, hangs, maxRunMs }: RunOptions = {}): Promise<void> {
+  async run(
+    instance: Instance,
+    run: JobRun,
+    { shards, hangs, maxRunMs, minRunMs = 0 }: RunOptions = {},
+  ): Promise<void> {
     if (instance.state === 'crashed') return;
     const { signal, ...details } = run;
     const execution: Execution = {
@@ -78,7 +83,9 @@ export class Workload {
       ending: 'running',
       ...(signal.aborted && { abortedMs: Date.now() }),
     };
-    const durationMs = this.isCalm ? 0 : Math.min(this.random.pick(DURATIONS_MS), maxRunMs ?? Infinity);
+    const durationMs = this.isCalm
+      ? 0
+      : Math.min(Math.max(minRunMs, this.random.pick(DURATIONS_MS)), maxRunMs ?? Infinity);
     const fails = !this.isCalm && this.random.chance(this.failureRate);
     const isHung =
       !this.isCalm &&
@@ -90,6 +97,7 @@ export class Workload {
     signal.addEventListener('abort', () => {
       if (String(signal.reason).includes('atMost')) execution.limitMs = Date.now();
       execution.abortedMs = Date.now();
+      execution.abortReason = String(signal.reason);
     });
     if (isHung) await this.hang(instance);
     else if (durationMs > 0 && !signal.aborted)
@@ -134,6 +142,7 @@ export class Workload {
       this.run(instance, instance.jobs.current as JobRun, {
         shards: spec.kind === 'sharded' ? shards : undefined,
         maxRunMs: spec.maxRunMs,
+        minRunMs: spec.minRunMs,
       });
     class Job {
       async run(shards?: readonly Shard[]): Promise<void> {
