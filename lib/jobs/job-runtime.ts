@@ -21,6 +21,7 @@ import type {
   TermTicks,
 } from '../nest/invocation/job-tracker.js';
 import type { SharedJobs } from '../nest/invocation/shared-jobs.js';
+import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { implementationFor } from '../runtime/test-doubles.js';
 import type { JobDefinition, RunnableJob } from './definitions/job-definition.js';
@@ -100,7 +101,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     );
     const log = new RunLogger(context);
     const { jobTelemetry } = runtimeOf(locks);
-    const executor = new RunExecutor(context, log, jobTelemetry);
+    const executor = new RunExecutor(context, log, jobTelemetry, times.timers);
     jobTelemetry.sample = () => ({
       defined: [
         ...registry.all.map(({ name }) => ({ job: name })),
@@ -277,13 +278,27 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   /** Call after the drain. */
   async close(): Promise<void> {
     const { recorder, supervisor } = this.recording;
+    const awaitedRuns = awaitedRunsOf(this.context.shutdown);
     this.scheduler.close();
+    this.stored?.runner.close();
     this.listenerNames.close();
-    await Promise.all([recorder?.flush(CLOSE_LIMIT_MS), this.stored?.runner.close(CLOSE_LIMIT_MS)]);
+    // the other runs are reported now, while the listeners can still use the application
+    if (awaitedRuns.has()) await this.flush();
+    await awaitedRuns.runAfter(async () => {
+      await this.flush();
+      await supervisor?.close();
+      await recorder?.logs.close();
+    });
+  }
+
+  /** Waits for the records and reports of the runs that have ended. */
+  private async flush(): Promise<void> {
+    await Promise.all([
+      this.recording.recorder?.flush(CLOSE_LIMIT_MS),
+      this.stored?.runner.flush(CLOSE_LIMIT_MS),
+    ]);
     await this.failures.flush(CLOSE_LIMIT_MS);
     this.runLog.flush();
-    await supervisor?.close();
-    await recorder?.logs.close();
   }
 
   /**

@@ -34,6 +34,8 @@ export class RunScope {
   /** The source of the run's signal. */
   readonly cancelling = new AbortController();
   isCancelled = false;
+  /** Whether the job has read its signal. If not, it cannot have stopped early. */
+  isSignalRead = false;
   /** The reason why an inner guard skipped the run. */
   leftOut: string | undefined;
   /** False after the run has ended: a timer that inherited its context is not part of it. */
@@ -71,7 +73,21 @@ export class RunScope {
   get run(): CurrentJobRun {
     const { id, tickMs, cause, attempt } = this.order;
     const log = (message: string): void => this.log(message);
-    return { id, job: this.job, tick: new Date(tickMs), cause, attempt, signal: this.cancelling.signal, log };
+    const readSignal = (): AbortSignal => {
+      this.isSignalRead = true;
+      return this.cancelling.signal;
+    };
+    return {
+      id,
+      job: this.job,
+      tick: new Date(tickMs),
+      cause,
+      attempt,
+      get signal() {
+        return readSignal();
+      },
+      log,
+    };
   }
 
   private log(message: unknown): void {

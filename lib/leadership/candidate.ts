@@ -3,12 +3,15 @@ import { Backoff } from '../common/backoff.js';
 import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { pause } from '../common/timeouts.js';
+import type { AwaitedRuns } from '../runtime/awaited-runs.js';
 import { LeaderLockAcquirer, type AcquirerHost } from './leader-lock-acquirer.js';
-import type { ResolvedElection } from './leadership-settings.js';
+import { leaderKey, type ResolvedElection } from './leadership-settings.js';
 import { Term, type Leadership, type TermHost } from './term.js';
 
 /** The lock service operations that an election needs. */
-export interface ElectionHost extends TermHost, AcquirerHost {}
+export interface ElectionHost extends TermHost, AcquirerHost {
+  readonly awaitedRuns: AwaitedRuns;
+}
 
 /** Observes the elections of a group. No callback may throw. */
 export interface ElectionCallbacks {
@@ -109,7 +112,7 @@ export class Candidate {
     this.retiring.abort(new NotLeaderError(message, { group }));
   }
 
-  /** Stops campaigning, resigns, and waits for the release. */
+  /** Stops campaigning, resigns, and waits for the release, unless a run that Nest waits for defers it. */
   async close(): Promise<void> {
     this.retire();
     await this.resign();
@@ -149,17 +152,20 @@ export class Candidate {
       void term.run(() => this.callbacks.elected(term));
       await term.ended;
       await this.stepDown(term);
-      await this.callbacks.releasing();
     } finally {
       term.end(
         new NotLeaderError(`The term ${term.term} of "${this.group}" is over.`, { group: this.group }),
       );
-      await term.release();
-      if (this.currentTerm === term) {
-        this.currentTerm = undefined;
-        this.callbacks.released();
-      }
+      await this.host.awaitedRuns.runAfter(() => this.release(term), leaderKey(this.group));
     }
+  }
+
+  private async release(term: Term): Promise<void> {
+    if (this.currentTerm !== term) return term.release();
+    await this.callbacks.releasing();
+    await term.release();
+    this.currentTerm = undefined;
+    this.callbacks.released();
   }
 
   /**
@@ -173,6 +179,7 @@ export class Candidate {
     await term.drain(stepDownMs / 2);
     if (term.isRenewed) await term.drain(endMs - clock.now());
     await Promise.all([term.drain(endMs - clock.now()), this.callbacks.deposed(term)]);
-    if (term.isWorking) this.callbacks.overran(term);
+    const keepsLock = term.isRenewed && this.host.awaitedRuns.has(leaderKey(this.group));
+    if (term.isWorking && !keepsLock) this.callbacks.overran(term);
   }
 }

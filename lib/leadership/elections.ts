@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { NotLeaderError } from '../common/errors.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -39,6 +40,7 @@ export class Elections {
         const { pollMs, standbyPollMs = pollMs } = context.traits;
         return this.candidateGroups.length * standbyPollMs < everyMs;
       },
+      awaitedRuns: awaitedRunsOf(context.shutdown),
       jitter: withJitter,
       log,
       jobs,

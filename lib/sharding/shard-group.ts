@@ -1,4 +1,5 @@
 /** Balances the shards of one group across instances, without a coordinator. */
+import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
@@ -195,13 +196,14 @@ export class ShardGroup {
    * Waits a bounded time for its work to stop, even if the lock is lost, because this instance may reacquire the shard.
    */
   private release(shard: OwnedShard): void {
-    const { clock } = this.context;
+    const { clock, shutdown } = this.context;
+    const key = membersKey(this.settings.group);
     if (shard.isReleasing) return;
     shard.isReleasing = true;
     const leave = async (): Promise<void> => {
-      if (!(await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate())))
-        this.warnOfOverrun();
-      await shard.release();
+      const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate());
+      if (!hasStopped && !awaitedRunsOf(shutdown).has(key)) this.warnOfOverrun();
+      await awaitedRunsOf(shutdown).runAfter(() => shard.release(), key);
       this.shards.delete(shard.index);
     };
     const leaving = leave().finally(() => this.releases.delete(leaving));
@@ -211,8 +213,10 @@ export class ShardGroup {
   private async leave(): Promise<void> {
     for (const shard of this.shards.values()) this.release(shard);
     await Promise.all(this.releases);
-    await this.map.publish([]);
-    await this.membership?.[Symbol.asyncDispose]();
+    await awaitedRunsOf(this.context.shutdown).runAfter(async () => {
+      await this.map.publish([]);
+      await this.membership?.[Symbol.asyncDispose]();
+    }, membersKey(this.settings.group));
   }
 
   private warnOfStoppedTimers(sites: readonly string[]): void {

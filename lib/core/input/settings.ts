@@ -64,6 +64,8 @@ export interface ResolvedSettings {
   readonly startTimeoutMs: number;
   readonly startWithoutServer: boolean;
   readonly shutdownTimeoutMs: number;
+  /** @internal */
+  readonly hasDefaultShutdownTimeout?: boolean;
   readonly clock: Clock;
 }
 
@@ -109,6 +111,7 @@ export function resolveSettings(given: LockSettings, usualFailoverMs = 0): Resol
     startTimeoutMs: durationMs('startTimeout', startTimeout, LIFECYCLE),
     startWithoutServer: flag('startWithoutServer', given.startWithoutServer, false),
     shutdownTimeoutMs: durationMs('shutdownTimeout', given.shutdownTimeout ?? 5_000, LIFECYCLE),
+    hasDefaultShutdownTimeout: given.shutdownTimeout === undefined,
     clock: given.clock ?? systemClock,
   };
 }

@@ -44,7 +44,7 @@ export interface JobShards {
 /** What the execution of a run needs to know of its job. */
 export type RunnableJob = Pick<
   JobDefinition,
-  'name' | 'plan' | 'sites' | 'policy' | 'isOncePerTick' | 'shards' | 'skipsWhileBusy'
+  'name' | 'plan' | 'sites' | 'policy' | 'isOncePerTick' | 'shards' | 'groupKey' | 'skipsWhileBusy'
 >;
 
 /** A job that this process can run. */

@@ -10,6 +10,7 @@ import { CombinedSignal, onceAborted } from '../../common/abort.js';
 import { PollLoop } from '../../common/poll-loop.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { JobTerm, TermTicks } from '../../nest/invocation/job-tracker.js';
+import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import { TAKEOVER_MS } from '../rules/handoff-rule.js';
@@ -30,7 +31,7 @@ export class LeaderHandoff {
   ) {}
 
   beginTerm(term: JobTerm): TermTicks | undefined {
-    const { clock, shutdown } = this.host.context;
+    const { clock, log, shutdown } = this.host.context;
     const jobs = this.registry.all.filter(({ groupKey }) => groupKey === term.key);
     if (jobs.length === 0) return undefined;
     const stopping = new CombinedSignal([term.signal, shutdown.closing]);
@@ -43,7 +44,13 @@ export class LeaderHandoff {
       if (term.isHeld()) await Promise.all(all.map((ticks) => ticks.handOff()));
       return REPEAT_MS;
     };
-    const loop = new PollLoop({ clock, poll: write });
+    // a run that Nest waits for may last any time, so the audit reports the ticks that it holds up
+    const repeat = async (): Promise<number> => {
+      if (!awaitedRunsOf(shutdown).has(term.key)) return write();
+      if (jobs.length > 1) log.warn(heldUpWarning(jobs));
+      return Infinity;
+    };
+    const loop = new PollLoop({ clock, poll: repeat });
     onceAborted(stopping.signal, () => loop.wakeWithin(REPEAT_MS));
     return {
       handOff: async () => {
@@ -61,4 +68,9 @@ export class LeaderHandoff {
     if (!job || tick?.tickMs === undefined || tick.origin === 'call') return undefined;
     return this.jobs.get(job.name)?.admit(tick.tickMs, tick.isResumed === true);
   }
+}
+
+function heldUpWarning(jobs: readonly JobDefinition[]): string {
+  const names = jobs.map(({ name }) => name).join(', ');
+  return `This instance keeps its leader lock while the shutdown waits for a waitForCompletion run. Until that run ends, no instance starts ticks of ${names}. Give the long job its own group, or set shutdownTimeout.`;
 }

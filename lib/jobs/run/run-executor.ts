@@ -6,6 +6,7 @@ import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { CLOSING, skipCall, type CallGrant } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
+import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
@@ -18,6 +19,7 @@ import { DROPPED, explain, INTERRUPTED, type JobReason } from '../records/state/
 import { retryAfterCrash, retryAfterFailure } from '../rules/retry-rule.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, RunScope } from '../run-scope.js';
+import type { SchedulerTimers } from '../schedule/scheduler-timers.js';
 import { Delegation } from './delegation.js';
 import { storedResultOf } from './run-result.js';
 import { RunWatchdog } from './run-watchdog.js';
@@ -33,6 +35,8 @@ export interface RunGrant extends CallGrant {
   readonly handler?: string;
   /** The call of the decorator that has issued it. */
   readonly call?: ScheduledCall;
+  /** Whether a cron timer of `@nestjs/schedule` has made that call. */
+  readonly isFiredByNest?: boolean;
   /** Absent for a stored job, which waits before it is recorded. */
   readonly startCheck?: StartCheck;
 }
@@ -47,6 +51,8 @@ class Execution {
   skipReason: JobReason = 'guard';
   /** Whether it holds something that the job's next ticks need. */
   blocksTicks: boolean;
+  /** Set if it goes on after the drain, while Nest waits for it. */
+  onAwaitedEnd: (() => void) | undefined;
   readonly watchdog: RunWatchdog;
 
   constructor(
@@ -80,6 +86,10 @@ class Execution {
     });
   }
 
+  get mayHaveStoppedForShutdown(): boolean {
+    return this.onAwaitedEnd !== undefined && this.scope.isSignalRead;
+  }
+
   skip(why: string, reason: JobReason): void {
     this.scope.leftOut = why;
     this.skipReason = reason;
@@ -99,9 +109,12 @@ export class RunExecutor {
     private readonly context: RuntimeContext,
     private readonly log: RunLogger,
     private readonly telemetry: JobTelemetry,
+    private readonly timers: Pick<SchedulerTimers, 'delaysShutdown'>,
   ) {
     onceAborted(context.shutdown.drained, () => {
-      for (const execution of this.executions.values()) this.interrupt(execution);
+      for (const execution of this.executions.values())
+        if (this.isAwaitedByNest(execution)) this.keepAfterDrain(execution);
+        else this.interrupt(execution);
     });
   }
 
@@ -130,7 +143,7 @@ export class RunExecutor {
       this.end(execution, this.endingOf(execution, result));
       return result;
     } catch (error) {
-      const reason = started.interruption ? 'interrupted' : 'error';
+      const reason = started.interruption || execution.mayHaveStoppedForShutdown ? 'interrupted' : 'error';
       this.end(execution, this.failureOf(execution, { ...describeError(error), reason }));
       throw error;
     } finally {
@@ -192,6 +205,7 @@ export class RunExecutor {
     const { job, scope, delegation, abandoned } = execution;
     const why = scope.leftOut ?? (result === undefined ? delegation.skipReason : undefined);
     if (why !== undefined) return this.skipOf(execution, why);
+    if (execution.mayHaveStoppedForShutdown) return this.failureOf(execution, INTERRUPTED);
     // an interval has no ticks to complete: its next run continues the work
     if (abandoned !== 0n && (scope.order.cause !== 'cron' || cronOptionsOf(job.plan))) {
       const error = `Its instance lost ${describeShards(abandoned)} before it ended, so that work may be incomplete.`;
@@ -231,6 +245,25 @@ export class RunExecutor {
       : { ...ending, outcome: 'failed' };
   }
 
+  private isAwaitedByNest({ job, grant }: Execution): boolean {
+    const { hasDefaultShutdownTimeout = false } = this.context.server.settings;
+    return (
+      job.skipsWhileBusy &&
+      grant.isFiredByNest === true &&
+      hasDefaultShutdownTimeout &&
+      this.timers.delaysShutdown
+    );
+  }
+
+  /** Keeps the run's leases and record. Its signal aborts all the same, or the shutdown would wait for all its work. */
+  private keepAfterDrain(execution: Execution): void {
+    const { job, scope } = execution;
+    execution.onAwaitedEnd = awaitedRunsOf(this.context.shutdown).add(job.groupKey, () =>
+      this.interrupt(execution),
+    );
+    scope.cancelling.abort(shutdownErrorOf(job));
+  }
+
   /** Records the run now, because the connection closes next. Whatever the body does later is not recorded. */
   private interrupt(execution: Execution, cause = INTERRUPTED): void {
     const { job, scope, started, grant } = execution;
@@ -239,15 +272,15 @@ export class RunExecutor {
     if (retryInMs !== undefined && !started.isNoted) this.executions.delete(scope);
     else grant.retainClaim?.();
     this.end(execution, { ...this.failureOf(execution, cause), retryInMs });
-    scope.cancelling.abort(
-      new LockError(
-        `This run of ${job.name} must stop: the application is closing, and shutdownTimeout has passed.`,
-      ),
-    );
+    scope.cancelling.abort(shutdownErrorOf(job));
   }
 
-  private end({ job, scope, started, journal, grant, watchdog }: Execution, ending: RunEnding): void {
+  private end(
+    { job, scope, started, journal, grant, watchdog, onAwaitedEnd }: Execution,
+    ending: RunEnding,
+  ): void {
     watchdog.stop();
+    onAwaitedEnd?.();
     if (!this.executions.delete(scope)) return;
     journal.end(job, started, ending, scope.lines);
     this.telemetry.onRunEnded?.({
@@ -257,4 +290,10 @@ export class RunExecutor {
       durationMs: watchdog.elapsedMs,
     });
   }
+}
+
+function shutdownErrorOf({ name }: RunnableJob): LockError {
+  return new LockError(
+    `This run of ${name} must stop: the application is closing, and shutdownTimeout has passed.`,
+  );
 }

@@ -243,7 +243,12 @@ export class RunPipeline {
     const started = await journal.begin({ ...start, ...claim });
     if ('why' in started) return started;
     onRecorded();
-    const checked = { ...grant, call, startCheck: this.startCheckOf(job, started) };
+    const checked = {
+      ...grant,
+      call,
+      isFiredByNest: tick.origin === 'scheduler',
+      startCheck: this.startCheckOf(job, started),
+    };
     try {
       return { result: await executor.execute(job, started, journal, checked), isNoted: started.isNoted };
     } catch (thrown) {

@@ -2,6 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { LockConfigurationError } from '../../common/errors.js';
 import {
+  awaitsRunsAtShutdown,
   cronTimeClassOf,
   hasMethods,
   isOrchestrator,
@@ -64,6 +65,11 @@ export class SchedulerTimers {
 
   get hasScheduler(): boolean {
     return this.registries.length > 0;
+  }
+
+  /** Whether Nest delays the shutdown for the `waitForCompletion` runs that its timers have started. */
+  get delaysShutdown(): boolean {
+    return this.orchestrators.some(awaitsRunsAtShutdown);
   }
 
   /** True until the scheduler has added its cron timers. */

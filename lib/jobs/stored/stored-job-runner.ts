@@ -87,10 +87,14 @@ export class StoredJobRunner {
   }
 
   /** Call after the drain. */
-  async close(limitMs: number): Promise<void> {
+  close(): void {
     for (const worker of this.workers.values()) worker.close();
     this.subscription?.close();
-    await this.runs.flush(limitMs);
+  }
+
+  /** Waits up to `limitMs` for ends that are being written. */
+  flush(limitMs: number): Promise<void> {
+    return this.runs.flush(limitMs);
   }
 
   private async reportUnhandled(): Promise<void> {

@@ -36,6 +36,7 @@ export interface Orchestrator {
   readonly cronJobs?: Readonly<Record<string, { readonly options: object } | undefined>>;
   addCron(onTick: () => void, options: object): void;
   mountCron(): void;
+  closeCronJobs?(): unknown;
 }
 
 /**
@@ -53,6 +54,22 @@ export function cronTimeClassOf(instances: Iterable<unknown>): CronTimeClass | u
     return timers[0]?.cronTime.constructor as CronTimeClass | undefined;
   }
   return undefined;
+}
+
+/**
+ * Whether the scheduler delays the shutdown until its `waitForCompletion` runs have ended, as 12.0.4 does and 12.0.2
+ * does not. A private copy without timers is closed to find out.
+ */
+export function awaitsRunsAtShutdown(orchestrator: Orchestrator): boolean {
+  const type = orchestrator.constructor as new (registry: object) => Orchestrator;
+  try {
+    const closing = new type({ getCronJobs: () => new Map() }).closeCronJobs?.();
+    void Promise.allSettled([closing]);
+    return hasMethods(closing, 'then');
+  } catch {
+    // an unknown version, which must not break the shutdown
+    return false;
+  }
 }
 
 export function isOrchestrator(instance: unknown): instance is Orchestrator {

@@ -1,0 +1,133 @@
+import { once } from 'node:events';
+import { describe, expect, it, jest } from '@jest/globals';
+import type { Provider } from '@nestjs/common';
+import { DiscoveryService } from '@nestjs/core';
+import { Cron, SchedulerRegistry } from '@nestjs/schedule';
+import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
+import { sleep } from '../../lib/common/timeouts.js';
+import { isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
+import { Gate } from '../support/gate.js';
+import type { Instance } from './model/cluster.js';
+import { at, ClusterFixture, hang } from './support/cluster-fixture.js';
+import { providerWith } from './support/provider-with.js';
+
+const CRON = '*/5 * * * * *';
+const GUARDS: [string, () => MethodDecorator][] = [
+  ['@LeaderOnly', () => LeaderOnly()],
+  ['@OncePerTick', () => OncePerTick()],
+  ['@Locked', () => Locked('job')],
+  ['@Sharded', () => Sharded({ group: 'g', shards: 1 }) as MethodDecorator],
+];
+const INTERRUPTED = ['Job.run failed interrupted'];
+
+interface Orchestrator {
+  readonly schedulerRegistry: SchedulerRegistry;
+  closeCronJobs(): unknown;
+  beforeApplicationShutdown(): unknown;
+}
+
+/** Makes the installed scheduler shut down like 12.0.4, which waits for its runs, or like 12.0.2. */
+function setSchedulerWaits({ app }: Instance, waits: boolean): void {
+  const providers = app.get(DiscoveryService).getProviders();
+  const orchestrator = providers.map(({ instance }): unknown => instance).find(isOrchestrator);
+  function close(this: Orchestrator): unknown {
+    const stops = Array.from(this.schedulerRegistry.getCronJobs().values(), async (timer) => timer.stop());
+    return waits ? Promise.all(stops) : undefined;
+  }
+  for (const method of ['closeCronJobs', 'beforeApplicationShutdown'] as const)
+    jest.spyOn(Object.getPrototypeOf(orchestrator) as Orchestrator, method).mockImplementation(close);
+}
+
+interface Deployment {
+  readonly guard?: () => MethodDecorator;
+  /** The job's first run, which starts at 02:59:55. */
+  readonly work?: (instance: Instance) => Promise<unknown>;
+  readonly others?: (instance: Instance) => Provider[];
+  readonly waits?: boolean;
+}
+
+/** Replaces the instance a second after it has started the first run. */
+async function deploy(fixture: ClusterFixture, deployment: Deployment) {
+  const { guard = () => LeaderOnly(), work = (one) => sleep(one, 42_000), others, waits = true } = deployment;
+  const calls = { first: 0, beside: 0, later: 0 };
+  let phase: keyof typeof calls = 'first';
+  const start = (): Promise<Instance> =>
+    fixture.start((one) => [
+      providerWith([Cron(CRON, { name: 'job', waitForCompletion: true }), guard()], async () => {
+        calls[phase]++;
+        if (phase !== 'first') return;
+        phase = 'beside';
+        await work(one);
+        phase = 'later';
+      }),
+      ...(others?.(one) ?? []),
+    ]);
+  const old = await start();
+  setSchedulerWaits(old, waits);
+  await fixture.until('02:59:56');
+  const next = await start();
+  await fixture.cluster.stop(old);
+  const seconds = Math.round((Date.now() - at('02:59:56')) / 1_000);
+  const first = (await next.jobs.runs('Job.run', { limit: 100 })).at(-1);
+  await fixture.pass(35_000);
+  return { ...calls, seconds, outcome: first?.outcome, next };
+}
+
+describe('a waitForCompletion run in a deployment', () => {
+  const fixture = new ClusterFixture();
+
+  it.each(GUARDS)('keeps its lease under %s while Nest waits for it', async (_name, guard) => {
+    const result = await deploy(fixture, { guard, work: (one) => sleep(one, 27_000) });
+    expect(result).toMatchObject({ beside: 0, seconds: 26, outcome: 'done' });
+    expect([result.later >= 6, fixture.reported, fixture.logged]).toEqual([true, [], []]);
+  });
+
+  it('is interrupted after 5 s if it stops at its signal', async () => {
+    const { seconds } = await deploy(fixture, { work: ({ jobs }) => once(jobs.current!.signal, 'abort') });
+    expect([seconds, fixture.reported]).toEqual([5, INTERRUPTED]);
+  });
+
+  it('may rely on a shutdown hook to end', async () => {
+    const gate = new Gate();
+    const others = (): Provider[] => [{ provide: 'hook', useValue: { onModuleDestroy: () => gate.open() } }];
+    expect(await deploy(fixture, { work: () => gate.opened, others })).toMatchObject({
+      seconds: 10,
+      outcome: 'done',
+    });
+  });
+
+  it('is reported before the shutdown hooks if the scheduler does not wait', async () => {
+    const onModuleDestroy = (): unknown => fixture.ran.push(...fixture.reported);
+    const others = (): Provider[] => [{ provide: 'hook', useValue: { onModuleDestroy } }];
+    const { seconds } = await deploy(fixture, { waits: false, others });
+    expect([seconds, fixture.ran]).toEqual([10, INTERRUPTED]);
+  });
+
+  it('is interrupted when the locks close if its timer was deleted', async () => {
+    const work = ({ app }: Instance): Promise<void> => {
+      app.get(SchedulerRegistry).deleteCronJob('job');
+      return hang();
+    };
+    expect([(await deploy(fixture, { work })).seconds, fixture.reported]).toEqual([10, INTERRUPTED]);
+  });
+
+  it('does not hold up the other jobs of its group silently', async () => {
+    const others = (one: Instance): Provider[] => [
+      providerWith([Cron(CRON), LeaderOnly()], () => fixture.note(one.jobs.current), 'Other'),
+    ];
+    const { next } = await deploy(fixture, { others, work: (one) => sleep(one, 57_000) });
+    const records = await next.jobs.runs('Other.run', { limit: 100 });
+    const accounted = records.reduce((sum, { missedTicks = 1 }) => sum + missedTicks, 0);
+    expect(accounted).toBe(Math.ceil((Date.now() - at('02:59:55')) / 5_000));
+    expect(fixture.reported).toContain('Other.run missed not-started');
+    expect(fixture.logged.filter((line) => line.includes('keeps its leader lock'))).toHaveLength(1);
+  });
+});
+
+describe('an explicit shutdownTimeout', () => {
+  const fixture = new ClusterFixture({ shutdownTimeout: '5s' });
+
+  it('ends the lease of a waitForCompletion run', async () => {
+    expect([(await deploy(fixture, {})).beside > 0, fixture.reported]).toEqual([true, INTERRUPTED]);
+  });
+});
