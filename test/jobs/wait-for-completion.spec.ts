@@ -124,6 +124,20 @@ describe('a waitForCompletion run in a deployment', () => {
   });
 });
 
+describe('the alert for a waitForCompletion run that blocks its ticks', () => {
+  const fixture = new ClusterFixture();
+
+  it.each(GUARDS)('advises atMost only if %s has that option', async (name, guard) => {
+    await fixture.start((one) => [
+      providerWith([Cron(CRON, { waitForCompletion: true }), guard()], () => sleep(one, 36_000)),
+    ]);
+    await fixture.until('03:00:32');
+    expect(fixture.alerts.map(({ reason, error }) => [reason, error?.includes('atMost')])).toEqual([
+      ['blocked', name === '@OncePerTick' || name === '@Locked'],
+    ]);
+  });
+});
+
 describe('an explicit shutdownTimeout', () => {
   const fixture = new ClusterFixture({ shutdownTimeout: '5s' });
 

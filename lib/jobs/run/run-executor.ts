@@ -51,6 +51,8 @@ class Execution {
   skipReason: JobReason = 'guard';
   /** Whether it holds something that the job's next ticks need. */
   blocksTicks: boolean;
+  /** Whether that is a lock, as opposed to its timer or shards. */
+  holdsLock = false;
   /** Set if it goes on after the drain, while Nest waits for it. */
   onAwaitedEnd: (() => void) | undefined;
   readonly watchdog: RunWatchdog;
@@ -78,6 +80,7 @@ class Execution {
       id: started.order.id,
       atMostMs: job.policy.atMostMs,
       isWatchedByGuard: !job.isOncePerTick,
+      acceptsAtMost: () => job.isOncePerTick || this.holdsLock,
       hasRetry: () => this.retryInMs(retryAfterFailure) !== undefined,
       isBlocking: () => this.blocksTicks && journal.isBlocking(job, started),
       abort: (reason) => this.scope.cancelling.abort(reason),
@@ -158,6 +161,7 @@ export class RunExecutor {
     const { body, signals = [], shards, timeLimit } = grant;
     const execution = this.executions.get(scope);
     if (execution && (grant.blocksTicks || shards)) execution.blocksTicks = true;
+    if (execution && grant.blocksTicks) execution.holdsLock = true;
     if (timeLimit) execution?.watchdog.followLimit(timeLimit);
     const follow = (): void => {
       const [first] = signals;

@@ -18,6 +18,8 @@ export interface WatchedRun {
   readonly atMostMs: number | undefined;
   /** Whether a guard logs it when it takes long, as `@Locked`, `@LeaderOnly` and `@Sharded` do. */
   readonly isWatchedByGuard: boolean;
+  /** Whether it has a decorator with the option `atMost`, which `@LeaderOnly` and `@Sharded` lack. */
+  acceptsAtMost(): boolean;
   hasRetry(): boolean;
   /** Whether later ticks keep being skipped or delayed because of it. */
   isBlocking(): boolean;
@@ -112,16 +114,18 @@ export class RunWatchdog {
 
   private check(): void {
     const seconds = Math.round(this.elapsedMs / 1_000);
+    const limit = this.run.acceptsAtMost() ? '; set atMost to state how long it may take' : '';
+    const remedy = `If it hangs, cancel it or restart its instance${limit}.`;
     if (this.run.isBlocking())
       return this.run.alert({
         outcome: 'skipped',
         reason: 'blocked',
-        error: `Later ticks keep being skipped or delayed, because the run ${this.run.id} has been in progress for ${seconds} s. If it hangs, cancel it or restart its instance; set atMost to state how long it may take.`,
+        error: `Later ticks keep being skipped or delayed, because the run ${this.run.id} has been in progress for ${seconds} s. ${remedy}`,
       });
     if (this.needsWarning && this.elapsedMs >= LONG_WORK_MS) {
       this.needsWarning = false;
       this.run.warn(
-        `The run ${this.run.id} has been in progress for ${seconds} s without a time limit. If it hangs, cancel it or restart its instance; set atMost to state how long it may take.`,
+        `The run ${this.run.id} has been in progress for ${seconds} s without a time limit. ${remedy}`,
       );
     }
     this.checkTimer = this.clock.setTimer(() => this.check(), CHECK_INTERVAL_MS, true);
