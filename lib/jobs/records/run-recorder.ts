@@ -14,6 +14,7 @@ import type { FiredTick } from '../schedule/trigger.js';
 import { BlockedTicks } from './blocked-ticks.js';
 import { DeclinedTicks } from './declined-ticks.js';
 import { hasNextAttempt, postFailure } from './dropped-retries.js';
+import { isOutage } from './is-outage.js';
 import { JobLogClient } from './job-log-client.js';
 import { LocalShardRuns } from './local-shard-runs.js';
 import { Membership } from './membership.js';
@@ -81,6 +82,8 @@ export class RunRecorder implements RunJournal {
   isUnavailable = false;
   /** Whether the server responds, but rejects the records. */
   isRejected = false;
+  /** The error of the latest request that has failed. */
+  private lastError: unknown;
   /** Pending runs whose `begin` failed, with an unknown outcome; by job and run id. */
   private readonly unconfirmed = new Map<string, Map<string, RunRequest>>();
   private readonly unsent: UnsentEntry[] = [];
@@ -241,7 +244,8 @@ export class RunRecorder implements RunJournal {
 
   /**
    * Whether another instance could repeat the tick if it ran without a record. An instance that starts later fires no
-   * earlier tick, but it does complete the shards of one.
+   * earlier tick, but it does complete the shards of one. A long leadership is no substitute: the leader may hand off
+   * right after the run, to a successor whose timer is late.
    */
   private needsConfirmation({ job, isContested = false }: RunStart): boolean {
     const { logs, membership, replica } = this;
@@ -260,15 +264,25 @@ export class RunRecorder implements RunJournal {
       return 'why' in started || started.isNoted || !this.needsConfirmation(start) ? started : undefined;
     };
     const isBehind = this.claims.oldestMs(job.name) !== Infinity;
-    const outcome = (isBehind ? undefined : await write()) ?? (await this.claims.confirm(start, write));
+    const first = isBehind ? undefined : await write();
+    if (!isBehind && !first) this.warnIfRejected(job);
+    const outcome = first ?? (await this.claims.confirm(start, write));
     if (!outcome || ('why' in outcome && this.isUnavailable)) this.claims.abandon(job.name, order.id);
     if (outcome) return outcome;
     const { error: why, reason } = UNCONFIRMED;
     if (job.shards) this.declined.add(job, { tickMs, part, why, reason });
     this.context.log.warn(
-      `The run ${order.id} did not start, because the lock server did not confirm its record in time. Its tick will be caught up or reported as missed.`,
+      `The run ${order.id} did not start, because the lock server did not confirm its record in time. Its tick will be caught up or reported as missed. Check that the server is reachable and not full.`,
     );
     return { why };
+  }
+
+  /** An outage has its own log line, and ends without an operator. */
+  private warnIfRejected({ name }: JobDefinition): void {
+    if (!this.isUnavailable || this.lastError === undefined || isOutage(this.lastError)) return;
+    this.context.log.warn(
+      `The ticks of ${name} do not start while the lock server rejects their records, which keep other instances from repeating them. If the server is full, free space by hand or raise its limit (maxmemory on Redis). ${errorMessage(this.lastError)}`,
+    );
   }
 
   /** Checks a claimed tick against the state that its first write returned. Returns the reason to skip it. */
@@ -473,6 +487,7 @@ export class RunRecorder implements RunJournal {
       if (wasUnavailable) this.isUnavailable = false;
       return result;
     } catch (error) {
+      this.lastError = error;
       if (wasUnavailable) return undefined;
       this.isUnavailable = true;
       this.context.log.warn(

@@ -4,11 +4,10 @@ import { Backoff } from '../../../common/backoff.js';
 import { errorMessage } from '../../../common/errors.js';
 import { PollLoop } from '../../../common/poll-loop.js';
 import { WarnOnce } from '../../../common/warn-once.js';
-import { BackendError } from '../../../spi/backend-error.js';
-import { serverMessageIn } from '../../../spi/renamed-members.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { outsideOfRuns, type RunScope } from '../../run-scope.js';
 import { wallNowMs } from '../../wall-clock.js';
+import { isOutage } from '../is-outage.js';
 import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { CrashDetector } from './crash-detector.js';
@@ -304,12 +303,4 @@ function namesOf(jobs: readonly JobDefinition[]): string[] {
   return [
     ...new Set(jobs.flatMap(({ name, policy: { after } }) => (after === undefined ? name : [name, after]))),
   ];
-}
-
-/** Whether the server was unreachable or unresponsive, as opposed to rejecting the request. */
-function isOutage(error: unknown): boolean {
-  const { cause } = Object(error) as Partial<Error>;
-  return (
-    cause instanceof BackendError && (cause.certainty === 'unknown' || serverMessageIn(cause) === undefined)
-  );
 }

@@ -1,0 +1,10 @@
+import { BackendError } from '../../spi/backend-error.js';
+import { serverMessageIn } from '../../spi/renamed-members.js';
+
+/** Whether the server was unreachable or unresponsive, as opposed to rejecting the request. */
+export function isOutage(error: unknown): boolean {
+  const { cause } = Object(error) as Partial<Error>;
+  return (
+    cause instanceof BackendError && (cause.certainty === 'unknown' || serverMessageIn(cause) === undefined)
+  );
+}
