@@ -11,7 +11,7 @@ import type {
   QueueListRow,
 } from '../../lib/console/state.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
-import { runId } from '../../lib/jobs/records/state/job-state.js';
+import { runId } from '../../lib/jobs/records/state/run-id.js';
 import { HANDLER_LABEL } from '../../lib/jobs/records/membership.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { ShardMap } from '../../lib/sharding/shard-map.js';

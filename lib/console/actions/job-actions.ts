@@ -1,7 +1,7 @@
 /** The console's admin actions on jobs and runs. */
 import { quote } from '../../common/errors.js';
 import { jobOfRun } from '../../jobs/records/job-records.js';
-import { firstAttemptId } from '../../jobs/records/state/job-state.js';
+import { firstAttemptId } from '../../jobs/records/state/run-id.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
 import { storedDefinitionOf } from '../../jobs/stored/schedule-options.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';

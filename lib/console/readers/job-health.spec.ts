@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { JobRules } from '../../jobs/definitions/job-plan.js';
-import { JobState, runId } from '../../jobs/records/state/job-state.js';
+import { JobState } from '../../jobs/records/state/job-state.js';
+import { runId } from '../../jobs/records/state/run-id.js';
 import { missedText, missedTickCount } from '../../jobs/records/state/run-reasons.js';
 import type { StoredShards } from '../../jobs/records/state/job-entry.js';
 import { CronTicks } from '../../jobs/schedule/cron-ticks.js';

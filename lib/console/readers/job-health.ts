@@ -1,7 +1,8 @@
 /** Decides which conditions a job is in. Declared and stored jobs follow the same rules. */
 import { DEFAULT_HOLD_LIMIT_MS } from '../../core/holders/report-formats.js';
 import { intervalOf } from '../../jobs/definitions/job-plan.js';
-import { isPostponed, runId, type JobState } from '../../jobs/records/state/job-state.js';
+import type { JobState } from '../../jobs/records/state/job-state.js';
+import { isPostponed, runId } from '../../jobs/records/state/run-id.js';
 import { GRACE_MS } from '../../jobs/records/supervision/missed-ticks.js';
 import { refusedTicksOf } from '../../jobs/rules/blocking-rule.js';
 import type { CronTicks } from '../../jobs/schedule/cron-ticks.js';

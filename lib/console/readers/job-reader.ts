@@ -5,7 +5,7 @@ import type { ServerAccess } from '../../core/server/server-access.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';
 import { hasJobStore } from '../../jobs/records/job-log-store.js';
 import { jobOfRun, JobRecords } from '../../jobs/records/job-records.js';
-import { replicaName } from '../../jobs/records/state/job-state.js';
+import { replicaName } from '../../jobs/records/state/run-id.js';
 import { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import { jobAdminOf, type JobAdmin } from '../../jobs/stored/index.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';

@@ -1,12 +1,8 @@
 /** Converts the history of a job to console rows. */
 import { pendingOf } from '../../jobs/records/job-records.js';
-import {
-  firstAttemptId,
-  isPostponed,
-  replicaName,
-  type JobState,
-  type StoredRun,
-} from '../../jobs/records/state/job-state.js';
+import type { StoredRun } from '../../jobs/records/state/job-data.js';
+import type { JobState } from '../../jobs/records/state/job-state.js';
+import { firstAttemptId, isPostponed, replicaName } from '../../jobs/records/state/run-id.js';
 import { missedTickCount } from '../../jobs/records/state/run-reasons.js';
 import { ellipsize } from '../display-values.js';
 import type { PendingRunRow, RunRow } from '../state.js';

@@ -5,7 +5,7 @@ import type { CronTicks } from '../schedule/cron-ticks.js';
 import type { JobLogClient } from './job-log-client.js';
 import type { StartedRun } from './run-journal.js';
 import type { ScheduleReconciler } from './schedule-reconciler.js';
-import type { StoredRun } from './state/job-state.js';
+import type { StoredRun } from './state/job-data.js';
 import { reasonOf } from './state/run-reasons.js';
 
 /** Applies the rule for blocked ticks to the logs of declared and registered jobs, as last read. */

@@ -8,13 +8,9 @@ import { nestLogSink } from '../../nest/logging/log-sink.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobLogClient } from './job-log-client.js';
 import { UNREPORTED_LOG } from './job-log-store.js';
-import {
-  firstAttemptId,
-  nextAttempt,
-  type JobState,
-  type PendingRun,
-  type StoredRun,
-} from './state/job-state.js';
+import type { PendingRun, StoredRun } from './state/job-data.js';
+import type { JobState } from './state/job-state.js';
+import { firstAttemptId, nextAttempt } from './state/run-id.js';
 import { explain, reasonOf } from './state/run-reasons.js';
 import { failureKey, type UnreportedFailure } from './state/unreported-state.js';
 

@@ -12,7 +12,7 @@ import {
   type RunStart,
   type StartedRun,
 } from './run-journal.js';
-import { runId } from './state/job-state.js';
+import { runId } from './state/run-id.js';
 
 /** The journal of runs without a history. It only reports those that fail, time out or block later ticks. */
 export class FailureReporter implements RunJournal {

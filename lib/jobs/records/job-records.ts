@@ -6,16 +6,9 @@ import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js'
 import type { JobPlan } from '../definitions/job-plan.js';
 import type { JobCause, RunRequest } from '../definitions/run-request.js';
 import type { JobEntry, JobOutcome } from './state/job-entry.js';
-import {
-  DOUBLE_CLICK_MS,
-  firstAttemptId,
-  isPostponed,
-  keepsOverdueRuns,
-  nextAttempt,
-  runId,
-  type JobState,
-  type StoredRun,
-} from './state/job-state.js';
+import type { StoredRun } from './state/job-data.js';
+import { DOUBLE_CLICK_MS, keepsOverdueRuns, type JobState } from './state/job-state.js';
+import { firstAttemptId, isPostponed, nextAttempt, runId } from './state/run-id.js';
 import { missedTickCount, PAUSED, reasonOf, type JobReason } from './state/run-reasons.js';
 import { droppedFailures, postFailure, retriedFailuresOf } from './dropped-retries.js';
 import { timerLabel } from './membership.js';

@@ -10,7 +10,7 @@ import { MAX_LATENESS_MS } from '../rules/misfire-rule.js';
 import type { JobLogClient } from './job-log-client.js';
 import { MAX_WRITE_DELAY_MS } from './job-log-store.js';
 import type { Refusal, RunStart, StartedRun } from './run-journal.js';
-import type { StoredRun } from './state/job-state.js';
+import type { StoredRun } from './state/job-data.js';
 import { coversMissedTick, explain, reasonOf, SHARDS_HAVE_RUN } from './state/run-reasons.js';
 import { startedShards } from './state/shard-progress.js';
 import { parseMask } from '../definitions/shard-mask.js';

@@ -32,7 +32,9 @@ import {
 import { ScheduleReconciler } from './schedule-reconciler.js';
 import { StartQueue } from './start-queue.js';
 import type { JobEntry } from './state/job-entry.js';
-import { firstAttemptId, replicaName, runId, type JobState, type StoredRun } from './state/job-state.js';
+import type { StoredRun } from './state/job-data.js';
+import type { JobState } from './state/job-state.js';
+import { firstAttemptId, replicaName, runId } from './state/run-id.js';
 import type { OutputEntry } from './state/output-state.js';
 import {
   dateOf,

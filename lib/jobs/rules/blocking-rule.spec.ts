@@ -1,5 +1,6 @@
 import { expect, it } from '@jest/globals';
-import { JobState, RETAINED_RUNS, runId } from '../records/state/job-state.js';
+import { JobState, RETAINED_RUNS } from '../records/state/job-state.js';
+import { runId } from '../records/state/run-id.js';
 import { refusedTicksOf } from './blocking-rule.js';
 
 it('the ticks behind a long run do not count as refused once it has left the history', () => {

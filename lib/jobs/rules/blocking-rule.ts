@@ -6,7 +6,8 @@
  * such run, because other code holds its lock, the instance that records a certain skipped tick does.
  */
 import { intervalOf, type JobPlan } from '../definitions/job-plan.js';
-import type { JobState, StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
+import type { JobState } from '../records/state/job-state.js';
 import { explain, reasonOf } from '../records/state/run-reasons.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 

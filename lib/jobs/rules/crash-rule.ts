@@ -1,6 +1,7 @@
 /** Decides when a run of another instance counts as crashed, and what follows. */
 import type { JobPolicy } from '../definitions/job-definition.js';
-import type { Entry, StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
+import type { Entry } from '../records/state/job-entry.js';
 import { REPLICA_TTL_MS } from '../records/state/replica-state.js';
 import { retryAfterCrash } from './retry-rule.js';
 

@@ -4,7 +4,7 @@
  *
  * These functions apply the rule to a job's history. `records/start-queue.ts` also applies it to local runs.
  */
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 
 /**
  * Returns how long a recorded run waits for another instance. The runs before it may be waiting too, so the greatest

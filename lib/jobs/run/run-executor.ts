@@ -14,7 +14,7 @@ import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
 import { describeShards } from '../definitions/shard-mask.js';
 import { tickKey } from '../definitions/tick-key.js';
 import type { RunEnding, RunSink, StartedRun } from '../records/run-journal.js';
-import { isTriggered } from '../records/state/job-state.js';
+import { isTriggered } from '../records/state/run-id.js';
 import { DROPPED, explain, INTERRUPTED, type JobReason } from '../records/state/run-reasons.js';
 import { retryAfterCrash, retryAfterFailure } from '../rules/retry-rule.js';
 import type { RunLogger } from '../run-logger.js';

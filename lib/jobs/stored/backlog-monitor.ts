@@ -1,5 +1,5 @@
 import type { HandlerMethod } from '../job-handler.decorator.js';
-import { runId, UNHANDLED } from '../records/state/job-state.js';
+import { runId, UNHANDLED } from '../records/state/run-id.js';
 import type { StoredJob } from './stored-job.js';
 import { HANDLER_LABEL } from '../records/membership.js';
 import type { WorkerHost } from './worker-host.js';

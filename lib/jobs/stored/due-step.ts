@@ -1,7 +1,7 @@
 /** Decides what happens to a stored job when its row is due. These functions only change the local copy. */
 import type { RunRequest } from '../definitions/run-request.js';
 import { hasNextAttempt } from '../records/dropped-retries.js';
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 import { explainMissed, OVERLAPPING } from '../records/state/run-reasons.js';
 import { ticksIn } from '../records/supervision/missed-ticks.js';
 import { diedEntryOf, hasCrashed, isCrashReported, type InstanceView } from '../rules/crash-rule.js';

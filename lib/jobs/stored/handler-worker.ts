@@ -3,7 +3,7 @@ import { errorMessage } from '../../common/errors.js';
 import { PollLoop } from '../../common/poll-loop.js';
 import type { HandlerMethod } from '../job-handler.decorator.js';
 import { HEARTBEAT_MS } from '../records/membership.js';
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 import { REPLACED } from '../records/state/run-reasons.js';
 import { isCrashLooping } from '../rules/crash-rule.js';
 import { BacklogMonitor } from './backlog-monitor.js';

@@ -4,15 +4,9 @@
  */
 import { createHash } from 'node:crypto';
 import { oneOffTimeOf } from '../definitions/job-plan.js';
-import {
-  firstAttemptId,
-  isTriggered,
-  nextAttempt,
-  runId,
-  type JobState,
-  type PendingRun,
-  type StoredRun,
-} from '../records/state/job-state.js';
+import type { PendingRun, StoredRun } from '../records/state/job-data.js';
+import type { JobState } from '../records/state/job-state.js';
+import { firstAttemptId, isTriggered, nextAttempt, runId } from '../records/state/run-id.js';
 import type { StoredDefinition } from './schedule-options.js';
 
 /** Identifies what a run is called with. */

@@ -1,4 +1,4 @@
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 import type { ScheduleRow } from './schedule-store.js';
 import type { StoredJob } from './stored-job.js';
 import type { WorkerHost } from './worker-host.js';

@@ -1,6 +1,6 @@
 import { errorMessage } from '../../common/errors.js';
 import { ADDRESS_LABEL, CURRENT_RELEASE, HANDLER_LABEL } from '../records/membership.js';
-import { UNHANDLED } from '../records/state/job-state.js';
+import { UNHANDLED } from '../records/state/run-id.js';
 import { explain } from '../records/state/run-reasons.js';
 import { GRACE_MS } from '../records/supervision/missed-ticks.js';
 import { endCrashedRuns, skipOverlappingTicks } from './due-step.js';

@@ -5,16 +5,10 @@ import type { RunRequest } from '../definitions/run-request.js';
 import type { JobOverlap } from '../definitions/tick-settings.js';
 import { asciiJson } from '../records/job-log-store.js';
 import type { ScheduleOverride } from '../records/state/control-state.js';
-import type { JobEntry } from '../records/state/job-entry.js';
-import {
-  isTriggered,
-  JobState,
-  RETAINED_RUNS,
-  runId,
-  type Entry,
-  type PendingRun,
-  type StoredRun,
-} from '../records/state/job-state.js';
+import type { Entry, JobEntry } from '../records/state/job-entry.js';
+import type { PendingRun, StoredRun } from '../records/state/job-data.js';
+import { JobState, RETAINED_RUNS } from '../records/state/job-state.js';
+import { isTriggered, runId } from '../records/state/run-id.js';
 import { OutputState, type OutputEntry } from '../records/state/output-state.js';
 import { REPLICA_TTL_MS } from '../records/state/replica-state.js';
 import { PAUSED, reasonOf, REPLACED, type Explanation } from '../records/state/run-reasons.js';

@@ -6,7 +6,7 @@ import type { HandlerMethod, JobContext } from '../job-handler.decorator.js';
 import { hasNextAttempt } from '../records/dropped-retries.js';
 import { HEARTBEAT_MS } from '../records/membership.js';
 import { storedEndingOf, type RunAlert, type RunEnding, type RunSink } from '../records/run-journal.js';
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 import { reasonOf } from '../records/state/run-reasons.js';
 import {
   BLOCKED_BY_GUARD,

@@ -5,7 +5,7 @@ import type { RunnableJob } from '../definitions/job-definition.js';
 import type { JobLogClient } from '../records/job-log-client.js';
 import type { Membership } from '../records/membership.js';
 import type { RunSink, StartedRun } from '../records/run-journal.js';
-import type { StoredRun } from '../records/state/job-state.js';
+import type { StoredRun } from '../records/state/job-data.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import type { PatternWarnings } from '../schedule/pattern-review.js';
 import type { StoredJob } from './stored-job.js';

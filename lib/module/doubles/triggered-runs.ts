@@ -9,7 +9,7 @@ import {
   type RunSink,
   type StartedRun,
 } from '../../jobs/records/run-journal.js';
-import { firstAttemptId, nextAttempt, runId } from '../../jobs/records/state/job-state.js';
+import { firstAttemptId, nextAttempt, runId } from '../../jobs/records/state/run-id.js';
 import { wallNowMs } from '../../jobs/wall-clock.js';
 
 /** Elapses only during shutdown, which advances the clock of pass-through locks. */

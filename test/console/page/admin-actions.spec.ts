@@ -7,7 +7,7 @@ import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlo
 import type { ConsoleAction } from 'nestjs-interlock/console';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import type { Page } from 'playwright-core';
-import { runId } from '../../../lib/jobs/records/state/job-state.js';
+import { runId } from '../../../lib/jobs/records/state/run-id.js';
 import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import { runtimeOf } from '../../../lib/locks/runtime-of.js';
 import { root, run } from '../../../scripts/run.mjs';

@@ -105,3 +105,5 @@ export type JobEntry =
   | { readonly type: 'pause'; readonly by: string }
   | { readonly type: 'resume'; readonly by: string }
   | { readonly type: 'cancel'; readonly id: string; readonly by: string };
+
+export type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;

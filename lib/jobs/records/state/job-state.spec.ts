@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import type { RunRequest } from '../../definitions/run-request.js';
 import type { JobEntry } from './job-entry.js';
-import { JobState, runId } from './job-state.js';
+import { JobState } from './job-state.js';
+import { runId } from './run-id.js';
 
 const NOON = Date.parse('2026-06-01T12:00:00Z');
 const FIVE_S = 5_000;

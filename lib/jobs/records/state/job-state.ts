@@ -1,20 +1,14 @@
 /** The replicated state machine that derives a job's runs and schedule from its log. */
 import { evictOldest } from '../../../common/evict-oldest.js';
 import { isAudited, isOneOff, type JobPlan } from '../../definitions/job-plan.js';
-import type { JobCause, RunRequest } from '../../definitions/run-request.js';
-import type { JobEntry, JobOutcome, StoredShards } from './job-entry.js';
+import type { RunRequest } from '../../definitions/run-request.js';
+import type { JobData, PendingRun, StoredRun } from './job-data.js';
+import { firstAttemptId, isTriggered, nextAttempt, replicaName, runId } from './run-id.js';
+import type { Entry, JobEntry, JobOutcome, StoredShards } from './job-entry.js';
 import { asciiJson } from '../job-log-store.js';
 import { allShards, parseMask } from '../../definitions/shard-mask.js';
-import {
-  dateOf,
-  explainCancelled,
-  explainMissed,
-  reasonOf,
-  SUPERSEDED,
-  type JobReason,
-  type MissedRange,
-} from './run-reasons.js';
-import { union, withProgress, withSettledTicks, type ShardProgress } from './shard-progress.js';
+import { explainCancelled, explainMissed, reasonOf, SUPERSEDED } from './run-reasons.js';
+import { union, withProgress, withSettledTicks } from './shard-progress.js';
 
 /** The number of finished runs, and of failures, retained per job. */
 export const RETAINED_RUNS = 20;
@@ -25,67 +19,6 @@ const MAX_EVICTED = 100;
 const MIN_KEEP_MS = 60_000;
 /** Manual requests within this time are merged. */
 export const DOUBLE_CLICK_MS = 1_000;
-
-/** The stored form of a run. */
-export interface StoredRun extends RunRequest, MissedRange {
-  readonly replica: string;
-  readonly beganMs: number;
-  readonly endedMs?: number;
-  /** Undefined until its end, or the death of its instance, is recorded. */
-  readonly outcome?: Exclude<JobOutcome, 'running'>;
-  readonly error?: string;
-  /** Read it with `reasonOf`, because older releases store none. */
-  readonly reason?: JobReason;
-  /** Whether it was reported as timed out before it ended. */
-  readonly isOverrun?: true;
-  /** Identifies the handler and data that a one-off stored job ran with. */
-  readonly input?: string;
-  readonly cancelledBy?: string;
-  /** The instance that detected that it died or was missed. */
-  readonly foundBy?: string;
-  /** The successful run that made up for this one. */
-  readonly resolvedBy?: string;
-  /** The pending run that has taken its place. Releases up to 0.4 lose this when they compact the log. */
-  readonly supersededBy?: string;
-  readonly shards?: StoredShards;
-  readonly result?: unknown;
-}
-
-export interface PendingRun extends RunRequest {
-  readonly dueMs: number;
-}
-
-export interface TimeRange {
-  readonly afterMs: number;
-  readonly untilMs: number;
-}
-
-interface JobData {
-  plan?: JobPlan;
-  /** The first tick that is not accounted for, if known. */
-  nextMs?: number | undefined;
-  /** Ticks up to this time have had their run, or are known to be missed. */
-  accountedMs: number;
-  paused?: { readonly by: string; readonly atMs: number } | undefined;
-  /** Ordered by start time. */
-  runs: StoredRun[];
-  orders: PendingRun[];
-  parts: ShardProgress[];
-  /** Recent ticks that have left `parts` with all of their shards accounted for. */
-  settledTicks?: readonly number[];
-  /** Ranges that `accountedMs` passes over without checking their ticks, such as the time just before a pause. */
-  unaudited?: TimeRange[];
-  /** The latest tick that an instance without records has run. */
-  unrecordedMs?: number;
-  /** The latest `handoff` entry. If a compaction loses it, its ticks are reported as missed. */
-  handoff?: { readonly afterMs: number; readonly atMs: number };
-  /** The latest run that left the history as it ended, because many ticks were recorded during it. */
-  lastLongRun?: { readonly beganMs: number; readonly endedMs: number };
-  /** When the job was removed or found without instances. Any other entry unsets it. */
-  unusedSinceMs?: number | undefined;
-}
-
-export type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
 
 /**
  * Applies a job's log. All instances apply the same entries in the same order, so they agree on who runs a tick, what is
@@ -490,47 +423,10 @@ export function diedRunOf(run: StoredRun, by: string, atMs: number): StoredRun {
   return { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by };
 }
 
-/** Deterministic, so that a tick has the same run id on all instances. */
-export function runId(job: string, tickMs: number, attempt = 1, part = ''): string {
-  return `${job}@${dateOf(tickMs)}${attempt > 1 ? `#${attempt}` : ''}${part && `~${part}`}`;
-}
-
-export function firstAttemptId(id: string): string {
-  return id.replace(/#\d+$/, '');
-}
-
-/** Whether it is an attempt of a run started with `trigger`, which belongs to no scheduled tick. */
-export function isTriggered({ id }: RunRequest): boolean {
-  return firstAttemptId(id).endsWith('~manual');
-}
-
-/** The id suffix of the report that a stored job is due but has no handler. */
-export const UNHANDLED = 'unhandled';
-
-/** Whether it is such a report. The tick stays due, and gets a record of its own. */
-export function isPostponed({ id }: Pick<RunRequest, 'id'>): boolean {
-  return firstAttemptId(id).endsWith(`~${UNHANDLED}`);
-}
-
 /** The latest scheduled tick with a record, up to a time; -Infinity if there is none. */
 export function latestTickOf(runs: readonly StoredRun[], untilMs: number): number {
   const scheduled = runs.filter(
     (run) => !isTriggered(run) && reasonOf(run) !== 'not-due' && run.tickMs <= untilMs,
   );
   return Math.max(...scheduled.map(({ tickMs }) => tickMs));
-}
-
-export function nextAttempt({ id, tickMs, attempt }: RunRequest): RunRequest {
-  const next = attempt + 1;
-  return {
-    id: `${firstAttemptId(id)}#${next}`,
-    tickMs,
-    cause: 'retry' satisfies JobCause,
-    attempt: next,
-  };
-}
-
-/** Returns the instance name without its random per-start suffix. */
-export function replicaName(replica: string): string {
-  return replica.replace(/~[^~]*$/, '');
 }

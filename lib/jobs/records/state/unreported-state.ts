@@ -1,6 +1,6 @@
 /** The state of a log of failures that an instance has yet to report or count. */
 import { asciiJson } from '../job-log-store.js';
-import type { StoredRun } from './job-state.js';
+import type { StoredRun } from './job-data.js';
 
 /** The total length of the waiting failures. The log refuses further ones, and their writers log them instead. */
 const MAX_LENGTH = 500_000;

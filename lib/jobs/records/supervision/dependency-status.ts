@@ -1,4 +1,5 @@
-import { isTriggered, latestTickOf, type JobState } from '../state/job-state.js';
+import { latestTickOf, type JobState } from '../state/job-state.js';
+import { isTriggered } from '../state/run-id.js';
 
 /**
  * Returns the status of the job named in `after`: that of its latest tick up to `tickMs`, with all shards and attempts.

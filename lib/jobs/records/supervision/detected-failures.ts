@@ -1,5 +1,5 @@
 import { MAX_WRITE_DELAY_MS } from '../job-log-store.js';
-import type { StoredRun } from '../state/job-state.js';
+import type { StoredRun } from '../state/job-data.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { SupervisorHost } from './supervisor-host.js';
 

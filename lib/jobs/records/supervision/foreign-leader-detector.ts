@@ -1,7 +1,7 @@
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { UNLISTED } from '../job-log-store.js';
 import type { RunRecorder } from '../run-recorder.js';
-import { replicaName } from '../state/job-state.js';
+import { replicaName } from '../state/run-id.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { groupMemberOf, type UnrecordedRuns } from './unrecorded-runs.js';
 import { WarnOnce } from '../../../common/warn-once.js';

@@ -1,7 +1,8 @@
 /** Finds the ticks in a time range that have no recorded run. */
 import { MAX_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { TickFinder } from '../../schedule/latest-tick.js';
-import type { JobState, TimeRange } from '../state/job-state.js';
+import type { TimeRange } from '../state/job-data.js';
+import type { JobState } from '../state/job-state.js';
 
 /** A tick may start late. After this time it counts as missed, unless its claim is still being retried. */
 export const GRACE_MS = 15_000;

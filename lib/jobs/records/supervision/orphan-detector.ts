@@ -1,7 +1,8 @@
 import { retriedFailuresOf, type RetriedFailure } from '../dropped-retries.js';
 import { CURRENT_RELEASE } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
-import { runId, type JobState } from '../state/job-state.js';
+import type { JobState } from '../state/job-state.js';
+import { runId } from '../state/run-id.js';
 import type { DetectedFailures } from './detected-failures.js';
 import { GRACE_MS } from './missed-ticks.js';
 import type { SupervisorHost } from './supervisor-host.js';

@@ -1,6 +1,7 @@
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import type { RunRecorder } from '../run-recorder.js';
-import { isTriggered, type PendingRun } from '../state/job-state.js';
+import type { PendingRun } from '../state/job-data.js';
+import { isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
 import type { DetectedFailures } from './detected-failures.js';

@@ -4,7 +4,9 @@ import { allShards, describeShards, parseMask } from '../../definitions/shard-ma
 import { wallNowMs } from '../../wall-clock.js';
 import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
-import { isTriggered, RETAINED_RUNS, runId, type PendingRun } from '../state/job-state.js';
+import type { PendingRun } from '../state/job-data.js';
+import { RETAINED_RUNS } from '../state/job-state.js';
+import { isTriggered, runId } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { hasShardsLeft, storedShards } from '../state/shard-progress.js';
 import type { DetectedFailures } from './detected-failures.js';

@@ -3,7 +3,7 @@ import { isSameSchedule } from '../../definitions/job-plan.js';
 import { wallNowMs } from '../../wall-clock.js';
 import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
-import { runId } from '../state/job-state.js';
+import { runId } from '../state/run-id.js';
 import { coversMissedTick } from '../state/run-reasons.js';
 import { SETTLE_MS } from './missed-ticks.js';
 

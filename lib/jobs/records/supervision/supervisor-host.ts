@@ -6,7 +6,7 @@ import type { JobRegistry } from '../../definitions/job-registry.js';
 import type { RunRequest } from '../../definitions/run-request.js';
 import type { RunScope } from '../../run-scope.js';
 import type { JobScheduler } from '../../schedule/job-scheduler.js';
-import type { StoredRun } from '../state/job-state.js';
+import type { StoredRun } from '../state/job-data.js';
 import type { UnreportedFailure } from '../state/unreported-state.js';
 
 /** What supervision needs from the rest of the job runtime. */

@@ -1,7 +1,8 @@
 /** Finds runs that left a tick lock but no record. */
 import { identityOf } from '../../../core/lease/owner.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
-import { replicaName, type StoredRun } from '../state/job-state.js';
+import type { StoredRun } from '../state/job-data.js';
+import { replicaName } from '../state/run-id.js';
 import { LegacyClaims } from '../../../compat/legacy-claims.js';
 import { tickKey } from '../../definitions/tick-key.js';
 import { HEARTBEAT_MS } from '../membership.js';
