@@ -61,14 +61,8 @@ export type { Leader } from './leadership/leader-watcher.js';
 export type { Leadership } from './leadership/term.js';
 export { JobService } from './jobs/job.service.js';
 export { jobServiceToken } from './jobs/job.tokens.js';
-export type {
-  JobActor,
-  JobInfo,
-  JobRecord,
-  JobRunDetails,
-  JobRunsOptions,
-  PendingJobRun,
-} from './jobs/records/job-records.js';
+export type { JobActor, JobRunsOptions } from './jobs/records/job-records.js';
+export type { JobInfo, JobRecord, JobRunDetails, PendingJobRun } from './jobs/records/job-views.js';
 export type { JobChangeOptions, JobTransactionOption } from './jobs/changes/change-options.js';
 export type { JobCause } from './jobs/definitions/run-request.js';
 export type { JobOutcome } from './jobs/records/state/job-entry.js';

@@ -11,15 +11,8 @@ import { JobChanges, type ChangeCall } from './changes/job-changes.js';
 import type { JoinedTransaction } from './changes/job-transactions.js';
 import type { JobRuntime } from './job-runtime.js';
 import { jobServiceToken } from './job.tokens.js';
-import type {
-  JobActor,
-  JobInfo,
-  JobRecord,
-  JobRecords,
-  JobRunDetails,
-  JobRunsOptions,
-  LocalJobs,
-} from './records/job-records.js';
+import type { JobActor, JobRecords, JobRunsOptions, LocalJobs } from './records/job-records.js';
+import type { JobInfo, JobRecord, JobRunDetails } from './records/job-views.js';
 import type { JobPlan } from './definitions/job-plan.js';
 import type { JobDefinition } from './definitions/job-definition.js';
 import type { JobLogClient } from './records/job-log-client.js';

@@ -6,7 +6,7 @@ import type { JobDefinition } from './definitions/job-definition.js';
 import type { JobRegistry } from './definitions/job-registry.js';
 import type { HandlerMethod } from './job-handler.decorator.js';
 import type { FailureNotifier } from './records/failure-notifier.js';
-import type { JobRecord } from './records/job-records.js';
+import type { JobRecord } from './records/job-views.js';
 import type { RecordingParts } from './records/recording.js';
 import type { RunListener, RunRecorder } from './records/run-recorder.js';
 import type { UnreportedFailure } from './records/state/unreported-state.js';

@@ -1,5 +1,6 @@
 /** The CLI commands that list and control jobs. */
-import type { JobInfo, JobRecord, JobRecords } from '../../jobs/records/job-records.js';
+import type { JobRecords } from '../../jobs/records/job-records.js';
+import type { JobInfo, JobRecord } from '../../jobs/records/job-views.js';
 import { quote } from '../../common/errors.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { msText, table, type CommandIo } from '../command-io.js';

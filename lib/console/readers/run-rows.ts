@@ -1,5 +1,5 @@
 /** Converts the history of a job to console rows. */
-import { pendingOf } from '../../jobs/records/job-records.js';
+import { pendingOf } from '../../jobs/records/job-views.js';
 import type { StoredRun } from '../../jobs/records/state/job-data.js';
 import type { JobState } from '../../jobs/records/state/job-state.js';
 import { firstAttemptId, isPostponed, replicaName } from '../../jobs/records/state/run-id.js';

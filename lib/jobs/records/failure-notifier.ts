@@ -7,7 +7,7 @@ import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import { JOB_FAILED, type JobListenerMetadata } from '../on-job-failed.decorator.js';
-import type { JobRecord } from './job-records.js';
+import type { JobRecord } from './job-views.js';
 import type { NamedListener } from './listener-name-checker.js';
 import { outsideOfRuns } from '../run-scope.js';
 import { settledWithin } from '../../common/timeouts.js';

@@ -2,7 +2,7 @@ import type { JobDefinition } from '../definitions/job-definition.js';
 import { hasManyTicks } from '../rules/blocking-rule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { wallNowMs } from '../wall-clock.js';
-import type { JobRecord } from './job-records.js';
+import type { JobRecord } from './job-views.js';
 import {
   isFinalFailure,
   type Refusal,

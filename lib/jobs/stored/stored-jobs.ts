@@ -14,7 +14,7 @@ import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';
 import type { JobLogClient } from '../records/job-log-client.js';
-import { infoOf, type JobInfo } from '../records/job-records.js';
+import { infoOf, type JobInfo } from '../records/job-views.js';
 import { droppedFailures, postFailure, retriedFailuresOf } from '../records/dropped-retries.js';
 import { ADDRESS_LABEL, HANDLER_LABEL, HEARTBEAT_MS } from '../records/membership.js';
 import type { UnreportedFailure } from '../records/state/unreported-state.js';

@@ -7,7 +7,8 @@ import {
   type JobHandler,
   type RegisterJobOptions,
 } from '../../jobs/definitions/registered-job.js';
-import type { JobActor, JobRecord, JobRunDetails, JobRunsOptions } from '../../jobs/records/job-records.js';
+import type { JobActor, JobRunsOptions } from '../../jobs/records/job-records.js';
+import type { JobRecord, JobRunDetails } from '../../jobs/records/job-views.js';
 import { currentRunScope, type RunScope } from '../../jobs/run-scope.js';
 import { InertJobService } from './inert-job.service.js';
 import type { TriggeredJob, TriggeredRuns } from './triggered-runs.js';

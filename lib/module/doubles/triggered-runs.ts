@@ -2,7 +2,7 @@
 import type { RunnableJob } from '../../jobs/definitions/job-definition.js';
 import type { RunRequest } from '../../jobs/definitions/run-request.js';
 import type { JobRuntime } from '../../jobs/job-runtime.js';
-import type { JobRecord, JobRunDetails } from '../../jobs/records/job-records.js';
+import type { JobRecord, JobRunDetails } from '../../jobs/records/job-views.js';
 import {
   isFinalFailure,
   type RunEnding,

@@ -1,6 +1,6 @@
 import { settledWithin } from '../../../common/timeouts.js';
 import { UNCOUNTED_LOG } from '../job-log-store.js';
-import type { JobRecord } from '../job-records.js';
+import type { JobRecord } from '../job-views.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { REPLICA_TTL_MS } from '../state/replica-state.js';
 import { failureKey, type UnreportedFailure } from '../state/unreported-state.js';
