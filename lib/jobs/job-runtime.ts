@@ -223,7 +223,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     if (!this.isBootstrapped) return;
     await this.recording.open();
     this.schedule(job);
-    await this.recording.recorder?.sync(job);
+    await this.recording.recorder?.starter.sync(job);
   }
 
   /** @returns whether the job was registered in this process */
@@ -294,7 +294,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   /** Waits for the records and reports of the runs that have ended. */
   private async flush(): Promise<void> {
     await Promise.all([
-      this.recording.recorder?.flush(CLOSE_LIMIT_MS),
+      this.recording.recorder?.finisher.flush(CLOSE_LIMIT_MS),
       this.stored?.runner.flush(CLOSE_LIMIT_MS),
     ]);
     await this.failures.flush(CLOSE_LIMIT_MS);

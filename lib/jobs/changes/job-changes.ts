@@ -68,7 +68,7 @@ export class JobChanges {
         );
       await (await this.loadAdmin()).records.reschedule(job, schedule, actor);
       const changed = local ?? runtime.registry.all.find(({ timerName }) => timerName === job);
-      if (changed) await runtime.recording.recorder?.sync(changed);
+      if (changed) await runtime.recording.recorder?.starter.sync(changed);
     };
     const warn = (): void => void (schedule && runtime.patterns.check(job, schedule.cron));
     if (!joined) return this.queue.inCallOrder(job, write).then(warn);

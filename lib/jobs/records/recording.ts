@@ -48,7 +48,7 @@ export class Recording {
   /** The identity for tick claims. Only document servers can have instances of a release without records. */
   get claimant(): string {
     const { identity, server } = this.context;
-    const isMarked = this.recorder?.isRejected === false && server.kind === 'documents';
+    const isMarked = this.recorder?.writer.isRejected === false && server.kind === 'documents';
     return isMarked ? withRecordingMarker(identity) : identity;
   }
 
@@ -70,7 +70,9 @@ export class Recording {
   isAuditedLater(job: string): boolean {
     const { recorder } = this;
     return (
-      recorder?.isUnavailable === true && !recorder.isRejected && this.registry.get(job)?.isRecorded === true
+      recorder?.writer.isUnavailable === true &&
+      !recorder.writer.isRejected &&
+      this.registry.get(job)?.isRecorded === true
     );
   }
 }

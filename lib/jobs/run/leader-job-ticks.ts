@@ -61,7 +61,7 @@ export class LeaderJobTicks {
 
   private get recorder(): RunRecorder | undefined {
     const { recorder } = this.host.recording;
-    return recorder?.isUnavailable || !this.job.isRecorded ? undefined : recorder;
+    return recorder?.writer.isUnavailable || !this.job.isRecorded ? undefined : recorder;
   }
 
   private async takeOver(): Promise<void> {
@@ -89,7 +89,7 @@ export class LeaderJobTicks {
       const isWanted = job.policy.misfire === 'all' || this.tickAfter(recorder, tickMs) > wallNowMs();
       this.caughtUpMs = tickMs;
       if (this.isOwed(recorder, tickMs))
-        await (isWanted ? this.fire(recorder, tickMs) : recorder.skipSuperseded(job, tickMs));
+        await (isWanted ? this.fire(recorder, tickMs) : recorder.starter.skipSuperseded(job, tickMs));
       tickMs = this.tickAfter(recorder, tickMs);
     }
     this.isCatchingUp = false;

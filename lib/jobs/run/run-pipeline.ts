@@ -161,7 +161,7 @@ export class RunPipeline {
     if (!recorder || this.requests.has(order.id)) return;
     this.requests.add(order.id);
     await context.shutdown.track(async () => {
-      const started = await recorder.beginRequested(job, order, shards);
+      const started = await recorder.starter.beginRequested(job, order, shards);
       if ('order' in started)
         await this.runRecorded(job, started, recorder, {
           body: () => job.call(),

@@ -42,7 +42,10 @@ export class TickAdmission {
     const job = this.registry.get(call.settings.job);
     if (!job) return undefined;
     await this.recording.opening;
-    const why = await this.recording.recorder?.skipReason(job, { tickMs, source: source ?? job.plan });
+    const why = await this.recording.recorder?.starter.skipReason(job, {
+      tickMs,
+      source: source ?? job.plan,
+    });
     const rank = why === undefined ? Math.min(this.placementRankOf(job), MAX_PLACEMENT_RANK) : 0;
     if (rank > 0) await pause(clock, rank * PLACEMENT_DELAY_MS, shutdown.closing);
     return why;

@@ -236,7 +236,7 @@ export const MUTANTS: readonly Mutant[] = [
     scenario: 'dropped-retries',
     patches: [
       {
-        file: 'jobs/records/run-recorder.ts',
+        file: 'jobs/records/run-finisher.ts',
         find: 'if (!ending.needsReport || !retry) return;',
         replace: 'return;',
       },
@@ -272,7 +272,7 @@ export const MUTANTS: readonly Mutant[] = [
     scenario: 'network',
     patches: [
       {
-        file: 'jobs/records/run-recorder.ts',
+        file: 'jobs/records/run-starter.ts',
         find: 'return isContested && (job.shards',
         replace: 'return false && (job.shards',
       },

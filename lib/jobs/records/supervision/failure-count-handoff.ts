@@ -30,7 +30,8 @@ export class FailureCountHandoff {
   /** Call before a failure is reported. */
   onFailure(record: JobRecord): void {
     const { context, telemetry } = this.host;
-    telemetry.isFailureCountedElsewhere = context.shutdown.closing.aborted && !this.recorder.isUnavailable;
+    telemetry.isFailureCountedElsewhere =
+      context.shutdown.closing.aborted && !this.recorder.writer.isUnavailable;
     if (!telemetry.isFailureCountedElsewhere) return;
     const failure = uncountedOf(record);
     const write = this.post(failure)

@@ -120,7 +120,7 @@ export class JobSupervisor {
   async close(): Promise<void> {
     await Promise.all([this.loop.close(), this.counts.flush()]);
     const { recorder } = this;
-    if (this.host.running.size > 0 || recorder.isUnavailable) return;
+    if (this.host.running.size > 0 || recorder.writer.isUnavailable) return;
     try {
       for (const job of this.host.registry.all.filter(
         (one) => !one.shards && recorder.declined.of(one).length > 0,
@@ -153,10 +153,10 @@ export class JobSupervisor {
     const { clock, server } = this.host.context;
     this.failingSinceMs ??= clock.now();
     const mayBeFailover = clock.now() - this.failingSinceMs < outlastingLeaseMs(0, server.settings);
-    this.recorder.isUnavailable = true;
-    this.recorder.isRejected = !isOutage(error) && !mayBeFailover;
+    this.recorder.writer.isUnavailable = true;
+    this.recorder.writer.isRejected = !isOutage(error) && !mayBeFailover;
     this.warn('the jobs', error);
-    if (this.recorder.isRejected && this.mayLackStorage) return this.backoff.nextMs();
+    if (this.recorder.writer.isRejected && this.mayLackStorage) return this.backoff.nextMs();
     return this.host.running.size > 0 && this.recorder.membership.leaseLeftMs > 0
       ? RENEWAL_RETRY_MS
       : HEARTBEAT_MS;
@@ -199,7 +199,7 @@ export class JobSupervisor {
     const { jobs: changed, hasNewMembers } = this.selector.changed();
     await logs.readJobs(namesOf(changed.filter((job) => !active.has(job))));
     this.failingSinceMs = undefined;
-    await this.recorder.flushUnsent();
+    await this.recorder.writer.flushUnsent();
     void this.host.onHeartbeat();
     const jobs = [...new Set([...active, ...changed])];
     this.dependencies = new Set(jobs.flatMap(({ policy }) => policy.after ?? []));
@@ -259,7 +259,7 @@ export class JobSupervisor {
       if (run.outcome !== undefined) continue;
       const scope = scopes.get(run.id);
       if (scope && run.cancelledBy !== undefined) scope.cancel(run.cancelledBy);
-      await (scope ? recorder.flushLog(scope) : this.crashes.check(job, run));
+      await (scope ? recorder.writer.flushLog(scope) : this.crashes.check(job, run));
     }
     this.pending.startUnconfirmed(job);
     await recorder.claims.reportAbandoned(job.name);

@@ -22,7 +22,7 @@ export class PendingRuns {
 
   /** Starts the runs that the log has assigned to this instance without its knowledge. */
   startUnconfirmed(job: JobDefinition): void {
-    for (const order of this.recorder.unconfirmedStarts(job)) {
+    for (const order of this.recorder.starter.unconfirmedStarts(job)) {
       const shards = this.recorder.logs.job(job.name).run(order.id)?.shards;
       void this.host.runRequested(job, order, shards && parseMask(shards[1]));
     }
@@ -41,7 +41,7 @@ export class PendingRuns {
     if (order.cause === 'misfire' && job.isStopped()) return;
     if (job.shards) {
       if (isTriggered(order)) return this.shards.startTriggered(job, job.shards, order);
-      return recorder.drop(
+      return recorder.starter.drop(
         job,
         order,
         explain('not-served', 'A sharded tick cannot be rerun; trigger the job instead.'),
@@ -52,7 +52,7 @@ export class PendingRuns {
     const status = isTick && after !== undefined ? await this.statusOf(after, order.tickMs) : 'done';
     if (status === 'open') return;
     if (status === 'done') return void this.host.runRequested(job, order);
-    const write = recorder.drop(
+    const write = recorder.starter.drop(
       job,
       order,
       explain('dependency', `It depends on ${after}, which did not complete.`),

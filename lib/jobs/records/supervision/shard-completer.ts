@@ -63,7 +63,7 @@ export class ShardCompleter {
     if (mask !== 0n) return void this.host.runRequested(job, order, mask);
     // the request of a crashed owner would block all further triggers
     if (order.rerunMs !== undefined && recorder.logs.nowMs - order.dueMs > 2 * HEARTBEAT_MS)
-      await recorder.drop(
+      await recorder.starter.drop(
         job,
         order,
         explain('not-served', 'The instance that requested it did not start it.'),

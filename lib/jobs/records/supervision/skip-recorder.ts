@@ -38,7 +38,7 @@ export async function recordSkippedTicks(
         beganMs: atMs,
         endedMs: atMs,
       });
-      recorder.reviewDeclined(job, order.id);
+      recorder.finisher.reviewDeclined(job, order.id);
     }
     declined.delete(job, tickMs);
   }

@@ -1,0 +1,264 @@
+import { errorMessage } from '../../common/errors.js';
+import type { JobDefinition } from '../definitions/job-definition.js';
+import type { RunRequest } from '../definitions/run-request.js';
+import type { FiredTick } from '../schedule/trigger.js';
+import { isOutage } from './is-outage.js';
+import { UNCONFIRMED } from './record-claims.js';
+import type { Refusal, RunStart, StartedRun } from './run-journal.js';
+import { firstAttemptId, replicaName, runId } from './state/run-id.js';
+import { explain, NOT_DUE, SHARDS_HAVE_RUN, SUPERSEDED, type Explanation } from './state/run-reasons.js';
+import { startedShards, storedShards } from './state/shard-progress.js';
+import type { RecorderParts } from './recorder-parts.js';
+
+/**
+ * Writes the `begin` entry of a run, which also returns whether the job is paused. If that fails, a tick that no other
+ * instance could repeat runs anyway. Any other waits in `RecordClaims`.
+ */
+export class RunStarter {
+  /** Pending runs whose `begin` failed, with an unknown outcome; by job and run id. */
+  private readonly unconfirmed = new Map<string, Map<string, RunRequest>>();
+
+  constructor(private readonly parts: RecorderParts) {}
+
+  /** Reads a job and records its schedule. After a failure, the next heartbeat does that. */
+  async sync(job: JobDefinition): Promise<void> {
+    const { logs, writer, schedules } = this.parts;
+    await writer.attempt(job, async () => {
+      await logs.read(job.name);
+      await schedules.reconcile(job);
+    });
+  }
+
+  /** The reason not to claim a tick. The cached schedule may be outdated, so a refusal is confirmed with the server. */
+  async skipReason(job: JobDefinition, tick: FiredTick): Promise<string | undefined> {
+    const { schedules } = this.parts;
+    if (schedules.isDue(job, tick)) return undefined;
+    await this.sync(job);
+    return schedules.isDue(job, tick) ? undefined : NOT_DUE.error;
+  }
+
+  begin(start: RunStart): Promise<StartedRun | Refusal> {
+    return this.parts.starts.join(start, this.record(start));
+  }
+
+  /** Starts a pending run, unless another instance has. @param mask the shards that it is for */
+  async beginRequested(job: JobDefinition, order: RunRequest, mask?: bigint): Promise<StartedRun | Refusal> {
+    const shards = job.shards && mask !== undefined ? { of: job.shards.of, mask } : undefined;
+    const request = { ...order, tickMs: order.rerunMs ?? order.tickMs };
+    return this.noteShards(job, await this.writeBegin(job, request, { shards, isTimed: true }));
+  }
+
+  /** Returns the runs that the log assigned to this instance although their `begin` failed. No other instance starts them. */
+  unconfirmedStarts({ name }: JobDefinition): RunRequest[] {
+    const { replica, logs } = this.parts;
+    const orders = this.unconfirmed.get(name);
+    if (!orders) return [];
+    const state = logs.job(name);
+    const assigned: RunRequest[] = [];
+    for (const order of orders.values()) {
+      const run = state.run(order.id);
+      if (run?.replica === replica && run.outcome === undefined) assigned.push(order);
+      else if (!state.order(order.id)) orders.delete(order.id);
+    }
+    if (orders.size === 0) this.unconfirmed.delete(name);
+    return assigned;
+  }
+
+  /** Skips a pending run. */
+  async drop(job: JobDefinition, { id }: RunRequest, { error, reason }: Explanation): Promise<void> {
+    const { replica, writer } = this.parts;
+    await writer.write(job, { type: 'drop', id, why: error, reason, replica });
+  }
+
+  /** Records a tick that is not caught up, because a later one is due too. */
+  async skipSuperseded(job: JobDefinition, tickMs: number): Promise<void> {
+    const { replica, logs, writer } = this.parts;
+    const atMs = Math.floor(logs.nowMs);
+    const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
+    const skip = { outcome: 'skipped', ...SUPERSEDED, beganMs: atMs, endedMs: atMs } as const;
+    await writer.writeOrBuffer(job, { type: 'late', order, replica, ...skip });
+  }
+
+  private async record(start: RunStart): Promise<StartedRun | Refusal> {
+    const { job, tickMs, part } = start;
+    const order: RunRequest = { id: runId(job.name, tickMs, 1, part), tickMs, cause: 'cron', attempt: 1 };
+    const { after } = job.policy;
+    if (after !== undefined && job.isOncePerTick) return { why: await this.enqueue(start, order, after) };
+    const writing = this.needsConfirmation(start)
+      ? this.claim(start, order)
+      : this.writeBegin(job, order, start);
+    const started = this.noteShards(job, await writing);
+    if ('why' in started || !started.isNoted || !job.isOncePerTick) return started;
+    const why = await this.recheck(start, started.order);
+    return why === undefined ? started : this.withdraw(job, started.order, why);
+  }
+
+  /**
+   * Whether another instance could repeat the tick if it ran without a record. An instance that starts later fires no
+   * earlier tick, but it does complete the shards of one. A long leadership is no substitute: the leader may hand off
+   * right after the run, to a successor whose timer is late.
+   */
+  private needsConfirmation({ job, isContested = false }: RunStart): boolean {
+    const { replica, logs, writer, membership } = this.parts;
+    // a server that has always rejected the records has none, as with `records: false`
+    if (membership.joinedMs === undefined) return isContested && !writer.isRejected;
+    const hasRival = (): boolean =>
+      logs.replicas.withJob(job.name, membership.beatMs).some((one) => one !== replica);
+    return isContested && (job.shards !== undefined || hasRival());
+  }
+
+  /** Starts a tick only if its record is confirmed. Otherwise, the supervision catches it up or reports it. */
+  private async claim(start: RunStart, order: RunRequest): Promise<StartedRun | Refusal> {
+    const { context, writer, claims, declined } = this.parts;
+    const { job, tickMs, part = '' } = start;
+    const write = async (): Promise<StartedRun | Refusal | undefined> => {
+      const started = await this.writeBegin(job, order, start, true);
+      return 'why' in started || started.isNoted || !this.needsConfirmation(start) ? started : undefined;
+    };
+    const isBehind = claims.oldestMs(job.name) !== Infinity;
+    const first = isBehind ? undefined : await write();
+    if (!isBehind && !first) this.warnIfRejected(job);
+    const outcome = first ?? (await claims.confirm(start, write));
+    if (!outcome || ('why' in outcome && writer.isUnavailable)) claims.abandon(job.name, order.id);
+    if (outcome) return outcome;
+    const { error: why, reason } = UNCONFIRMED;
+    if (job.shards) declined.add(job, { tickMs, part, why, reason });
+    context.log.warn(
+      `The run ${order.id} did not start, because the lock server did not confirm its record in time. Its tick will be caught up or reported as missed. Check that the server is reachable and not full.`,
+    );
+    return { why };
+  }
+
+  /** An outage has its own log line, and ends without an operator. */
+  private warnIfRejected({ name }: JobDefinition): void {
+    const { context, writer } = this.parts;
+    if (!writer.isUnavailable || writer.lastError === undefined || isOutage(writer.lastError)) return;
+    context.log.warn(
+      `The ticks of ${name} do not start while the lock server rejects their records, which keep other instances from repeating them. If the server is full, free space by hand or raise its limit (maxmemory on Redis). ${errorMessage(writer.lastError)}`,
+    );
+  }
+
+  /** Checks a claimed tick against the state that its first write returned. Returns the reason to skip it. */
+  private async recheck(
+    { job, tickMs, source = job.plan }: RunStart,
+    { id }: RunRequest,
+  ): Promise<Explanation | undefined> {
+    const { logs, writer, schedules } = this.parts;
+    await writer.attempt(job, () => schedules.reconcile(job));
+    if (!schedules.isDue(job, { tickMs, source })) return NOT_DUE;
+    const { runs, orders } = logs.job(job.name).data;
+    const isRerun = [...runs, ...orders].some(
+      (run) => run.rerunMs !== undefined && firstAttemptId(run.id) === id,
+    );
+    return isRerun ? explain('already-run', 'the tick has been rerun manually') : undefined;
+  }
+
+  /** Queues a tick until its dependency is done. Returns the reason why it does not run now. */
+  private async enqueue(call: RunStart, tick: RunRequest, after: string): Promise<string> {
+    const { listener, replica, logs, writer, schedules } = this.parts;
+    const { job } = call;
+    const order = { ...tick, cause: 'after' } as const;
+    const nextMs = schedules.timeline(job)(order.tickMs);
+    const reportSuperseded = async (): Promise<void> => {
+      for (const run of logs.job(job.name).data.runs)
+        if (run.supersededBy === order.id)
+          listener.failed(job.name, {
+            ...run,
+            error: `${run.error} It was still waiting for ${after}.`,
+          });
+    };
+    const state = await writer.write(
+      job,
+      { type: 'order', order, ...(nextMs !== undefined && { nextMs }) },
+      !writer.isRejected,
+    );
+    if (!state) {
+      if (logs.job(job.name).data.paused) return 'the job is paused';
+      const error = `it depends on ${after}, whose status could not be read from the lock server`;
+      const { nowMs } = logs;
+      const result = {
+        replica,
+        outcome: 'skipped',
+        reason: 'dependency',
+        error,
+        beganMs: nowMs,
+        endedMs: nowMs,
+      } as const;
+      // the failed write may have arrived
+      await writer.writeOrBuffer(job, { type: 'late', order, ...result }, reportSuperseded);
+      listener.failed(job.name, { ...order, ...result });
+      return error;
+    }
+    await reportSuperseded();
+    const why = await this.recheck(call, order);
+    if (why !== undefined) await this.drop(job, order, why);
+    listener.changed(job);
+    return why?.error ?? (state.data.paused ? 'the job is paused' : `it is waiting for ${after}`);
+  }
+
+  private async writeBegin(
+    job: JobDefinition,
+    order: RunRequest,
+    { shards, isTimed, isClaimed }: Pick<RunStart, 'shards' | 'isTimed' | 'isClaimed'>,
+    isAwaited = false,
+  ): Promise<StartedRun | Refusal> {
+    const { replica, logs, writer, schedules } = this.parts;
+    const nextMs = schedules.timeline(job)(order.tickMs);
+    const state = await writer.write(
+      job,
+      {
+        type: 'begin',
+        order,
+        replica,
+        ...(nextMs !== undefined && { nextMs }),
+        ...(shards && { shards: storedShards(shards) }),
+        ...(isClaimed && { isClaimed }),
+      },
+      isAwaited || (isClaimed && !writer.isRejected),
+    );
+    if (state) this.unconfirmed.get(job.name)?.delete(order.id);
+    else if (order.cause !== 'cron')
+      this.unconfirmed.set(
+        job.name,
+        (this.unconfirmed.get(job.name) ?? new Map<string, RunRequest>()).set(order.id, order),
+      );
+    // the response to an earlier attempt may have arrived after its timeout
+    const known = isAwaited ? logs.job(job.name) : state;
+    const own = known?.data.runs.findLast(
+      (run) =>
+        run.outcome === undefined &&
+        run.replica === replica &&
+        (run.id === order.id || (isClaimed && run.tickMs === order.tickMs)),
+    );
+    const started = { beganMs: logs.nowMs, shards, dueShards: shards?.mask };
+    if (known && own) {
+      if (shards && isTimed) started.dueShards = shards.mask & ~startedShards(known.data, own.tickMs, own);
+      if (started.dueShards === 0n) return this.withdraw(job, own, SHARDS_HAVE_RUN);
+      return { ...started, order: orderOf(own), isNoted: true };
+    }
+    const { paused } = (state ?? logs.job(job.name)).data;
+    if (paused && order.cause !== 'manual') return { why: `${paused.by} has paused the job` };
+    const run = state?.run(order.id);
+    if (run) return { why: `it has been run by ${replicaName(run.replica)}` };
+    // a requested run starts only once the log has assigned it to an instance
+    return order.cause === 'cron'
+      ? { ...started, order, isNoted: false }
+      : { why: 'the run is no longer requested' };
+  }
+
+  private noteShards(job: JobDefinition, started: StartedRun | Refusal): StartedRun | Refusal {
+    if ('order' in started) this.parts.shardRuns.start(job, started);
+    return started;
+  }
+
+  /** Ends a run that turns out not to be due. */
+  private async withdraw(job: JobDefinition, { id }: RunRequest, why: Explanation): Promise<Refusal> {
+    const { replica, writer } = this.parts;
+    await writer.writeOrBuffer(job, { type: 'end', id, replica, outcome: 'skipped', ...why });
+    return { why: why.error };
+  }
+}
+
+function orderOf({ id, tickMs, cause, attempt, by }: RunRequest): RunRequest {
+  return { id, tickMs, cause, attempt, ...(by !== undefined && { by }) };
+}
