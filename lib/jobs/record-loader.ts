@@ -11,6 +11,7 @@ import type { RecordingParts } from './records/recording.js';
 import type { RunListener } from './records/recorder-parts.js';
 import type { RunRecorder } from './records/run-recorder.js';
 import type { UnreportedFailure } from './records/state/unreported-state.js';
+import type { SupervisorHost } from './records/supervision/supervisor-host.js';
 import type { RunExecutor } from './run/run-executor.js';
 import type { RunPipeline } from './run/run-pipeline.js';
 import type { TickClaimer } from './run/tick-claimer.js';
@@ -51,7 +52,7 @@ type FailureReport = (failure: UnreportedFailure) => void;
 
 /** @throws LockUnavailableError if the process has handlers, and their store cannot be used */
 export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
-  const { context, times, registry, scheduler, claimer, pipeline, failures } = host;
+  const { context, times, registry, failures } = host;
   const { FailureReporter, JobSupervisor, recordOf, RunRecorder } = await import('./records/index.js');
   if (context.shutdown.closing.aborted) return {};
   const why = host.whyNoRecords();
@@ -59,46 +60,64 @@ export async function loadRecords(host: RecordHost): Promise<RecordingParts> {
     if (registry.size > 0) failures.warnOfMissingRecords(why);
     return { reporter: new FailureReporter(context.identity, times, (record) => failures.notify(record)) };
   }
+
+  // The recorder and the supervisor call each other through these callbacks. None is called before both exist, because
+  // no run is recorded and no heartbeat is sent until this function has returned.
   const notify = (record: JobRecord): void => {
     supervisor.counts.onFailure(record);
     failures.notify(record);
   };
-  const report: FailureReport = ({ job, run, stack, stored }) =>
+  const report: FailureReport = (failure) =>
     notify({
-      ...recordOf(job, run, recorder.logs.replicas, recorder.logs.nowMs),
-      ...(stack !== undefined && { stack }),
-      ...(stored && {
-        handler: stored.handler,
-        data: stored.data === undefined ? undefined : JSON.parse(stored.data),
-      }),
+      ...recordOf(failure.job, failure.run, recorder.logs.replicas, recorder.logs.nowMs),
+      ...alertFieldsOf(failure),
     });
   const listener: RunListener = {
     failed: (job, run, stack) => report({ job, run, stack }),
     changed: (job) => supervisor.onJobChanged(job),
     reconciled: (job) => host.schedule(job),
   };
+
   const recorder = new RunRecorder(context, times, listener, host.version);
   const runner = await loadStoredJobs(host, recorder, report);
-  const supervisor = new JobSupervisor(
-    {
-      context,
-      telemetry: host.telemetry,
-      registry,
-      scheduler,
-      reportFailure: (job, run) => report({ job, run }),
-      reportDropped: report,
-      hasListener: (job, handler) => failures.listenersOf(job, handler).length > 0,
-      running: host.executor.running,
-      onHeartbeat: () => runner.supervise(),
-      inspect: (key) => host.inspect(key),
-      runRequested: (job, order, shards) => pipeline.runRequested(job, order, shards),
-      oldestClaimMs: (job) => Math.min(claimer.backlog.oldestMs(job), recorder.claims.oldestMs(job)),
-      retireTick: (job, tickMs) => claimer.retire(job, tickMs),
-    },
-    recorder,
-  );
+  const supervisor = new JobSupervisor(supervisorHostOf(host, recorder, runner, report), recorder);
   const pausedBy = (job: string): string | undefined => recorder.logs.job(job).data.paused?.by;
   return { recorder, supervisor, reporter: new FailureReporter(context.identity, times, notify, pausedBy) };
+}
+
+/** The fields that a failure has for `@OnJobFailed`, but not in the history. */
+function alertFieldsOf({ stack, stored }: UnreportedFailure): Pick<JobRecord, 'stack' | 'handler' | 'data'> {
+  return {
+    ...(stack !== undefined && { stack }),
+    ...(stored && {
+      handler: stored.handler,
+      data: stored.data === undefined ? undefined : JSON.parse(stored.data),
+    }),
+  };
+}
+
+function supervisorHostOf(
+  host: RecordHost,
+  recorder: RunRecorder,
+  runner: StoredJobRunner,
+  report: FailureReport,
+): SupervisorHost {
+  const { context, registry, scheduler, claimer, pipeline, failures } = host;
+  return {
+    context,
+    telemetry: host.telemetry,
+    registry,
+    scheduler,
+    reportFailure: (job, run) => report({ job, run }),
+    reportDropped: report,
+    hasListener: (job, handler) => failures.listenersOf(job, handler).length > 0,
+    running: host.executor.running,
+    onHeartbeat: () => runner.supervise(),
+    inspect: (key) => host.inspect(key),
+    runRequested: (job, order, shards) => pipeline.runRequested(job, order, shards),
+    oldestClaimMs: (job) => Math.min(claimer.backlog.oldestMs(job), recorder.claims.oldestMs(job)),
+    retireTick: (job, tickMs) => claimer.retire(job, tickMs),
+  };
 }
 
 async function loadStoredJobs(

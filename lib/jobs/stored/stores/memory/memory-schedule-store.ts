@@ -72,7 +72,7 @@ export class MemoryScheduleStore implements ScheduleStore {
   async due(handler: string, limit: number, offset: number): Promise<DueRows> {
     const { nowMs } = this;
     const index = this.indexOf({ handler });
-    const firstDue = positionOf(index, { dueMs: nowMs + 0.5, name: '' });
+    const firstDue = firstDueBy(index, nowMs);
     const end = Math.max(firstDue, index.length - offset);
     return {
       nowMs,
@@ -85,8 +85,8 @@ export class MemoryScheduleStore implements ScheduleStore {
     const { nowMs } = this;
     const rows = [...this.data.indexes].flatMap(([handler, index]) => {
       if (exceptHandlers.includes(handler)) return [];
-      const [start, end] = [nowMs - ageMs + 0.5, 0.5].map((dueMs) => positionOf(index, { dueMs, name: '' }));
-      return index.slice(start, end).slice(-limit);
+      // a due time of 0 marks a row that has already been reported
+      return index.slice(firstDueBy(index, nowMs - ageMs), firstDueBy(index, 0)).slice(-limit);
     });
     return { nowMs, rows: rows.slice(0, limit) };
   }
@@ -110,6 +110,12 @@ export class MemoryScheduleStore implements ScheduleStore {
     indexes.set(handler, index);
     return index;
   }
+}
+
+/** Returns the position from which the rows of an index are due at a time. */
+function firstDueBy(index: readonly ScheduleRow[], atMs: number): number {
+  // due times are integers, and the empty name sorts after all rows of the next millisecond
+  return positionOf(index, { dueMs: atMs + 1, name: '' });
 }
 
 /** Returns where a row is, or belongs, in an index. */
