@@ -137,6 +137,14 @@ describe('the ticks that a shutdown drops', () => {
     ]);
   });
 
+  it('do not hold up the shutdown if their starts could not be recorded', async () => {
+    const one = await start(() => [OncePerTick({ onCrash: 'retry' })], 9_000);
+    one.network.conditions = (_message, service) => (service === 'records' ? 'lost' : 0);
+    await outage(one);
+    await fixture.cluster.stop(one);
+    expect(timeOf(new Date()) < '03:00:50').toBe(true);
+  });
+
   it("run on the next instance with onCrash: 'retry'", async () => {
     const guards = (): MethodDecorator[] => [OncePerTick({ onCrash: 'retry' })];
     const one = await start(guards, 4_000);

@@ -139,7 +139,10 @@ export class RunExecutor {
     if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
     try {
       if (this.skipIfRefused(scope)) return this.end(execution, this.endingOf(execution, undefined));
-      if (started.isDropped) return this.interrupt(execution, DROPPED);
+      if (started.isDropped) {
+        scope.cancelling.abort(shutdownErrorOf(job));
+        return this.end(execution, this.failureOf(execution, DROPPED));
+      }
       if (started.interruption) scope.cancelling.abort(started.interruption.reason);
       started.interruption?.throwIfAborted();
       const result = await runStorage.run(scope, () => this.continue(scope, grant));
@@ -269,13 +272,13 @@ export class RunExecutor {
   }
 
   /** Records the run now, because the connection closes next. Whatever the body does later is not recorded. */
-  private interrupt(execution: Execution, cause = INTERRUPTED): void {
+  private interrupt(execution: Execution): void {
     const { job, scope, started, grant } = execution;
     const retryInMs = execution.retryInMs(retryAfterCrash);
     // without a record, the release of its lock lets another instance take over
     if (retryInMs !== undefined && !started.isNoted) this.executions.delete(scope);
     else grant.retainClaim?.();
-    this.end(execution, { ...this.failureOf(execution, cause), retryInMs });
+    this.end(execution, { ...this.failureOf(execution, INTERRUPTED), retryInMs });
     scope.cancelling.abort(shutdownErrorOf(job));
   }
 
