@@ -38,7 +38,8 @@ export class StartQueue {
 
   /** Resolves when it is the tick's turn. @param recording the write of its start */
   async join(start: RunStart, recording: Promise<StartedRun | Refusal>): Promise<StartedRun | Refusal> {
-    if (!waitsForLateRun(start)) return recording;
+    // runs on the same shard exclude each other anyway
+    if (!start.isTimed || start.shards) return recording;
     const previous = this.latest.get(start.job);
     let pass!: (run: LocalRun | PreviousRun) => void;
     const turn: PreviousRun = new Promise((resolve) => {
@@ -76,17 +77,19 @@ export class StartQueue {
   }
 
   private async wait(
-    { job, tickMs, onRecorded }: RunStart,
+    start: RunStart,
     recorded: StartedRun,
     previous: PreviousRun,
   ): Promise<{ readonly started: StartedRun; readonly run: LocalRun }> {
     const { clock, shutdown } = this.context;
+    const { job, tickMs, onRecorded } = start;
+    const isQueued = formsQueue(start);
     const sinceMs = clock.now();
     const wasDrained = shutdown.drained.aborted;
     onRecorded?.();
     const isAlone = await unlessAborted(shutdown.drained, this.awaitLocal(tickMs, previous));
     // the ticks of other jobs stay with the instance that holds their lock
-    if (job.isOncePerTick) await unlessAborted(shutdown.drained, this.awaitRemote(job, recorded));
+    if (job.isOncePerTick && isQueued) await unlessAborted(shutdown.drained, this.awaitRemote(job, recorded));
     // a tick that has not waited runs even if its leader has just resigned, because the lock is kept for it
     const interruption = clock.now() - sinceMs >= 1 ? lostLeaseSignal() : undefined;
     const started = { ...recorded, interruption, isDropped: shutdown.drained.aborted && !wasDrained };
@@ -94,7 +97,7 @@ export class StartQueue {
       this.ends.set(started, resolve);
     });
     // a run that has waited in vain holds up nothing, or a job that always overlaps would stay late forever
-    return { started, run: { lateMs: isAlone ? wallNowMs() - tickMs : 0, ended } };
+    return { started, run: { lateMs: isAlone && isQueued ? wallNowMs() - tickMs : 0, ended } };
   }
 
   /** Returns false if the previous run has outlasted the wait. */
@@ -120,12 +123,13 @@ export class StartQueue {
   }
 }
 
-function waitsForLateRun({ job, isTimed, isResumed, shards }: RunStart): boolean {
-  // runs on the same shard exclude each other anyway
-  if (!isTimed || shards) return false;
+/**
+ * Under `overlap: 'skip'`, late ticks are skipped and form no queue. Only a tick that a new leader catches up holds up
+ * the next one, so that a deployment costs no tick.
+ */
+function formsQueue({ job, isResumed = false }: RunStart): boolean {
   const { overlap = job.skipsWhileBusy ? 'skip' : 'allow' } = job.policy;
-  // a tick that is caught up is not skipped for the one that was caught up before it
-  return !(job.isOncePerTick && overlap === 'skip') || isResumed === true;
+  return !job.isOncePerTick || overlap !== 'skip' || isResumed;
 }
 
 /** Returns an aborted signal if the caller has lost a lock or its leadership. */

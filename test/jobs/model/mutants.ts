@@ -309,8 +309,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/records/start-queue.ts',
-        find: 'if (job.isOncePerTick) await',
-        replace: 'if (false) await',
+        find: 'if (job.isOncePerTick && isQueued)',
+        replace: 'if (false)',
       },
     ],
   },
