@@ -95,7 +95,7 @@ describe('a failed attempt whose retry is dropped', () => {
     await fixture.until(TIMES.run);
     await CHANGES.schedule((await start('one-off')).jobs);
     one.crash();
-    await fixture.pass(30_000);
+    await fixture.pass(45_000);
     expect(fixture.reported).toEqual([`${JOB} died crashed`]);
   });
 

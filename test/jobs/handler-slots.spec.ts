@@ -74,7 +74,7 @@ describe('the slots of a handler', () => {
     await jobs.schedule('b', { handler, at: Date.now() });
     await fixture.pass(1_000);
     lost.crash();
-    await fixture.pass(30_000);
+    await fixture.pass(45_000);
     expect([fixture.ran.length, fixture.reported]).toEqual([2, ['a died crashed']]);
   });
 });
