@@ -107,20 +107,13 @@ describe('an interceptor inside OncePerKeyInterceptor', () => {
 describe('a stored job', () => {
   const fixture = new ClusterFixture();
 
-  test('whose Observable is unsubscribed at shutdown is retried', async () => {
-    const results = [NEVER, of('sent')];
-    const start = () => fixture.start(() => [providerWith([JobHandler('mail')], () => results.shift())]);
-    const closing = await start();
-    await closing.jobs.schedule('one', {
-      handler: 'mail',
-      at: new Date(),
-      retry: { times: 1, backoff: '1s' },
-    });
+  test('whose Observable is unsubscribed by its signal has failed', async () => {
+    const { jobs } = await fixture.start(() => [providerWith([JobHandler('mail')], () => NEVER)]);
+    await jobs.schedule('one', { handler: 'mail', at: new Date() });
     await fixture.pass(2_000);
-    expect(results).toHaveLength(1);
-    await start();
-    await fixture.cluster.stop(closing);
-    await fixture.pass(60_000);
-    expect(results).toEqual([]);
+    const [run] = await jobs.runs('one');
+    await fixture.cluster.finish(jobs.cancel(String(run?.id)));
+    await fixture.pass(20_000);
+    expect(await jobs.runs('one')).toMatchObject([{ outcome: 'failed' }]);
   });
 });
