@@ -19,7 +19,7 @@ const ALIASES = new Map([
   ['maxConcurrency', 'concurrency'],
 ]);
 /** The time that a sampled run spends on whole specs for one edited helper, unless the fastest takes longer. */
-const SAMPLE_SECONDS = 20;
+const SAMPLE_SECONDS = 90;
 
 /** @param {ts.Node} node @returns {string} */
 function syntaxOf(node) {
@@ -44,6 +44,21 @@ const callOf = (node, callee) =>
 function isAssertion(node) {
   if (ts.isIfStatement(node)) return ASSERTION.test(node.thenStatement.getText());
   return ts.isCallExpression(node) && ASSERTION.test(node.getText());
+}
+
+/**
+ * The syntax of an assertion and of the local variables that it depends on, except those that set something up.
+ * @param {ts.Node} assertion
+ */
+function withInputs(assertion) {
+  let syntax = syntaxOf(assertion);
+  for (let block = assertion.parent; !ts.isSourceFile(block); block = block.parent) {
+    const statements = ts.isBlock(block) ? block.statements.filter(ts.isVariableStatement) : [];
+    for (const variable of statements.flatMap((one) => one.declarationList.declarations).toReversed())
+      if (syntax.includes(syntaxOf(variable.name)) && !/\b(await|new) /.test(variable.getText()))
+        syntax += syntaxOf(variable);
+  }
+  return syntax;
 }
 
 /** A decorator of a fixture, a constant, or a row of a table that holds no further table. @param {ts.Node} node */
@@ -75,7 +90,9 @@ function expectationsOf(file, text) {
       const key = test.arguments.slice(1).map(syntaxOf).join();
       found.push({ key, range });
       visit(test.expression, key, range, false);
-    } else if (isAssertion(node) || (!inHelper && isData(node))) {
+    } else if (isAssertion(node)) {
+      found.push({ key: withInputs(node), range });
+    } else if (!inHelper && isData(node)) {
       found.push({ key: owner + syntaxOf(node), range });
     } else {
       if (ts.isVariableDeclaration(node) || ts.isPropertyAssignment(node)) owner += syntaxOf(node.name);

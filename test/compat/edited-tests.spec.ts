@@ -10,7 +10,7 @@ const SPEC = `import { rig } from '../rig.js';
 const CHILD = 'test/e2e/child';
 const TTL_MS = 100;
 const ROWS = [['free', true]];
-function check(lease) { rig.start({ ttl: 1 }); expect(lease.held).toBe(true); if (lease.late) violations.push('late'); }
+function check(lease) { rig.start({ ttl: 1 }); expect(lease.held).toBe(true); const isLate = lease.late; if (isLate) violations.push('late'); }
 describe('a lock [seam]', () => {
   it('[9, 12] expires', () => { rig.advance(5); expect(!rig.held).toBe(1); });
   it.each([7, 8])('is granted', (n) => check(n));
@@ -50,7 +50,8 @@ it.each([
   ['a constant', '100', '200'],
   ['a row of a shared table', "'free', true", "'free', false"],
   ['an assertion of a helper', 'toBe(true)', 'toBeDefined()'],
-  ['the condition of a violation', 'lease.late', 'lease.late > 1'],
+  ['the condition of a violation', '(isLate)', '(!isLate)'],
+  ['a variable that an assertion reads', 'lease.late', 'lease.late > 1'],
 ])('%s selects its file', (_, before, now) => {
   expect(rangesAfter(before, now)).toEqual(['file']);
 });
