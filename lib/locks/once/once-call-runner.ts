@@ -28,7 +28,7 @@ const WHY_UNMARKED = {
 /** Inherits the handling of Observables and outages, and replaces the acquisition and the release. */
 export class OnceCallRunner extends LockedCallRunner {
   private readonly gate: OnceGate;
-  private readonly emptyAnswers = new EmptyAnswers((id, message) => this.warnOnce(id, message));
+  private readonly emptyAnswers = new EmptyAnswers((id, message) => this.refusals.warnOnce(id, message));
 
   constructor(
     context: RuntimeContext,
@@ -53,8 +53,8 @@ export class OnceCallRunner extends LockedCallRunner {
     if (entry instanceof HeldLease)
       return this.attempt(call, once, entry, { key, withinMs: once.withinMs, options, call: lockCall });
     if (entry.verdict.kind === 'busy')
-      return this.reject(call, unfinishedError(entry, entry.verdict.busy.holder));
-    return this.refuse(call, entry);
+      return this.refusals.reject(call, unfinishedError(entry, entry.verdict.busy.holder));
+    return this.refusals.refuse(call, entry);
   }
 
   private async attempt(
@@ -113,7 +113,9 @@ export class OnceCallRunner extends LockedCallRunner {
     if (skips) response?.()?.sendEmpty();
     if (skipsByDefault && request) this.emptyAnswers.onSkip(site, request);
     const message = `The work for ${quote(key)} has already been done, so ${site} did not run.`;
-    return this.answer('onDuplicate', call, () => whenDuplicate(new LockDuplicateError(message, { key })));
+    return this.refusals.answer('onDuplicate', call, () =>
+      whenDuplicate(new LockDuplicateError(message, { key })),
+    );
   }
 
   /** Marks or frees the key, and resolves with whether the marker is confirmed. Never rejects. */

@@ -1,0 +1,76 @@
+import { from, isObservable, Observable } from 'rxjs';
+import { LockError } from '../../common/errors.js';
+import { currentScope } from '../../core/context/context.js';
+import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import { runAsHandler } from '../../nest/requests/handler-call.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { forwardObservable } from './forward-observable.js';
+import type { GuardedCall } from './guarded-call.js';
+
+/**
+ * Guards a body that returns an Observable. Each subscription acquires the lock and releases it on completion, error
+ * or unsubscription, unless `AbandonedWork` keeps it. Unsubscribing also cancels the wait.
+ *
+ * @param isUncancellable whether the work continues after unsubscription, like a Promise; the lock is then held until
+ *   the first value
+ * @param runUntil runs a call under its lock, and cancels its wait when `end` aborts
+ */
+export function observeCall(
+  context: RuntimeContext,
+  call: GuardedCall,
+  isUncancellable: boolean,
+  runUntil: (end: AbortSignal, call: GuardedCall) => Promise<unknown>,
+): Observable<unknown> {
+  return new Observable((subscriber) => {
+    const unsubscribed = new AbortController();
+    const relay = (result: unknown, lease?: Lease): Promise<void> | undefined =>
+      unsubscribed.signal.aborted
+        ? undefined
+        : forwardObservable(
+            isObservable(result) ? result : from([result]),
+            subscriber,
+            unsubscribed.signal,
+            lease && { context, lease, call },
+            lease && isUncancellable,
+          );
+    const body = async (lease: Lease): Promise<void> => {
+      const observer = lease instanceof HeldLease ? lease.observer : undefined;
+      if (subscriber.closed) return observer?.onIncomplete();
+      const running = new Set<Promise<unknown>>();
+      const scope = currentScope();
+      if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
+      try {
+        // Nest subscribes outside the handler's async context, in which a further decorator finds the request.
+        const request = call.handler ? undefined : call.request;
+        const source = await (request ? runAsHandler(request, () => call.body(lease)) : call.body(lease));
+        if (unsubscribed.signal.aborted) observer?.onIncomplete();
+        await relay(source, lease);
+        if (running.size > 0) subscriber.complete();
+      } catch (error) {
+        if (running.size === 0) throw error;
+        subscriber.error(error);
+      }
+      // An inner interceptor has answered early. The response goes out, and the handler keeps the lock.
+      if (running.size > 0) await Promise.allSettled(running);
+    };
+    // emits undefined too, because Nest treats an empty Observable as an error
+    const answers = mapAnswers(call, async (answer) => relay(await answer));
+    runUntil(unsubscribed.signal, { ...call, ...answers, body }).then(
+      () => subscriber.complete(),
+      (error: unknown) => subscriber.error(error),
+    );
+    return () => unsubscribed.abort(new LockError('The subscriber has unsubscribed.'));
+  });
+}
+
+/** Passes each result that replaces the body's through `map`. */
+function mapAnswers(
+  { whenBusy, outage, once }: GuardedCall,
+  map: (answer: unknown) => unknown,
+): Pick<GuardedCall, 'whenBusy' | 'outage' | 'once'> {
+  return {
+    whenBusy: (error) => map(whenBusy(error)),
+    outage: outage && { ...outage, answer: (error) => map(outage.answer(error)) },
+    once: once && { ...once, whenDuplicate: (error) => map(once.whenDuplicate(error)) },
+  };
+}
