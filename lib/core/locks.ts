@@ -494,7 +494,8 @@ export class Locks {
   };
 
   private lifeOf(backend: LockBackend): BackendLifecycle {
-    return new BackendLifecycle(backend, this.settings, this.acquirer.limiters, {
+    return new BackendLifecycle(backend, this.settings, {
+      limiters: this.acquirer.limiters,
       revalidate: (owner) => {
         if (owner === undefined) this.nodes.checkRecovery();
         this.acquirer.held.revalidate((claim) => owner === undefined || claim.owner === owner);

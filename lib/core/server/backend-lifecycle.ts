@@ -30,6 +30,8 @@ interface StartProgress {
 
 /** Callbacks for backend startup and shutdown. */
 export interface BackendLifecycleHost extends Pick<BackendContext, 'revalidate' | 'report'> {
+  /** @internal */
+  readonly limiters: RequestLimiters;
   /** Called when the backend is ready. */
   opened(): void;
   /** Stops everything that uses the backend. Bounded; never rejects. */
@@ -82,7 +84,6 @@ export class BackendLifecycle {
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
-    private readonly limiters: RequestLimiters,
     private readonly host: BackendLifecycleHost,
   ) {
     const { clock, identity, ttlMs, strict, callTimeoutMs } = settings;
@@ -125,7 +126,11 @@ export class BackendLifecycle {
    *
    * @throws LockUnavailableError naming the failed operation, `what`
    */
-  async ask<T>(what: string, call: () => Promise<T>, route: Route): Promise<T> {
+  ask<T>(what: string, call: () => Promise<T>): Promise<T>;
+  /** @internal */
+  ask<T>(what: string, call: () => Promise<T>, route: Route): Promise<T>;
+  // Subclasses of the lock service and the features of an older release pass no route.
+  async ask<T>(what: string, call: () => Promise<T>, route: Route = 'unqueued'): Promise<T> {
     await this.start();
     const { clock, callTimeoutMs } = this.settings;
     const outcome = await this.limit(route, () => outcomeOf(clock, callTimeoutMs, call));
@@ -133,11 +138,10 @@ export class BackendLifecycle {
     throw new LockUnavailableError(`Could not ${what}: ${outcome.error.message}`, { cause: outcome.error });
   }
 
-  /** Passes a request through the limiter. Never rejects. */
+  /** @internal Passes a request through the limiter. Never rejects. */
   limit<T>(route: Route, send: Send<T>): Promise<Outcome<T>> {
-    // The features of an older release pass no route.
-    if (typeof route !== 'object') return send();
-    return this.limiters.inLane(route.key ?? this.settings.prefix, route, send);
+    if (route === 'unqueued') return send();
+    return this.host.limiters.inLane(route.key ?? this.settings.prefix, route, send);
   }
 
   private async awaitArrival(waitMs: number): Promise<void> {

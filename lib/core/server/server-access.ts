@@ -11,6 +11,7 @@ type Kind = ServerLink['kind'];
 
 /** Gives queues, signals and other features access to the server of a lock service. */
 export class ServerAccess {
+  /** @internal */
   constructor(
     private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'describeServers'>,
     private readonly lifecycle: Pick<

@@ -183,7 +183,7 @@ async function signals(link: SqlLink, { clock }: BackendFixture): Promise<Worklo
   const to = { channel: '', mark: 'trial:sender' };
   const [subscriber, publisher] = [
     new SqlSubscriber(db, 'trial', to, clock),
-    new SqlPublisher(db, 'trial', to),
+    new SqlPublisher(db, 'trial', to, { clock, callTimeoutMs: 60_000 }),
   ];
   let round = 0;
   return async (step) => {
