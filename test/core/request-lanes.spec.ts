@@ -48,7 +48,7 @@ describe('the requests of a feature', () => {
   it('wait longer than callTimeout while the server responds, also behind a refused one', async () => {
     const { clock, limiters, send, refuseAfter } = setUp();
     const requests = times(400, (n) => send(COUNTERS, n === 300 ? refuseAfter(1) : undefined));
-    expect([sent(requests), limiters.waiting]).toEqual([8, 392]);
+    expect([sent(requests), limiters.waiting]).toEqual([9, 391]);
     await clock.advance(6_000);
     expect([done(requests), limiters.waiting]).toEqual([399, 0]);
   });
@@ -73,10 +73,15 @@ describe('the requests of a feature', () => {
     expect(done([signal])).toBe(1);
   });
 
-  it('leave a connection to locks', () => {
+  it('stay within the limit together with other features', () => {
     const { send } = setUp();
     const lanes = ['counters', 'signals', 'pushes'] as const;
-    expect(sent(lanes.flatMap((lane) => times(20, () => send({ lane }))))).toBe(9);
+    expect(sent(lanes.flatMap((lane) => times(20, () => send({ lane }))))).toBe(10);
+  });
+
+  it('use every connection for the pushes to many queues', () => {
+    const { send } = setUp();
+    expect(sent(times(20, () => send({ lane: 'pushes' })))).toBe(10);
   });
 
   it('affect no lock, other feature or other server while they get no response', async () => {
@@ -93,10 +98,10 @@ describe('the requests of a feature', () => {
     const { clock, send } = setUp();
     const requests = times(100, () => send(COUNTERS, hang));
     await clock.advance(CALL_TIMEOUT_MS + 250);
-    expect(requests.slice(8)).toMatchObject(times(92, () => ({ outcome: { certainty: 'denied' } })));
+    expect(requests.slice(9)).toMatchObject(times(91, () => ({ outcome: { certainty: 'denied' } })));
     const next = send(COUNTERS);
     await clock.advance(10_000);
-    expect([sent(requests), done([next])]).toEqual([8, 1]);
+    expect([sent(requests), done([next])]).toEqual([9, 1]);
   });
 
   it.each(['hang', 'are refused late'])('do not pile up while reads succeed and writes %s', async (fault) => {

@@ -6,8 +6,10 @@ import { KeyLimiter, type KeyLimiterContext } from './key-limiter.js';
 import type { Failure, Outcome } from './outcome.js';
 import { notSent } from './request-backlog.js';
 
-/** The share of the features' slots that one lane may occupy, so that a blocked table does not stop the other lanes. */
+/** The share of the slots that one lane may occupy, so that its blocked table leaves a connection to other work. */
 const SLOT_SHARE = 0.9;
+/** These have one request in flight per queue, and need every slot for the throughput of many queues. */
+const FULL_WIDTH_LANES: ReadonlySet<LaneName> = new Set(['pushes', 'receives']);
 /** Servers recognize a repeated request for a minute, of which retries take up to 40 s. */
 const MAX_RESEND_WAIT_MS = 15_000;
 
@@ -70,11 +72,12 @@ export class RequestLane {
   private creditMs = 0;
 
   constructor(
+    name: LaneName,
     private readonly context: Pick<KeyLimiterContext, 'clock' | 'calls' | 'server' | 'onCongestion'>,
   ) {
     this.limiter = new KeyLimiter(
       { ...context, batching: undefined, onIdle: () => undefined },
-      SLOT_SHARE,
+      FULL_WIDTH_LANES.has(name) ? 1 : SLOT_SHARE,
       'of this kind',
     );
   }

@@ -11,8 +11,6 @@ import { RequestLane, type LaneName, type LaneRoute, type Send } from './request
 
 /** For a remote backend without the `maxConcurrency` trait. */
 const DEFAULT_CAPACITY = 256;
-/** All lanes together may have this share of a server's capacity in flight, so that locks find a free connection. */
-const FEATURE_SHARE = 0.9;
 
 /**
  * The lanes of one server. They do not share the limiter of its locks: a backlog of either would delay the other, and a
@@ -101,7 +99,8 @@ export class RequestLimiters {
     if (this.capacity === Infinity) return send();
     const { clock, calls, onCongestion } = this;
     const { limiter, lanes } = this.lanesOf(this.backend.serverOf?.(key));
-    const lane = lanes.get(route.lane) ?? new RequestLane({ clock, calls, server: limiter, onCongestion });
+    const lane =
+      lanes.get(route.lane) ?? new RequestLane(route.lane, { clock, calls, server: limiter, onCongestion });
     lanes.set(route.lane, lane);
     return lane.outcome(route, send);
   }
@@ -150,8 +149,7 @@ export class RequestLimiters {
     const existing = this.lanesByServer.get(server);
     if (existing) return existing;
     const { clock, calls, onCongestion } = this;
-    const slots = Math.ceil(this.capacity * FEATURE_SHARE);
-    const limiter = new RequestLimiter(clock, slots, calls.limitMs, onCongestion, () => undefined);
+    const limiter = new RequestLimiter(clock, this.capacity, calls.limitMs, onCongestion, () => undefined);
     const created: ServerLanes = { limiter, lanes: new Map() };
     this.lanesByServer.set(server, created);
     return created;
