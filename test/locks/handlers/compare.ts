@@ -77,7 +77,8 @@ export class Comparison {
     );
     if (departure === 'method' || (departure === 'work' && !this.endsWithClient(cell)))
       expectOneOf('without a client, the locks are', seen.heldWithoutClient, ...this.locksOf(setup, cell));
-    const isCancelled = this.endsWithClient(cell) && departure !== undefined && !seen.hasCompleted;
+    const isStream = this.endsWithClient(cell) || (handler.isObservable && handler.isEndless);
+    const isCancelled = isStream && departure !== undefined && !seen.hasCompleted;
     const isDone = seen.effects.includes(CALLED) && !seen.effects.includes(FAILED) && !isCancelled;
     if (setup.isOnce) expectOneOf('the key is', seen.key, isDone ? 'done' : 'free');
     return faults;
