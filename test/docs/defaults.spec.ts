@@ -46,7 +46,12 @@ function boundsOf(cell: string): readonly [number, number] | undefined {
 
 /** Each resolver with the options of its table that the module or a decorator handles instead. */
 const SECTIONS: readonly (readonly [string, Resolve, readonly string[]])[] = [
-  ['Module', (options) => resolveSettings(options), ['requestScope', 'records', 'global']],
+  // the table says what setting `shutdownTimeout` changes, even to its default
+  [
+    'Module',
+    (options) => ({ ...resolveSettings(options), hasDefaultShutdownTimeout: true }),
+    ['requestScope', 'records', 'global'],
+  ],
   [
     'Locks',
     (options) => resolveLockOptions(options, resolveSettings({})),

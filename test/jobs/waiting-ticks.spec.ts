@@ -96,7 +96,6 @@ it('the waiting ticks of a removed job do not start', async () => {
 });
 
 it('a pause lets a method that has started call itself and its super method', async () => {
-  let one: Instance;
   class Base {
     @Locked('base')
     async run(): Promise<void> {
@@ -113,7 +112,7 @@ it('a pause lets a method that has started call itself and its super method', as
       await this.run();
     }
   }
-  one = await fixture.start(() => [Job]);
+  const one: Instance = await fixture.start(() => [Job]);
   await fixture.pass(20_000);
   expect(fixture.ran).toEqual(['own', 'super', 'own']);
 });
