@@ -18,7 +18,7 @@ function projectOf({ version, specs }, index) {
   if (files.length === 0) return [];
   const changes = RELEASES.slice(index).flatMap((release) => release.changes ?? []);
   // in a checkout, these share state with its support modules
-  const setup = (common.setupFilesAfterEnv ?? [])
+  const setup = (nest12?.setupFilesAfterEnv ?? [])
     .map((path) => (specs ? path : path.replace('<rootDir>', folder)))
     .filter((path) => specs || existsSync(path));
   return {
@@ -26,7 +26,7 @@ function projectOf({ version, specs }, index) {
     displayName: version,
     roots: [join(folder, 'test')],
     testMatch: files.map((file) => join(folder, file)),
-    globals: { ...common.globals, RELEASED_TESTS: { folder, selection, changes } },
+    globals: { ...nest12?.globals, RELEASED_TESTS: { folder, selection, changes } },
     setupFilesAfterEnv: [...setup, '<rootDir>/test/compat/test-filter.ts'],
   };
 }

@@ -12,7 +12,7 @@ const ADDED = [
 ];
 
 /** Without the tests of internals, and those that repeat a behaviour on each server or transport. */
-const EARLIER = previous.specs.map((glob) =>
+const EARLIER = (previous.specs ?? []).map((glob) =>
   glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|'),
 );
 

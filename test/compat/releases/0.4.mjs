@@ -3,7 +3,7 @@ import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
 /** The selection of the previous release, two of whose folders have moved, without the new tests of internals. */
 const SPECS = [
-  ...previous.specs.map((glob) =>
+  ...(previous.specs ?? []).map((glob) =>
     glob
       .replace(/^(once|single-flight)\//, 'locks/$&')
       .replace('e2e/!(', 'e2e/!(environment-values|stuck-locks|'),
