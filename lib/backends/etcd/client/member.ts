@@ -2,6 +2,7 @@
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
 import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
+import { closingSocketsOn } from './driver-internals.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, GrpcDriver } from './grpc.js';
 import type { AnyResponse, Methods } from './messages.js';
@@ -41,6 +42,8 @@ interface Pending {
 /** Every request settles: by a response, a timeout, a leader change, or the closing of a stalled connection. */
 export class Member {
   private client: Client | undefined;
+  /** Aborting it destroys the sockets of `client`. */
+  private sockets: AbortController | undefined;
   private readonly pending = new Set<Pending>();
   private readonly timeouts: TimeoutQueue;
   private readonly streams = new Set<{ cancel(): void }>();
@@ -134,6 +137,7 @@ export class Member {
     this.timeouts.close();
     for (const stream of this.streams) stream.cancel();
     client?.close();
+    this.sockets?.abort();
   }
 
   /** Returns false if the request has already settled. */
@@ -149,7 +153,9 @@ export class Member {
 
   private open(): Client {
     if (!this.client) {
-      this.client = new this.driver.grpc.Client(this.address, this.credentials, CHANNEL);
+      this.sockets = new AbortController();
+      const credentials = closingSocketsOn(this.sockets.signal, this.credentials);
+      this.client = new this.driver.grpc.Client(this.address, credentials, CHANNEL);
       this.monitor(this.client);
     }
     return this.client;
