@@ -285,6 +285,28 @@ describe('pending cleanups of a service', () => {
     await next.value?.release();
   });
 
+  it('withdraw a claim that a stalled server runs long after its ttl', async () => {
+    let isStalled = true;
+    const blocked: (() => Promise<unknown>)[] = [];
+    const rig = setUp({
+      between: (inner) =>
+        changed(inner, {
+          claim: async (claim) => {
+            blocked.push(() => inner.claim(claim));
+            throw new Error('no response');
+          },
+          abandon: (claim) => (isStalled ? Promise.reject(new Error('no response')) : inner.abandon(claim)),
+        }),
+    });
+    await rig.failure(2_000, rig.locks.acquire('k', { wait: 0 }));
+    await rig.clock.advance(120_000);
+    isStalled = false;
+    await blocked[0]!();
+    expect((await rig.locks.inspect('k'))?.holders).toHaveLength(1);
+    await rig.clock.advance(2_000);
+    expect(await rig.locks.inspect('k')).toBeNull();
+  });
+
   it('an outage that outlasts a cleanup does not stop the clean-up of later ones', async () => {
     const rig = setUp();
     const holder = rig.replica();

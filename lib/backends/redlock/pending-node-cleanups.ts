@@ -28,7 +28,7 @@ export class PendingNodeCleanups {
     this.pending.clear();
     for (const [name, cleanup] of pending) {
       if (cleanup.untilMs <= nowMs) continue;
-      cleanup.run().catch(() => this.add(name, cleanup.untilMs - nowMs, cleanup.run));
+      cleanup.run().catch(() => this.add(name, cleanup.untilMs - this.clock.now(), cleanup.run));
     }
   }
 }

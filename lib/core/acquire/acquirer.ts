@@ -93,7 +93,8 @@ export class Acquirer {
           ? undefined
           : new FenceMonitor((error) => events.alert({ type: 'backend-error', error })),
       owners: this.owners,
-      abandon: (name, claim) => cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
+      abandon: (name, claim) =>
+        cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim), true),
       onWaiting: (request) => {
         const { name: key, mode, pattern, call } = request;
         this.monitor.onWaiting(request);

@@ -4,6 +4,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { setResponseTimer } from '../../common/timeouts.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
+import { OverdueCleanups } from './overdue-cleanups.js';
 
 const MAX_CONCURRENCY = 32;
 /** A retry round starts with this many cleanups, enough to test whether the server has recovered. */
@@ -16,6 +17,8 @@ interface Cleanup {
   /** When the entry expires on the server. */
   readonly untilMs: number;
   readonly run: () => Promise<unknown>;
+  /** True if it withdraws a claim, which the server may still run after `untilMs`. */
+  readonly isWithdrawal: boolean;
   /** The round of its last attempt. */
   round: number;
 }
@@ -30,6 +33,7 @@ export class CleanupQueue {
   /** Cleanups that failed in this round come last. */
   private readonly pending = new Set<Cleanup>();
   private readonly inFlight = new Set<Cleanup>();
+  private readonly overdue: OverdueCleanups;
   private round = 0;
   private readonly backoff = new Backoff({ initialMs: 50, maxMs: 2_000 });
   private timer: Timer | undefined;
@@ -40,15 +44,30 @@ export class CleanupQueue {
     private readonly clock: Clock,
     private readonly limiters: RequestLimiters,
     private readonly events: LockEvents,
-  ) {}
+  ) {
+    this.overdue = new OverdueCleanups(clock);
+  }
 
   get size(): number {
     return this.pending.size + this.inFlight.size;
   }
 
-  schedule(name: string, key: string, ttlMs: number, run: () => Promise<unknown>): void {
+  schedule(
+    name: string,
+    key: string,
+    ttlMs: number,
+    run: () => Promise<unknown>,
+    isWithdrawal = false,
+  ): void {
     if (this.closed) return;
-    const cleanup: Cleanup = { name, key, untilMs: this.clock.now() + ttlMs, run, round: this.round };
+    const cleanup: Cleanup = {
+      name,
+      key,
+      untilMs: this.clock.now() + ttlMs,
+      run,
+      isWithdrawal,
+      round: this.round,
+    };
     if (this.hasRoomFor(key)) return void this.run(cleanup);
     cleanup.round = -1;
     this.pending.add(cleanup);
@@ -67,6 +86,7 @@ export class CleanupQueue {
       });
     }
     this.closed = true;
+    this.overdue.close();
     this.timer?.clear();
     if (this.size > 0) this.events.alert({ type: 'cleanups-left', count: this.size });
     this.pending.clear();
@@ -84,7 +104,7 @@ export class CleanupQueue {
     this.timer = undefined;
     this.round++;
     const nowMs = this.clock.now();
-    for (const cleanup of this.pending) if (nowMs >= cleanup.untilMs) this.drop(cleanup);
+    for (const cleanup of this.pending) if (nowMs >= cleanup.untilMs) this.expire(cleanup);
     this.runPending(concurrency);
   }
 
@@ -122,6 +142,15 @@ export class CleanupQueue {
   private scheduleRound(): void {
     if (this.timer) return;
     this.timer = this.clock.setTimer(() => this.startRound(PROBES), this.backoff.nextMs(), true);
+  }
+
+  private expire(cleanup: Cleanup): void {
+    this.drop(cleanup);
+    if (!cleanup.isWithdrawal) return;
+    this.overdue.add(async () => {
+      const outcome = await this.limiters.outcome(cleanup.key, cleanup.run);
+      return outcome.ok || outcome.isFinal === true;
+    });
   }
 
   private drop(cleanup: Cleanup): void {
