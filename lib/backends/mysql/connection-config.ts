@@ -1,7 +1,7 @@
 /** Turns the arguments of `mysql()` into mysql2 options and creates the backend's own pool. */
 import type { Duplex } from 'node:stream';
 import type { Clock } from '../../common/clock.js';
-import { noResponse, setResponseTimer } from '../../common/timeouts.js';
+import { setResponseTimer } from '../../common/timeouts.js';
 import {
   resolveConnection,
   type AddressSyntax,
@@ -10,7 +10,8 @@ import {
 import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
-import { mysql2, type MysqlPool } from './mysql-client.js';
+import { loginTimeout } from '../shared/sql/stalled-logins.js';
+import { mysql2, type CoreConnection, type MysqlPool } from './mysql-client.js';
 import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
@@ -64,16 +65,18 @@ export async function createOwnPool(
     ...withoutLockSettings(options),
     ...(connectionLimit !== undefined && { connectionLimit }),
   });
-  if (options['connectTimeout'] === undefined)
-    onEachSocket(coreOf(pool), (socket) => limitGreeting(socket, clock));
-  const option = 'allowPublicKeyRetrieval';
-  if (options[option] === undefined && !parametersOf(url).has(option)) allowLocalKeyRetrieval(coreOf(pool));
+  const isUnset = (option: string): boolean =>
+    options[option] === undefined && !parametersOf(url).has(option);
+  if (isUnset('connectTimeout'))
+    onEachSocket(coreOf(pool), (socket, connection) => limitLogin(socket, connection, clock));
+  if (isUnset('allowPublicKeyRetrieval')) allowLocalKeyRetrieval(coreOf(pool));
   return pool;
 }
 
-/** Fails a new connection whose server stays silent, which frees its place in the pool. */
-function limitGreeting(socket: Duplex, clock: Clock): void {
-  const onTimeout = (): void => void socket.destroy(noResponse(RESPONSE_TIMEOUT_MS));
+/** Like mysql2's `connectTimeout`, covers DNS, TCP, TLS and authentication. A failure frees the place in the pool. */
+function limitLogin(socket: Duplex, connection: CoreConnection, clock: Clock): void {
+  const onTimeout = (): void => void socket.destroy(loginTimeout(socket, RESPONSE_TIMEOUT_MS));
   const timer = setResponseTimer(clock, onTimeout, RESPONSE_TIMEOUT_MS);
-  for (const event of ['data', 'close']) socket.once(event, () => timer.clear());
+  connection.once('connect', () => timer.clear());
+  socket.once('close', () => timer.clear());
 }

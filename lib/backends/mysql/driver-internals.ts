@@ -8,6 +8,7 @@ export interface CorePool {
   getConnection(callback: (error: unknown, connection: CoreConnection | undefined) => void): void;
   readonly config?: KnownMysqlOptions & { readonly connectionConfig?: object };
   readonly _allConnections?: { readonly length: number; get(nth: number): CoreConnection | undefined };
+  readonly _freeConnections?: { readonly length: number };
 }
 
 export function coreOf(pool: MysqlPool): CorePool {
@@ -25,6 +26,10 @@ export function optionsOf({ config }: CorePool): KnownMysqlOptions {
   return { ...connectionConfig, ...ofPool };
 }
 
+export function hasIdleConnection({ _freeConnections: free }: CorePool): boolean {
+  return Boolean(free?.length);
+}
+
 /** Closes a connection immediately. `destroy()` alone waits for the server, which may be unresponsive. */
 export function destroyConnection(connection: CoreConnection | MysqlConnection): void {
   const core = 'connection' in connection ? (connection.connection as CoreConnection) : connection;
@@ -39,13 +44,16 @@ export function streamsOf({ _allConnections: all }: CorePool): readonly Stream[]
 }
 
 /** Passes on the socket of each connection that the pool opens. The pool's own events come only after the login. */
-export function onEachSocket(pool: CorePool, listener: (socket: Duplex) => void): void {
+export function onEachSocket(
+  pool: CorePool,
+  listener: (socket: Duplex, connection: CoreConnection) => void,
+): void {
   const getConnection = pool.getConnection.bind(pool);
   pool.getConnection = (callback) => {
     const before = pool._allConnections?.length ?? 0;
     getConnection(callback);
-    const socket = pool._allConnections?.get(before)?.stream;
-    if (socket) listener(socket as Duplex);
+    const connection = pool._allConnections?.get(before);
+    if (connection?.stream) listener(connection.stream as Duplex, connection);
   };
 }
 

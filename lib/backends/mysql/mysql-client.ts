@@ -34,6 +34,9 @@ interface Send {
 /** The callback connection beneath a promise wrapper. Its identity is stable across checkouts. */
 export interface CoreConnection {
   readonly stream?: Stream;
+  /** The ID of the server's session. */
+  readonly threadId?: number | null;
+  once(event: 'connect', listener: () => void): unknown;
   query: Send;
   execute: Send;
   release(): void;

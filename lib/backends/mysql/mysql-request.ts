@@ -21,6 +21,8 @@ export interface MysqlStatement extends MysqlQuery {
    * before it resolves.
    */
   readonly fresh?: boolean;
+  /** Exempts the statement from the session limit of the {@link ConnectionGate}. */
+  readonly isSessionCheck?: boolean;
 }
 
 /** The pool, and the initialization of its new connections. */
@@ -45,6 +47,7 @@ export class MysqlRequest {
   private reject!: (reason: unknown) => void;
   private readonly timer: Timer;
   private connection: CoreConnection | undefined;
+  private sentAtMs = 0;
   private isSent = false;
   private isSettled = false;
 
@@ -57,9 +60,13 @@ export class MysqlRequest {
       this.reject = reject;
     });
     this.timer = setResponseTimer(context.clock, this.onTimeout, RESPONSE_TIMEOUT_MS);
-    const blocking = context.dead.takeBlocking();
-    if (blocking) destroyConnection(blocking);
+    // The error makes mysql2 fail the blocking request, which then leaves the gate.
+    context.dead.takeBlocking()?.stream?.destroy(new Error('no response, so the connection was replaced'));
     context.gate.enter(this);
+  }
+
+  get isSessionCheck(): boolean {
+    return this.statement.isSessionCheck === true;
   }
 
   readonly onFailure = (reason: unknown): void => {
@@ -75,7 +82,7 @@ export class MysqlRequest {
       this.release(true);
       return gate.enter(this);
     }
-    dead.onSent(connection);
+    this.sentAtMs = dead.onSent(connection);
     if (!setUp || setUp.done.has(connection)) return this.send(connection);
     this.setUp(connection, setUp.statements);
   };
@@ -140,11 +147,11 @@ export class MysqlRequest {
     this.settle();
     const refusal = refusalOf(reason);
     // After a failover, a pooled connection would stay attached to the demoted server.
-    this.release(refusal === undefined || refusal === 'readOnly');
+    this.release(refusal === undefined || refusal === 'readOnly', refusal === undefined);
     this.reject(reason);
   }
 
-  private release(isBroken: boolean): void {
+  private release(isBroken: boolean, isUnanswered = false): void {
     const { connection } = this;
     if (!connection) return;
     this.connection = undefined;
@@ -155,7 +162,9 @@ export class MysqlRequest {
       this.context.dead.onAnswered(connection);
       connection.release();
     }
-    this.context.gate.leave();
+    const { gate, clock } = this.context;
+    if (!isUnanswered) return gate.leave();
+    gate.leave({ id: connection.threadId ?? 0, sentAtMs: this.sentAtMs, closedAtMs: clock.now() });
   }
 
   private settle(): void {

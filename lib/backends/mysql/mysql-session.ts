@@ -6,7 +6,7 @@ import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth, Claim } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, retrying, type RetryingCall } from '../shared/sql/sql-error.js';
-import { ConnectionGate, connectionLimitWarning } from '../shared/sql/connection-gate.js';
+import { ConnectionGate } from '../shared/sql/connection-gate.js';
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
 import type { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
@@ -37,7 +37,12 @@ import {
 } from './mysql-client.js';
 import { isConflict, refusalOf } from './mysql-error.js';
 import { namedIn, namesIn, procedureName, VERSION, type MysqlNames } from './mysql-names.js';
-import { MysqlRequest, type MysqlStatement, type RequestContext } from './mysql-request.js';
+import {
+  MysqlRequest,
+  RESPONSE_TIMEOUT_MS,
+  type MysqlStatement,
+  type RequestContext,
+} from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { WakeupConnection } from './wakeup-connection.js';
 import { readPoll } from './poll-reply.js';
@@ -45,11 +50,13 @@ import { ProcedureCaller, type Procedure } from './procedure-caller.js';
 import { cachedLoginWarning } from './public-key.js';
 import { evictHolder } from './eviction.js';
 import { RowUpdates, type UpdateResult } from './row-updates.js';
+import { findRunning } from './running-sessions.js';
 import { READS_COMMITTED, TRY_NAMED_LOCK, wakeSql } from './wakeup-sql.js';
 import { checkDatabase } from './start-check.js';
 import {
   coreOf,
   destroyConnection,
+  hasIdleConnection,
   isOldDriver,
   optionsOf,
   streamsOf,
@@ -65,9 +72,12 @@ const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
 /** The procedure works entry by entry, while the requests of other processes wait for the key's row. */
 const KEY_BATCH_SIZE = 32;
+/** Below the response timeout, so that a statement behind a table lock ends without effect and frees its session. */
+const TABLE_WAIT_S = 4;
 /** Runs once per owned connection, for the fast path. On other connections, the procedures apply these themselves. */
 const SET_UP = [
-  'SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED)',
+  `SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED),
+    lock_wait_timeout = CAST(LEAST(@@SESSION.lock_wait_timeout, ${TABLE_WAIT_S}) AS SIGNED)`,
   READS_COMMITTED,
 ];
 
@@ -255,6 +265,7 @@ export class MysqlSession implements SqlSession {
 
   async close(): Promise<void> {
     this.hints.forgetAll();
+    this.requestContext.gate.close();
     if (!this.connect) return this.requestContext.dead.close();
     await this.wakeups?.close(CLOSE_LIMIT_MS / 2, (name) =>
       this.query({ sql: wakeSql('?'), values: [name] }),
@@ -303,12 +314,16 @@ export class MysqlSession implements SqlSession {
 
   private createGate(): ConnectionGate<CoreConnection> {
     return new ConnectionGate(this.clock, {
+      size: concurrencyOf(optionsOf(this.core).connectionLimit),
+      maxWaitMs: RESPONSE_TIMEOUT_MS,
+      findRunning: (sessions) => findRunning((statement) => this.query(statement), sessions),
+      hasIdle: () => hasIdleConnection(this.core),
       checkOut: ({ onConnection, onFailure }) =>
         this.core.getConnection((error, connection) =>
           connection ? onConnection(connection) : onFailure(error),
         ),
       isAtLimit: (reason) => refusalOf(reason) === 'connections',
-      onLimited: () => reportWarning(this.context, connectionLimitWarning(this.server)),
+      warn: (problem) => reportWarning(this.context, `${this.server} ${problem}`),
     });
   }
 

@@ -7,9 +7,11 @@ import { NotSent } from '../shared/sql/sql-error.js';
 import { redact } from '../../common/redact.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import type { AbandonedSession } from '../shared/sql/abandoned-sessions.js';
 import { ConnectionGate } from '../shared/sql/connection-gate.js';
 import { closePool, concurrencyOf } from '../shared/sql/pool.js';
 import {
+  hasIdleClient,
   idleCountOf,
   isInTransaction,
   loadPg,
@@ -27,7 +29,8 @@ import {
   NotReplicated,
   refusalOf,
 } from './postgres-error.js';
-import { SharedPool } from './shared-pool.js';
+import { findRunning } from './running-sessions.js';
+import { SharedPool, SPARE_CONNECTIONS } from './shared-pool.js';
 import { clientLike, destroyClient, destroySocket, setIdleTimeout, streamsOf } from './driver-internals.js';
 import { DeadConnections } from '../shared/sql/dead-connections.js';
 
@@ -54,8 +57,8 @@ const COMMON = {
 export class PostgresConnections {
   /** Set after startup, which has a longer timeout. */
   isStarted = false;
-  /** Called once, when the server's connection limit first makes requests share connections. */
-  onLimited = (): void => undefined;
+  /** Receives the warnings of the {@link ConnectionGate}. */
+  warn: (problem: string) => void = () => undefined;
   private readonly gate: ConnectionGate<PostgresPoolClient>;
   /** Only for a user-supplied pool. */
   private readonly shared: SharedPool | undefined;
@@ -76,9 +79,15 @@ export class PostgresConnections {
   ) {
     this.shared = own ? undefined : new SharedPool(pool, clock, RESPONSE_TIMEOUT_MS);
     this.gate = new ConnectionGate(clock, {
+      size: concurrencyOf(this.options.max),
+      spares: own ? 0 : SPARE_CONNECTIONS,
+      maxWaitMs: connectLimitMs,
+      findRunning: (sessions) =>
+        this.using((connection) => findRunning(connection, clock, sessions), RESPONSE_TIMEOUT_MS, true),
+      hasIdle: () => this.shared?.hasIdle() ?? hasIdleClient(pool),
       checkOut: ({ onConnection, onFailure }) => void this.checkOut().then(onConnection, onFailure),
       isAtLimit: (reason) => refusalOf(reason) === 'connections',
-      onLimited: () => this.onLimited(),
+      warn: (problem) => this.warn(problem),
     });
     this.dead = new DeadConnections(clock, concurrencyOf(this.options.max), stallMs);
     pool.on('error', this.onIdleError);
@@ -126,10 +135,16 @@ export class PostgresConnections {
    * Runs `work` on a pooled connection, which is closed afterwards unless it is known to be reusable.
    *
    * @param limitMs the timeout of `work`; default none
+   * @param isSessionCheck exempts `work` from the session limit of the {@link ConnectionGate}
    */
-  async using<T>(work: (connection: PostgresPoolClient) => Promise<T>, limitMs?: number): Promise<T> {
-    const connection = await this.borrow();
+  async using<T>(
+    work: (connection: PostgresPoolClient) => Promise<T>,
+    limitMs?: number,
+    isSessionCheck = false,
+  ): Promise<T> {
+    const connection = await this.borrow(isSessionCheck);
     let broken = false;
+    let abandoned: AbandonedSession | undefined;
     const onError = (): void => {
       broken = true;
     };
@@ -140,7 +155,7 @@ export class PostgresConnections {
     const events = connection as unknown as EventEmitter;
     events.on('error', onError);
     events.on('notice', onNotice);
-    this.dead.onSent(connection);
+    const sentAtMs = this.dead.onSent(connection);
     try {
       const response = work(connection);
       const result = await (limitMs === undefined ? response : within(this.clock, limitMs, response));
@@ -150,6 +165,8 @@ export class PostgresConnections {
       return result;
     } catch (error) {
       broken ||= isInTransaction(connection) || breaksConnection(error);
+      if (broken && refusalOf(error) === undefined)
+        abandoned = { id: connection.processID ?? 0, sentAtMs, closedAtMs: this.clock.now() };
       throw error;
     } finally {
       events.off('error', onError);
@@ -157,7 +174,7 @@ export class PostgresConnections {
       if (broken) this.dead.onClosed(connection);
       else this.dead.onAnswered(connection);
       connection.release(broken);
-      this.gate.leave();
+      this.gate.leave(abandoned);
     }
   }
 
@@ -175,6 +192,7 @@ export class PostgresConnections {
 
   /** Leaves a user-supplied pool open. */
   async close(): Promise<void> {
+    this.gate.close();
     this.dead.close();
     if (this.shared) {
       this.pool.off('error', this.onIdleError);
@@ -183,11 +201,13 @@ export class PostgresConnections {
     await closePool(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streamsOf(this.clients));
   }
 
-  private borrow(): Promise<PostgresPoolClient> {
+  private borrow(isSessionCheck: boolean): Promise<PostgresPoolClient> {
     const blocking = this.dead.takeBlocking();
     if (blocking) destroySocket(blocking);
-    return new Promise((onConnection, onFailure) => {
-      this.gate.enter({ onConnection, onFailure });
+    return new Promise((onConnection, reject) => {
+      const onFailure = (reason: unknown): void =>
+        reject(reason instanceof NotSent ? reason : new NotSent(reason));
+      this.gate.enter({ onConnection, onFailure, isSessionCheck });
     });
   }
 

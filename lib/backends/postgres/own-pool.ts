@@ -1,7 +1,8 @@
 /** Tracking and connect timeouts for the pools that this library creates. pg's own timers would also count a stall. */
 import type { Clock } from '../../common/clock.js';
-import { noResponse, setResponseTimer } from '../../common/timeouts.js';
+import { setResponseTimer } from '../../common/timeouts.js';
 import { checkOutWithin } from '../shared/sql/pool.js';
+import { loginTimeout } from '../shared/sql/stalled-logins.js';
 import { abortConnect, requestConnection } from './driver-internals.js';
 import type { PostgresClient, PostgresModule, PostgresPool, PostgresPoolClient } from './postgres-client.js';
 
@@ -20,7 +21,8 @@ export function trackedClientClass(
     constructor(options: object) {
       super(options);
       clients.add(this);
-      const timer = setResponseTimer(clock, () => abortConnect(this, noResponse(limitMs)), limitMs, true);
+      const onTimeout = (): void => abortConnect(this, loginTimeout(this.connection?.stream, limitMs));
+      const timer = setResponseTimer(clock, onTimeout, limitMs, true);
       this.on('connect', () => timer.clear());
       this.on('end', () => {
         timer.clear();

@@ -106,6 +106,11 @@ export function idleCountOf(pool: PostgresPool): number {
   return (pool as PoolCounts).idleCount ?? 0;
 }
 
+/** Whether the next checkout gets an open connection. */
+export function hasIdleClient(pool: PostgresPool): boolean {
+  return idleCountOf(pool) > ((pool as PoolCounts).waitingCount ?? 0);
+}
+
 /** Whether the next checkout must wait for a release; false if the pool has no counters. */
 export function isExhausted(pool: PostgresPool): boolean {
   const { idleCount = 0, totalCount = 0, waitingCount = 0 } = pool as PoolCounts;

@@ -7,7 +7,6 @@ import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import type { SqlLink, SqlNotification, SqlStep } from '../../spi/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS } from '../shared/sql/sql-error.js';
-import { connectionLimitWarning } from '../shared/sql/connection-gate.js';
 import { previousRoutinesWarning } from '../shared/sql/previous-routines.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { ContendedBatch, SqlSession } from '../shared/sql/sql-session.js';
@@ -98,7 +97,7 @@ export class PostgresSession implements SqlSession {
   ) {
     this.address = connections.address;
     this.server = `PostgreSQL at ${this.address}`;
-    connections.onLimited = () => reportWarning(context, connectionLimitWarning(this.server));
+    connections.warn = (problem) => reportWarning(context, `${this.server} ${problem}`);
     this.runner = new StatementRunner(connections, this.server);
     this.hints = new NotificationRouter(context);
     this.notifier = new PostgresNotifier(

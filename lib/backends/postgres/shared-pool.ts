@@ -1,8 +1,9 @@
 /** Borrows from an application's pool, with spare connections for when it is exhausted. */
 import type { Clock } from '../../common/clock.js';
 import { messageOf, NotSent } from '../shared/sql/sql-error.js';
-import { closePool, checkOutWithin } from '../shared/sql/pool.js';
+import { closePool } from '../shared/sql/pool.js';
 import {
+  hasIdleClient,
   isExhausted,
   type PostgresClient,
   type PostgresPool,
@@ -13,7 +14,7 @@ import { refusalOf } from './postgres-error.js';
 import { poolLike, streamsOf } from './driver-internals.js';
 
 /** Enough for thousands of requests per second. */
-const SPARE_CONNECTIONS = 2;
+export const SPARE_CONNECTIONS = 2;
 const SPARE_IDLE_MS = 5_000;
 
 /**
@@ -42,6 +43,11 @@ export class SharedPool {
       if (refusalOf(new NotSent(error)) !== undefined) throw error;
       throw new Error(`the pool had no free connection (${messageOf(error)})`, { cause: error });
     });
+  }
+
+  /** Whether the next checkout gets an open connection. */
+  hasIdle(): boolean {
+    return hasIdleClient(isExhausted(this.pool) && this.spare ? this.spare : this.pool);
   }
 
   /** Closes the spare connections only. */
@@ -79,6 +85,6 @@ export class SharedPool {
   }
 
   private async connectShared(limitMs: number): Promise<PostgresPoolClient> {
-    return checkOutWithin(this.clock, limitMs, this.pool.connect());
+    return checkOut(this.pool, this.clock, limitMs);
   }
 }

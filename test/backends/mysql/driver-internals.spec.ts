@@ -5,6 +5,7 @@ import {
   connectionConfigOf,
   coreOf,
   destroyConnection,
+  hasIdleConnection,
   isOldDriver,
   onEachSocket,
   optionsOf,
@@ -35,6 +36,17 @@ it('a socket is reachable from the pool while connecting, and from its connectio
   const streams = streamsOf(coreOf(pool));
   destroyConnection(await connecting);
   expect(streams.map(({ destroyed }) => destroyed)).toEqual([true]);
+});
+
+it('a pool reveals the end of a login, the ID of the session, and whether it is idle', async () => {
+  const core = coreOf(pool);
+  let id: unknown;
+  onEachSocket(core, (_, opened) => opened.once('connect', () => (id = opened.threadId)));
+  const connection = await pool.getConnection();
+  expect((await connection.query('SELECT CONNECTION_ID() AS id'))[0]).toEqual([{ id }]);
+  expect(hasIdleConnection(core)).toBe(false);
+  connection.release();
+  expect(hasIdleConnection(core)).toBe(true);
 });
 
 it('a pool reveals each socket that it opens, also for a request that was queued', async () => {

@@ -329,7 +329,11 @@ describe('MariaDB pools', () => {
       checkOut: ({ onConnection }) =>
         coreOf(mine).getConnection((_, connection) => onConnection(connection!)),
       isAtLimit: () => false,
-      onLimited: () => undefined,
+      size: 1,
+      maxWaitMs: 5_000,
+      findRunning: async () => [],
+      hasIdle: () => true,
+      warn: () => undefined,
     });
     const dead = new DeadConnections<CoreConnection>(systemClock, 1, 2_000);
     const desk = { gate, clock: systemClock, dead, reading: undefined, setUp: undefined };

@@ -1,80 +1,163 @@
-import type { Clock } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
+import { noResponse, setResponseTimer } from '../../../common/timeouts.js';
+import { AbandonedSessions, type AbandonedSession, type SessionCheck } from './abandoned-sessions.js';
+import { StalledLogins } from './stalled-logins.js';
 
 /** How often one more connection is tried while the server is at its limit. */
 const PROBE_INTERVAL_MS = 1_000;
-/** A request that has waited this long fails, because its caller has given up. */
-const MAX_WAIT_MS = 5_000;
+
+/** Each follows the name of the server. */
+const WARNINGS = {
+  refused:
+    'refuses more connections, so requests share the open ones. Raise its connection limit, or reduce the pool sizes.',
+  blocked:
+    'is still running statements that have timed out, so no more are sent until they end. Look for a backup, a table lock, a full disk or a missing synchronous standby.',
+};
 
 /** The callbacks of one checkout, of which exactly one is called. */
 export interface Checkout<Connection> {
   /** Call {@link ConnectionGate.leave} after returning the connection. */
   readonly onConnection: (connection: Connection) => void;
   readonly onFailure: (reason: unknown) => void;
+  /** True for the statement of {@link GatedPool.findRunning}, which goes first and is exempt from the session limit. */
+  readonly isSessionCheck?: boolean;
 }
 
 export interface GatedPool<Connection> {
+  readonly size: number;
+  /** Connections that are available beyond `size`. Default 0. */
+  readonly spares?: number;
+  /** A request that has waited this long for its turn fails. */
+  readonly maxWaitMs: number;
+  readonly findRunning: SessionCheck;
   checkOut(checkout: Checkout<Connection>): void;
+  /** Whether a checkout needs no login. */
+  hasIdle(): boolean;
   /** Whether the server refused a new connection because it has too many. */
   isAtLimit(reason: unknown): boolean;
-  /** Called once, when requests first have to share connections. */
-  onLimited(): void;
+  /** @param problem a sentence without its subject, the server */
+  warn(problem: string): void;
+}
+
+interface Waiter<Connection> {
+  readonly checkout: Checkout<Connection>;
+  readonly timer: Timer;
 }
 
 /**
- * Makes requests share the open connections while the server refuses new ones. A driver's pool would fail each request
- * for which it tries to grow. A request fails only if it was refused while no other one was using a connection.
+ * Decides when a request may ask the driver's pool for a connection. Requests wait here, because the driver would keep
+ * them past their timeout and open a connection for each.
+ *
+ * - Connections in use and {@link AbandonedSessions} together stay within twice the pool's size.
+ * - While logins time out, {@link StalledLogins} limits the new ones.
+ * - While the server refuses new connections, requests share the open ones. A request fails only if it was refused while
+ *   no other one was using a connection.
  */
 export class ConnectionGate<Connection> {
   /** Checkouts that are connecting or connected. */
   private active = 0;
+  private readonly maxActive: number;
+  private readonly maxSessions: number;
+  private readonly waiting: Waiter<Connection>[] = [];
+  private readonly abandoned: AbandonedSessions;
+  private readonly logins: StalledLogins;
+  private loginTimer: Timer | undefined;
+  /** The number of connections that the server accepts. */
   private limit = Infinity;
   private probeAtMs = 0;
   private wasRefused = false;
-  private isReported = false;
-  private readonly waiting: { readonly checkout: Checkout<Connection>; readonly sinceMs: number }[] = [];
   private refusal: unknown;
+  private readonly reported = new Set<keyof typeof WARNINGS>();
 
   constructor(
     private readonly clock: Clock,
     private readonly pool: GatedPool<Connection>,
-  ) {}
+  ) {
+    this.maxActive = pool.size + (pool.spares ?? 0);
+    this.maxSessions = Math.max(2 * pool.size, this.maxActive);
+    this.abandoned = new AbandonedSessions(clock, this.maxSessions, pool.findRunning, () => this.onChecked());
+    this.logins = new StalledLogins(clock, pool.size);
+  }
 
   enter(checkout: Checkout<Connection>): void {
-    if (this.limit === Infinity) return this.checkOut(checkout);
-    this.waiting.push({ checkout, sinceMs: this.clock.now() });
+    if (this.waiting.length === 0 && this.mayCheckOut(checkout)) return this.checkOut(checkout);
+    this.enqueue(checkout, checkout.isSessionCheck);
     this.admit();
   }
 
-  leave(): void {
+  /** @param abandoned the connection's session, if it was closed with a statement unanswered */
+  leave(abandoned?: AbandonedSession): void {
+    if (abandoned) this.abandoned.add(abandoned);
     this.active--;
-    if (this.limit !== Infinity) this.admit();
+    this.admit();
+  }
+
+  /** Fails the waiting requests, and clears the timers. */
+  close(): void {
+    this.abandoned.close();
+    this.loginTimer?.clear();
+    for (const { checkout, timer } of this.waiting.splice(0)) {
+      timer.clear();
+      checkout.onFailure(new Error('the backend has stopped'));
+    }
+  }
+
+  private enqueue(checkout: Checkout<Connection>, isFirst = false): void {
+    const { waiting } = this;
+    const { maxWaitMs } = this.pool;
+    const onTimeout = (): void => {
+      waiting.splice(waiting.indexOf(waiter), 1);
+      checkout.onFailure(this.limit === Infinity ? noResponse(maxWaitMs) : this.refusal);
+      this.admit();
+    };
+    const waiter = { checkout, timer: setResponseTimer(this.clock, onTimeout, maxWaitMs) };
+    if (isFirst) waiting.unshift(waiter);
+    else waiting.push(waiter);
   }
 
   private admit(): void {
-    const nowMs = this.clock.now();
-    if (nowMs >= this.probeAtMs) {
-      // A whole interval without a refusal lifts the limit.
-      this.limit = this.wasRefused ? this.limit + 1 : Infinity;
-      this.wasRefused = false;
-      this.probeAtMs = nowMs + PROBE_INTERVAL_MS;
-    }
-    while (this.active < this.limit) {
-      const next = this.waiting.shift();
-      if (!next) return;
-      if (nowMs - next.sinceMs > MAX_WAIT_MS) next.checkout.onFailure(this.refusal);
-      else this.checkOut(next.checkout);
+    for (let next = this.waiting[0]; next && this.mayCheckOut(next.checkout); next = this.waiting[0]) {
+      this.waiting.shift();
+      next.timer.clear();
+      this.checkOut(next.checkout);
     }
   }
 
+  private mayCheckOut({ isSessionCheck }: Checkout<Connection>): boolean {
+    if (this.limit !== Infinity) this.raiseLimit();
+    if (this.active >= Math.min(this.maxActive, this.limit)) return false;
+    if (this.active + this.abandoned.count >= this.maxSessions && !isSessionCheck) return false;
+    return !this.needsStalledLogin() || this.mayLogIn();
+  }
+
+  private needsStalledLogin(): boolean {
+    return this.logins.isStalled && !this.pool.hasIdle();
+  }
+
+  /** During a backoff, also schedules the next admission. */
+  private mayLogIn(): boolean {
+    const delayMs = this.logins.delayMs(this.active);
+    if (delayMs <= 0) return true;
+    this.loginTimer?.clear();
+    if (delayMs !== Infinity) this.loginTimer = this.clock.setTimer(() => this.admit(), delayMs, true);
+    return false;
+  }
+
   private checkOut(checkout: Checkout<Connection>): void {
-    const { limit } = this;
+    const { limit, logins } = this;
+    const isAttempt = this.needsStalledLogin();
+    if (isAttempt) logins.onAttempt();
     this.active++;
     this.pool.checkOut({
       onConnection: (connection) => {
-        if (this.wasRefused && !this.isReported) this.report();
+        if (isAttempt) logins.onAttemptEnded();
+        if (this.wasRefused) this.report('refused');
         checkout.onConnection(connection);
+        if (isAttempt) this.admit();
       },
       onFailure: (reason) => {
+        if (isAttempt) logins.onAttemptEnded(reason);
+        logins.onFailure(reason);
         const canShare = limit > 1 && this.pool.isAtLimit(reason);
         if (canShare) this.requeue(checkout, limit, reason);
         this.leave();
@@ -85,20 +168,32 @@ export class ConnectionGate<Connection> {
 
   /** Each retry runs under a lower limit, which bounds their number. */
   private requeue(checkout: Checkout<Connection>, triedLimit: number, refusal: unknown): void {
-    const nowMs = this.clock.now();
     this.refusal = refusal;
     this.limit = Math.max(1, Math.min(this.limit, triedLimit - 1, this.active - 1));
     this.wasRefused = true;
+    this.probeAtMs = this.clock.now() + PROBE_INTERVAL_MS;
+    this.enqueue(checkout, true);
+  }
+
+  private raiseLimit(): void {
+    const nowMs = this.clock.now();
+    if (nowMs < this.probeAtMs) return;
+    // A whole interval without a refusal lifts the limit.
+    this.limit = this.wasRefused ? this.limit + 1 : Infinity;
+    this.wasRefused = false;
     this.probeAtMs = nowMs + PROBE_INTERVAL_MS;
-    this.waiting.unshift({ checkout, sinceMs: nowMs });
   }
 
-  private report(): void {
-    this.isReported = true;
-    this.pool.onLimited();
+  private onChecked(): void {
+    const { count } = this.abandoned;
+    if (count >= this.maxSessions) this.report('blocked');
+    if (count === 0) this.reported.delete('blocked');
+    this.admit();
   }
-}
 
-export function connectionLimitWarning(server: string): string {
-  return `${server} refuses more connections, so requests share the open ones. Raise its connection limit, or reduce the pool sizes.`;
+  private report(warning: keyof typeof WARNINGS): void {
+    if (this.reported.has(warning)) return;
+    this.reported.add(warning);
+    this.pool.warn(WARNINGS[warning]);
+  }
 }

@@ -33,10 +33,12 @@ export class DeadConnections<Connection extends object> {
     this.timeouts = new TimeoutQueue(clock, SUSPECT_AFTER_MS);
   }
 
-  onSent(connection: Connection): void {
+  /** Returns the time. */
+  onSent(connection: Connection): number {
     const sentAtMs = this.clock.now();
     const timeout = this.timeouts.add(() => (this.stalledAtMs = sentAtMs), sentAtMs);
     this.busy.set(connection, { sentAtMs, timeout });
+    return sentAtMs;
   }
 
   onAnswered(connection: Connection): void {

@@ -30,7 +30,7 @@ export function withValidPoolSize(config: ConnectionConfig, option: string): Con
 /** A driver's socket. */
 export interface Stream {
   readonly destroyed: boolean;
-  destroy(): void;
+  destroy(reason?: Error): void;
   once(event: 'close', listener: () => void): unknown;
 }
 

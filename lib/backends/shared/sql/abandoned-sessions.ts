@@ -1,0 +1,80 @@
+import { Backoff } from '../../../common/backoff.js';
+import type { Clock, Timer } from '../../../common/clock.js';
+import { STALLED_ATTEMPTS } from './stalled-logins.js';
+
+const CHECK_DELAYS = { initialMs: 250, maxMs: 1_000 };
+
+/** A server session whose connection was closed before its statement was answered. */
+export interface AbandonedSession {
+  /** The ID from the login. */
+  readonly id: number;
+  readonly sentAtMs: number;
+  readonly closedAtMs: number;
+}
+
+/** Asks the server which of the sessions are still running a statement. Rejects if the server does not respond. */
+export type SessionCheck = (sessions: readonly AbandonedSession[]) => Promise<readonly AbandonedSession[]>;
+
+/**
+ * Counts the sessions that may have outlived their connections. A statement that waits for a table, a disk or a standby
+ * does not notice that its socket is closed. To the client this looks like a dropped connection, so only the server can
+ * tell the two apart. No session is killed: after a failover, its ID may belong to another client.
+ */
+export class AbandonedSessions {
+  private readonly sessions = new Set<AbandonedSession>();
+  private readonly delays = new Backoff(CHECK_DELAYS);
+  private readonly stalledChecks = new Backoff(STALLED_ATTEMPTS);
+  /** Set until the check that it starts has ended. */
+  private timer: Timer | undefined;
+  private hasOverflowed = false;
+  private isClosed = false;
+
+  /**
+   * @param limit the count at which only the check may use a connection
+   * @param onChecked called when the server has confirmed the count
+   */
+  constructor(
+    private readonly clock: Clock,
+    private readonly limit: number,
+    private readonly findRunning: SessionCheck,
+    private readonly onChecked: () => void,
+  ) {}
+
+  get count(): number {
+    return this.sessions.size;
+  }
+
+  add(session: AbandonedSession): void {
+    if (this.isClosed) return;
+    if (this.count < this.limit) this.sessions.add(session);
+    else this.hasOverflowed = true;
+    if (this.timer) return;
+    this.delays.reset();
+    this.checkAfter(this.delays.nextMs());
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.timer?.clear();
+    this.sessions.clear();
+  }
+
+  private checkAfter(delayMs: number): void {
+    this.timer = this.count > 0 ? this.clock.setTimer(() => void this.check(), delayMs, true) : undefined;
+  }
+
+  private async check(): Promise<void> {
+    const startedAtMs = this.clock.now();
+    const checked = [...this.sessions];
+    this.hasOverflowed = false;
+    const running = await this.findRunning(checked).catch(() => undefined);
+    if (running) {
+      for (const session of checked) if (!running.includes(session)) this.sessions.delete(session);
+      this.stalledChecks.reset();
+      this.onChecked();
+    }
+    // A check that stalls leaves a session of its own behind.
+    const backoff = this.hasOverflowed ? this.stalledChecks : this.delays;
+    this.checkAfter(Math.max(0, startedAtMs + backoff.nextMs() - this.clock.now()));
+  }
+}
