@@ -14,6 +14,7 @@ export interface Mutant {
     | 'roll-outs'
     | 'network'
     | 'short-outages'
+    | 'long-partitions'
     | 'backlogs';
   readonly patches: readonly Patch[];
 }
@@ -329,7 +330,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a stored run that is cut off goes on beside its retry',
     violation: 'overlapped its earlier attempt',
-    scenario: 'network',
+    scenario: 'long-partitions',
     patches: [
       {
         file: 'jobs/stored/stored-runs.ts',

@@ -228,6 +228,16 @@ export function shortOutagesPlanOf(seed: number): Plan {
   };
 }
 
+/** A stored job whose runs and partitions both outlast its lease. */
+export function longPartitionsPlanOf(seed: number): Plan {
+  const schedules = [{ everyMs: 60_000 }] as const;
+  return {
+    ...shortOutagesPlanOf(seed),
+    jobs: [{ name: 'Main.run', kind: 'stored', options: { onCrash: 'retry' }, schedules, minRunMs: 70_000 }],
+    cutMs: [45_000, 60_000],
+  };
+}
+
 /** A frequent job whose ticks queue up in long outages, and then meet admin actions and shutdowns. */
 export function backlogsPlanOf(seed: number): Plan {
   const kind = seed % 2 === 0 ? 'cron' : 'registered';

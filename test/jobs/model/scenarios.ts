@@ -3,6 +3,7 @@ import {
   backlogsPlanOf,
   blockingPlanOf,
   droppedRetriesPlanOf,
+  longPartitionsPlanOf,
   networkPlanOf,
   rollOutsPlanOf,
   shortOutagesPlanOf,
@@ -29,6 +30,8 @@ export const SCENARIOS = {
   network: (seed: number) => simulate(seed, networkPlanOf(seed)),
   /** Cuts instances off for less than half of the job's lease, which excuses no aborted run. */
   'short-outages': (seed: number) => simulate(seed, shortOutagesPlanOf(seed)),
+  /** Cuts a stored run off until another instance retries it. */
+  'long-partitions': (seed: number) => simulate(seed, longPartitionsPlanOf(seed)),
   /** Pauses, cancels and shuts down while the ticks of an outage wait for each other. */
   backlogs: (seed: number) => simulate(seed, backlogsPlanOf(seed)),
   /** Keeps a sharded job on an overloaded document server. */
