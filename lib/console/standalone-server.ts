@@ -15,7 +15,7 @@ export interface StandaloneOptions extends Pick<RouterOptions, 'title'> {
   readonly write: boolean;
 }
 
-export interface StandaloneServer {
+export interface StandaloneServer extends Pick<ConsoleRouter, 'isPrefixEmpty'> {
   readonly url: string;
   close(): Promise<void>;
 }
@@ -39,7 +39,7 @@ export async function serveStandalone(
   const by = `${currentUser()} at a terminal`;
   try {
     await locks.start();
-    const router = new ConsoleRouter(locks, { title });
+    const router = new ConsoleRouter(locks, { title, isStandalone: true });
     const server = createServer((request, response) => {
       const { url = '/', headers } = request;
       if (!ALLOWED_HOSTS.test(headers.host ?? '')) return router.send(response, json(WRONG_HOST, 421));
@@ -52,6 +52,7 @@ export async function serveStandalone(
     await once(server, 'listening');
     return {
       url: `http://localhost:${(server.address() as AddressInfo).port}/`,
+      isPrefixEmpty: () => router.isPrefixEmpty(),
       close: async () => {
         await router.close();
         server.close();

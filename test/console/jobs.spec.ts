@@ -111,6 +111,19 @@ describe.each(variants(DOCUMENT_SERVERS))(
 describe('the console of an application with jobs', () => {
   jobTests(shop);
 
+  it('lists the start of the last run, once a job has run', async () => {
+    const app = await shop();
+    const job = 'Reports.yearly';
+    await app.app.get(JobService).trigger(job);
+    const runOf = ({ jobs }: ConsoleState) => jobs?.find((one) => one.job === job)?.runs[0];
+    const state = await stateWhen(app, (now) => runOf(now)?.outcome === 'failed');
+
+    const list = (await (await app.ask('/jobs', { staff: 'reader' })).json()) as {
+      rows: { lastRunMs?: number }[];
+    };
+    expect(list.rows.map(({ lastRunMs }) => lastRunMs)).toEqual([runOf(state)?.startedMs, undefined]);
+  });
+
   it('redrives dead letters', async () => {
     const app = await shop();
     const queues = app.app.get(QueueService);

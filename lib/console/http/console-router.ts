@@ -41,6 +41,8 @@ export interface RouterOptions {
   readonly title?: string | undefined;
   /** The application's queue service. Default: one with default settings. */
   readonly queues?: QueueService | undefined;
+  /** Whether the console runs outside the application, and so may have been given another prefix. */
+  readonly isStandalone?: boolean;
 }
 
 type Route = (call: ConsoleRequest, query: Query) => Promise<Reply>;
@@ -59,13 +61,13 @@ export class ConsoleRouter {
   private readonly ownQueues: QueueService | undefined;
   private readonly routes: ReadonlyMap<string, readonly [method: 'GET' | 'POST', route: Route]>;
 
-  constructor(locks: LockService, { title, queues }: RouterOptions = {}) {
+  constructor(locks: LockService, { title, queues, isStandalone }: RouterOptions = {}) {
     const { clock, server, log } = runtimeOf(locks).context;
     this.warn = (message) => log.warn(message);
     this.texts = new SnapshotTexts(ellipsize(title ?? server.settings.prefix, 100));
     const known = queues ?? new QueueService(locks);
     this.ownQueues = queues ? undefined : known;
-    this.poller = new SnapshotPoller(locks, known);
+    this.poller = new SnapshotPoller(locks, known, isStandalone ? server.settings.prefix : undefined);
     this.details = new DetailReader(this.poller, known, clock);
     this.actions = new AdminActions(locks, known, this.poller);
     this.responses = new OpenResponses(clock);
@@ -104,6 +106,11 @@ export class ConsoleRouter {
       this.warn(`The console could not send a response: ${errorMessage(error)}`);
       response.destroy();
     }
+  }
+
+  /** Whether a standalone console finds nothing under its prefix. False while a long scan is running. */
+  async isPrefixEmpty(): Promise<boolean> {
+    return (await this.poller.latest()).summary.emptyPrefix !== undefined;
   }
 
   /** Ends all event streams and rejects new ones. */

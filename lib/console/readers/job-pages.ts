@@ -26,7 +26,7 @@ import { versionOf } from './job-version.js';
 import { bytesOf, fitted, pageOf, searched, type ListQuery } from './list-page.js';
 import { ReadCache } from './read-cache.js';
 import { ReadLimiter } from './read-limiter.js';
-import { hasManualOrder, pendingRowsOf, runRowsOf } from './run-rows.js';
+import { hasManualOrder, lastRunMsOf, pendingRowsOf, runRowsOf } from './run-rows.js';
 
 const NEXT_TICKS = 5;
 const LIST_POINTS = 20;
@@ -191,6 +191,7 @@ export class JobPages {
     const { facts, conditions, hasInstance, runningCount } = assessed;
     const { handler, nextMs } = facts;
     const problem = problemOf(assessed);
+    const lastRunMs = lastRunMsOf(runs);
     const activity = orders.length > 0 ? 'pending' : runningCount > 0 ? 'running' : undefined;
     return {
       job: name,
@@ -200,6 +201,7 @@ export class JobPages {
       ...(paused && { pausedBy: ellipsize(paused.by) }),
       conditions,
       history: runs.slice(-LIST_POINTS).map((run) => this.pointOf(run)),
+      ...(lastRunMs !== undefined && { lastRunMs }),
       ...(problem?.error !== undefined && { error: ellipsizeBytes(problem.error, ERROR_BYTES) }),
       ...(problem?.canRerun && { rerun: problem.lastAttempt ?? problem.id }),
       canTrigger: hasInstance && !hasManualOrder(state.data),

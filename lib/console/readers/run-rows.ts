@@ -38,6 +38,12 @@ export function runRowsOf({ data }: JobState, liveness: Liveness): RunRow[] {
   });
 }
 
+/** The latest start, without the records of ticks that did not run. */
+export function lastRunMsOf(runs: readonly Pick<RunRow, 'outcome' | 'startedMs'>[]): number | undefined {
+  const started = runs.filter(({ outcome }) => outcome !== 'missed' && outcome !== 'skipped');
+  return started.length === 0 ? undefined : Math.max(...started.map(({ startedMs }) => startedMs));
+}
+
 /** While one is pending, a job accepts no other trigger or rerun. */
 export function hasManualOrder({ orders }: JobState['data']): boolean {
   return orders.some(({ cause }) => cause === 'manual');

@@ -74,9 +74,11 @@ export class SnapshotPoller {
   private loop: Promise<void> | undefined;
   private readonly scans = new Map<Source, Promise<unknown>>();
 
+  /** @param unverifiedPrefix the lock prefix, unless it is known to be the application's */
   constructor(
     private readonly locks: LockService,
     queues: QueueService,
+    private readonly unverifiedPrefix?: string,
   ) {
     const { clock: given, server } = runtimeOf(locks).context;
     const clock = new RootClock(given);
@@ -254,6 +256,10 @@ export class SnapshotPoller {
     const { countedMs } = jobs.stored;
     const { totals: queueTotals } = queues;
     const { missedCount, runningCount, ...jobTotals } = jobTotalsOf(assessed);
+    const isCounting = jobs.stored.isCounting || queues.isCounting;
+    const isComplete = !isCounting && !this.isStale && index.problem === undefined;
+    const found = index.counts.count + assessed.length + queueTotals.count + replicas.length;
+    const emptyPrefix = isComplete && found === 0 ? this.unverifiedPrefix : undefined;
     return {
       summary: {
         atMs: nowMs,
@@ -266,7 +272,8 @@ export class SnapshotPoller {
           jobs: assessed,
           queues: queues.rows(nowMs),
         }),
-        ...((jobs.stored.isCounting || queues.isCounting) && { isCounting: true }),
+        ...(isCounting && { isCounting }),
+        ...(emptyPrefix !== undefined && { emptyPrefix }),
         ...(jobs.isSupported && {
           missedCount,
           runningCount,

@@ -32,6 +32,8 @@ export interface JobListRow extends Pick<JobRow, 'job' | 'pattern' | 'timeZone' 
   readonly conditions: readonly JobCondition[];
   /** The latest runs, oldest first. */
   readonly history: readonly RunPoint[];
+  /** When the latest recorded run started. Missed and skipped ticks do not count. */
+  readonly lastRunMs?: number;
   /** The error of the failed or missed run that `conditions` refers to. */
   readonly error?: string;
   /** The id of that run, if it can be rerun. */

@@ -54,6 +54,8 @@ export interface ConsoleSummary extends Pick<
   readonly alerts: readonly Alert[];
   /** Set until everything has been read recently, so that totals may be wrong and alerts missing. */
   readonly isCounting?: true;
+  /** The lock prefix, if a standalone console finds nothing under it. It may not be the application's prefix. */
+  readonly emptyPrefix?: string;
   /** Undefined if the backend keeps no job records. */
   readonly jobTotals?: JobTotals;
   /** Undefined if there are no queues. */

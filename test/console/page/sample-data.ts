@@ -1,4 +1,5 @@
 /** Sample console data for page tests and screenshots. */
+import { lastRunMsOf } from '../../../lib/console/readers/run-rows.js';
 import type { Cluster } from '../../../lib/console/readers/instance-lists.js';
 import type {
   ConsoleSummary,
@@ -72,6 +73,7 @@ function jobOf(
     pattern,
     zone: rest.timeZone ?? 'UTC',
     nextMs: lastMs + everyMs,
+    lastRunMs: lastRunMsOf(rows) ?? lastMs,
     nextTicks: [1, 2, 3, 4, 5].map((nth) => lastMs + nth * everyMs),
     conditions: ['scheduled'],
     rules: { retry: { times: 3, backoffMs: 5 * MINUTE_MS }, overlap: 'skip', misfire: 'last' },

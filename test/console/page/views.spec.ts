@@ -76,6 +76,13 @@ describe('the overview', () => {
     await part(page, 'Jobs').waitFor();
   });
 
+  it('names a prefix without data instead of reassuring', async () => {
+    const { page } = await visit({ ...healthy, emptyPrefix: 'shpo' });
+
+    expect(await textOf(page, 'No data under the prefix “shpo”')).toContain('--prefix');
+    expect(await page.getByText('No problems.').count()).toBe(0);
+  });
+
   it('shows server health', async () => {
     const { page } = await visit(degraded);
 
@@ -165,6 +172,18 @@ describe('the job views', () => {
     expect(jobs).toContain('Newsletter.weekly paused by anna At 09:00, only on Monday, Europe/Berlin');
     expect(await page.getByRole('img', { name: 'The last 20 runs: Succeeded 17, Failed 3' }).count()).toBe(1);
     expect(await page.getByRole('img', { name: /Succeeded 17, Skipped 2, Running 1/ }).count()).toBe(1);
+  });
+
+  it('show the last run below its heading, or with a label on a phone', async () => {
+    const { page } = await visit(degraded, { at: '#jobs?search=Invoices.send' });
+    const [heading, cell] = [page.locator('.headings').getByText('Last run'), page.locator('.jobs .last')];
+
+    expect(await cell.innerText()).toMatch(/^4\d min ago$/);
+    expect((await cell.boundingBox())?.x).toBe((await heading.boundingBox())?.x);
+
+    await page.setViewportSize({ width: 390, height: 844 });
+    expect(await heading.isVisible()).toBe(false);
+    expect((await cell.locator('time').boundingBox())!.x).toBeGreaterThan((await cell.boundingBox())!.x);
   });
 
   it('show the schedule of a job in its own zone, its override, payload and runs', async () => {

@@ -100,9 +100,24 @@ function Warning({ alert }: { readonly alert: Alert }): JSX.Element {
   );
 }
 
+function EmptyPrefix({ prefix }: { readonly prefix: string }): JSX.Element {
+  return (
+    <section class="banner warn empty" aria-labelledby="headline">
+      <h2 id="headline">
+        No data under the prefix “<Text text={prefix} />”
+      </h2>
+      <p>
+        There are no locks, jobs, queues or instances. Either your application is idle, or it uses another
+        prefix or server: check the console’s <code>--prefix</code> and <code>--url</code>.
+      </p>
+    </section>
+  );
+}
+
 /** Reassures only if all data has been read, and is current. */
-function Status({ problems, isCounting }: ConsoleSummary): JSX.Element | null {
+function Status({ problems, isCounting, emptyPrefix }: ConsoleSummary): JSX.Element | null {
   if (useContext(StaleContext)) return null;
+  if (emptyPrefix !== undefined) return <EmptyPrefix prefix={emptyPrefix} />;
   const [variant, text] =
     problems.length > 0
       ? ['banner warn', count(problems.length, 'warning')]

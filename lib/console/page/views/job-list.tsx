@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import type { JobCondition, JobListRow } from '../../state.js';
 import { ActionButton, DialogButton } from '../components/action-dialog.js';
-import { CountAge, Until } from '../components/clock.js';
+import { Ago, CountAge, Until } from '../components/clock.js';
 import { Filters, Pager, Search } from '../components/list-controls.js';
 import { RunChart } from '../components/run-chart.js';
 import { LoadStatus, View } from '../components/section.js';
@@ -87,7 +87,7 @@ interface JobProps {
 }
 
 function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
-  const { job, history, conditions, nextMs, error, rerun } = row;
+  const { job, history, conditions, lastRunMs, nextMs, error, rerun } = row;
   return (
     <li>
       <span class="name selectable">
@@ -107,8 +107,11 @@ function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
         </span>
       </span>
       <RunChart points={history} size="strip" />
-      <span class="next">
+      <span class="next" data-label="Next run">
         {conditions.includes('scheduled') && nextMs !== undefined && <Until atMs={nextMs} />}
+      </span>
+      <span class="last" data-label="Last run">
+        {lastRunMs !== undefined && <Ago atMs={lastRunMs} />}
       </span>
       <span class="steps">
         {rerun !== undefined && (
@@ -121,6 +124,18 @@ function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
         <JobActions {...row} />
       </span>
     </li>
+  );
+}
+
+/** Phones and screen readers get the label of each cell instead. */
+function Headings(): JSX.Element {
+  return (
+    <div class="headings" aria-hidden="true">
+      <span>Job</span>
+      <span>Recent runs</span>
+      <span>Next run</span>
+      <span>Last run</span>
+    </div>
   );
 }
 
@@ -181,16 +196,19 @@ export function JobList({ summary, route }: ViewProps): JSX.Element {
       {write && page && page.rows.length > 0 && (
         <SelectionBar rows={page.rows} selected={selected} onChange={setSelected} />
       )}
-      <ul class="rows jobs">
-        {page?.rows.map((row) => (
-          <Job
-            key={row.job}
-            row={row}
-            isSelected={write ? selected.has(row.job) : undefined}
-            onToggle={() => toggle(row.job)}
-          />
-        ))}
-      </ul>
+      <div class="job-table">
+        {page && page.rows.length > 0 && <Headings />}
+        <ul class="rows jobs">
+          {page?.rows.map((row) => (
+            <Job
+              key={row.job}
+              row={row}
+              isSelected={write ? selected.has(row.job) : undefined}
+              onToggle={() => toggle(row.job)}
+            />
+          ))}
+        </ul>
+      </div>
       {page && <Pager route={route} name="jobs" page={page} />}
     </View>
   );
