@@ -8,12 +8,15 @@ export interface IdleTerms {
   readonly features: readonly Feature[];
   /** The number of queues, each with one consumer. */
   readonly queues: number;
+  /** Default: one yearly job. */
+  readonly jobs?: { readonly count: number; readonly cron: string };
 }
 
 const applications: INestApplicationContext[] = [];
 
 /** Starts one more Nest application with default settings, which takes one lock and then has nothing to do. */
-export async function startIdle({ url, features, queues }: IdleTerms): Promise<void> {
+export async function startIdle({ url, features, queues, jobs }: IdleTerms): Promise<void> {
+  const { count, cron } = jobs ?? { count: 1, cron: '0 0 1 1 *' };
   await import('reflect-metadata');
   const { NestFactory } = await import('@nestjs/core');
   const { Cron, ScheduleModule } = await import('@nestjs/schedule');
@@ -24,7 +27,9 @@ export async function startIdle({ url, features, queues }: IdleTerms): Promise<v
     election: () => ({ providers: [providerWith(OnElected())] }),
     job: () => ({
       imports: [ScheduleModule.forRoot()],
-      providers: [providerWith(Cron('0 0 1 1 *'), OncePerTick({ job: 'yearly' }))],
+      providers: Array.from({ length: count }, (_, index) =>
+        providerWith(Cron(cron), OncePerTick({ job: `idle-${index}` })),
+      ),
     }),
     queue: () => ({
       imports: [QueueModule.forRoot()],
@@ -80,5 +85,8 @@ async function backendAt(url: string): Promise<LockBackend> {
   if (url.startsWith('redis:')) return (await import('nestjs-interlock/redis')).redis(url);
   if (url.startsWith('mongodb:')) return (await import('nestjs-interlock/mongodb')).mongodb(url);
   if (url.startsWith('mysql:')) return (await import('nestjs-interlock/mysql')).mysql(url);
+  if (url.startsWith('http:')) return (await import('nestjs-interlock/etcd')).etcd(url);
+  if (url.startsWith('zookeeper:'))
+    return (await import('nestjs-interlock/zookeeper')).zookeeper(new URL(url).host);
   return (await import('nestjs-interlock/postgres')).postgres(url);
 }
