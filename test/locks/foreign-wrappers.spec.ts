@@ -173,7 +173,7 @@ describe.each(STACKS.filter((_, index) => !IS_SAMPLED || [1, 4, 5].includes(inde
         };
         const calls: string[] = [];
         const providers = Object.entries(listeners).map(([name, listener]) =>
-          hostWith(name, stack(listener as MethodDecorator), () => {
+          hostWith(name, stack(listener), () => {
             calls.push(name);
             if (name === 'job') throw new Error('disk full');
           }),
