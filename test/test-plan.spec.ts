@@ -72,11 +72,11 @@ describe('test:changed', () => {
   it.each([
     ['lib/backends/redis/scripts/claim.lua', 'test/conformance/redis.spec.ts'],
     ['lib/backends/postgres/routines/renew.sql', 'test/conformance/postgres.spec.ts'],
-    ['lib/jobs/rules/crash-rule.ts', 'test/jobs/model/model.spec.ts'],
-    ['monitoring/alerts.yml', 'test/monitoring/prometheus.spec.ts'],
-    ['README.md', 'test/docs/links.spec.ts'],
-    ['test/core/soak.spec.ts', 'test/core/soak.spec.ts'],
-    ['test/support/servers/pgbouncer.ts', 'test/backends/postgres/pooler.spec.ts'],
+    ['lib/jobs/rules/crash-rule.ts', 'test/jobs/model/model.slow.spec.ts'],
+    ['monitoring/alerts.yml', 'test/monitoring/prometheus.slow.spec.ts'],
+    ['README.md', 'test/docs/links.slow.spec.ts'],
+    ['test/core/soak.exhaustive.spec.ts', 'test/core/soak.exhaustive.spec.ts'],
+    ['test/support/servers/pgbouncer.ts', 'test/backends/postgres/pooler.slow.spec.ts'],
   ])('selects for %s its tests, and not those of etcd', (path, test) => {
     expect(selectedBy(path)).toContain(test);
     expect(selectedBy(path)).not.toContain('test/conformance/etcd.spec.ts');
@@ -85,7 +85,7 @@ describe('test:changed', () => {
   it.each(['lib/core/locks.ts', 'lib/locks/lock.service.ts', 'lib/backends/redis/redis-backend.ts'])(
     'selects the call budget for %s',
     (path) => {
-      expect(selectedBy(path)).toContain('test/locks/call-cost/call-cost.spec.ts');
+      expect(selectedBy(path)).toContain('test/locks/call-cost/call-cost.slow.spec.ts');
     },
   );
 

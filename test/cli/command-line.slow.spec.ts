@@ -238,7 +238,10 @@ describe.each(worlds.filter(([name]) => !OMITTED.includes(name)))('the command l
     const [programs, some, none] = await Promise.all(
       ['ls --json', 'ls seat:* --json', 'ls nothing'].map((args) => call(args)),
     );
-    const details = [expect.stringMatching(/^\d+ m?s$/), expect.stringContaining('command-line.spec.ts:')];
+    const details = [
+      expect.stringMatching(/^\d+ m?s$/),
+      expect.stringContaining('command-line.slow.spec.ts:'),
+    ];
     expect(people).toMatchObject({ code: 0, notes: '' });
     expect(people!.output.split('\n').map((line) => line.split(/ {2,}/))).toEqual([
       ['KEY', 'MODE', 'HELD BY', 'FENCE', 'EXPIRES IN', 'WAITING', 'HELD FOR', 'METHOD'],
@@ -651,7 +654,7 @@ describe('the command line', () => {
     await waiter.stop();
     await holder.stop();
     expect(withoutNumbers(shownInDocs())).toEqual(
-      withoutNumbers(seen.replace(/(\S+ \()?command-line\.spec\.ts:\d+\)?/g, 'Seats.sell')),
+      withoutNumbers(seen.replace(/(\S+ \()?command-line\.slow\.spec\.ts:\d+\)?/g, 'Seats.sell')),
     );
   });
 

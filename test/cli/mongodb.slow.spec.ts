@@ -1,4 +1,4 @@
-/** URLs, flags and errors that are specific to MongoDB. command-line.spec.ts runs the lock commands on it. */
+/** URLs, flags and errors that are specific to MongoDB. command-line.slow.spec.ts runs the lock commands on it. */
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import dns from 'node:dns';

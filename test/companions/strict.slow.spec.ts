@@ -68,7 +68,7 @@ async function run(url: string, route: string): Promise<Report & { n: unknown }>
   return { ...report, n: row?.['n'] };
 }
 
-// orm-table.spec.ts runs every library in CI.
+// orm-table.slow.spec.ts runs every library in CI.
 describe.each(variants(['nestjs-cls', 'typeorm-transactional', 'mikro-orm']))('%s', (library) => {
   test('with strict, no call shape loses an update or leaves a lock behind', async () => {
     const { url } = await start(`${server.url}#${library}#strict`);

@@ -75,7 +75,7 @@ it('the contract is run on three and five Redlock nodes, and the locks suite on 
   expect(contract).toContain("describe.each([3, 5])('on %i nodes'");
   expect(contract).toContain('await RedisQuorum.start(size)');
   expect(contract).toMatch(/^ {2}describeLockBackend\('redlock'/m);
-  const locks = readFileSync(join(root, 'test/conformance/redlock-locks.spec.ts'), 'utf8');
+  const locks = readFileSync(join(root, 'test/conformance/redlock-locks.exhaustive.spec.ts'), 'utf8');
   expect(locks).toMatch(/^describeLocks\('redlock', {$/m);
   expect(locks).toContain('await RedisQuorum.start(5)');
 });
@@ -119,16 +119,21 @@ it.each([
   {
     topology: 'an ensemble of three',
     name: 'zookeeper',
-    file: 'zookeeper-ensemble.spec.ts',
+    file: 'zookeeper-ensemble.exhaustive.spec.ts',
     setup: 'ZookeeperEnsemble',
   },
   { topology: 'one etcd server', name: 'etcd', file: 'etcd.spec.ts', setup: 'EtcdServer' },
-  { topology: 'three members of etcd', name: 'etcd', file: 'etcd-cluster.spec.ts', setup: 'EtcdCluster' },
+  {
+    topology: 'three members of etcd',
+    name: 'etcd',
+    file: 'etcd-cluster.exhaustive.spec.ts',
+    setup: 'EtcdCluster',
+  },
   { topology: 'a standalone MongoDB', name: 'mongodb', file: 'mongodb.spec.ts', setup: 'MongodbServer' },
   {
     topology: 'a MongoDB replica set',
     name: 'mongodb',
-    file: 'mongodb-replica-set.spec.ts',
+    file: 'mongodb-replica-set.exhaustive.spec.ts',
     setup: 'MongodbReplicaSet',
   },
 ])('the contract is run on $topology, in all modes', ({ name, file, setup }) => {

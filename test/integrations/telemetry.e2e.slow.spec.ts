@@ -462,7 +462,7 @@ describe('the spans', () => {
     expect(traceId).toMatch(/^[0-9a-f]{32}$/);
     expect(attributes).toMatchObject({
       'interlock.holder.identity': 'other',
-      'interlock.holder.site': expect.stringContaining('telemetry.spec.ts:'),
+      'interlock.holder.site': expect.stringContaining('telemetry.e2e.slow.spec.ts:'),
       'interlock.holder.held_ms': 3_000,
       'interlock.holder.trace_id': traceId,
     });

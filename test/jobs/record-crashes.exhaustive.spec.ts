@@ -9,8 +9,8 @@ import { LockService } from '../../lib/locks/lock.service.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/support/document-servers.js';
-import { RECORD_CHILD, RecordReplica } from '../jobs/support/record-replica.js';
+import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from './support/document-servers.js';
+import { RECORD_CHILD, RecordReplica } from './support/record-replica.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 

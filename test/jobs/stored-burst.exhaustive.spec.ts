@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, expect, test } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { JobService, LockModule, type StoredJobState } from 'nestjs-interlock';
-import { backendOf } from '../jobs/support/backend-of.js';
+import { backendOf } from './support/backend-of.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';

@@ -1,4 +1,4 @@
-/** Leader code that throws or hangs. Crashes are in test/faults/process-killed.spec.ts. */
+/** Leader code that throws or hangs. Crashes are in test/faults/process-killed.slow.spec.ts. */
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LeaderOnly, OnDeposed, OnElected, type Leadership, type LockHealth } from 'nestjs-interlock';

@@ -12,9 +12,9 @@ import {
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { variants } from '../support/variants.js';
-import type { Instance } from './model/cluster.js';
-import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
-import { providerWith } from './support/provider-with.js';
+import type { Instance } from '../jobs/model/cluster.js';
+import { at, ClusterFixture, timeOf } from '../jobs/support/cluster-fixture.js';
+import { providerWith } from '../jobs/support/provider-with.js';
 
 const JOB = 'Job.run';
 const fixture = new ClusterFixture({ shutdownTimeout: '60s' });

@@ -3,8 +3,8 @@ import { describe, expect, it } from '@jest/globals';
 import type { Provider } from '@nestjs/common';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LeaderOnly, OnElected } from 'nestjs-interlock';
-import { ClusterFixture } from './support/cluster-fixture.js';
-import { providerWith } from './support/provider-with.js';
+import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
+import { providerWith } from '../jobs/support/provider-with.js';
 
 const fixture = new ClusterFixture({ leadership: { address: 'http://10.0.0.7:3000' } });
 const nothing = (): void => undefined;

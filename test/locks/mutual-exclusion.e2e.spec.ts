@@ -143,7 +143,7 @@ describe('reentrancy', () => {
       await thrice(() => locks.using('k', () => turns()));
       await thrice(() => locks.using('k', () => turns()));
     });
-    expect(warnings).toEqual(Array(2).fill(expect.stringContaining('mutual-exclusion.spec')));
+    expect(warnings).toEqual(Array(2).fill(expect.stringContaining('mutual-exclusion.e2e.spec')));
   });
 });
 

@@ -342,7 +342,7 @@ describe('a computed key', () => {
     expect(await locks.using(key, () => 'ran')).toBe('ran');
     await locks.using(['other', key], nothing);
     expect(lines.warn).toEqual([expect.stringContaining(cause)]);
-    expect(lines.warn[0]).toContain('mistyped-input.spec');
+    expect(lines.warn[0]).toContain('mistyped-input.e2e.slow.spec');
   });
 
   it('is reported for once(), and for a hit of singleFlight', async () => {

@@ -17,7 +17,7 @@ import { FaultRun, nowMs, VISIBILITY_MS } from './fault-run.js';
 import { IS_SAMPLED } from '../support/variants.js';
 
 /**
- * Repetitions per fault. For a thorough run: `QUEUE_FAULT_RUNS=25 node scripts/test/main.mjs test/queues/faults.spec.ts`.
+ * Repetitions per fault. For a thorough run: `QUEUE_FAULT_RUNS=25 node scripts/test/main.mjs test/queues/faults.slow.spec.ts`.
  */
 const RUNS = Number(process.env['QUEUE_FAULT_RUNS'] ?? (IS_SAMPLED ? 1 : 2));
 const CHILD = 'test/queues/queue-child';

@@ -17,11 +17,11 @@ it('the suites run on every Redis topology', () => {
     'a Redis cluster',
     'a Redis server, by a client of node-redis',
   ]);
-  const code = readFileSync(join(import.meta.dirname, 'redis.spec.ts'), 'utf8');
+  const code = readFileSync(join(import.meta.dirname, 'redis.slow.spec.ts'), 'utf8');
   expect(code).toMatch(/^describe\.each\(variants\(REDIS_WORLDS\)\)\('/m);
 });
 
 it('the suites run on MariaDB, and on MySQL if available', () => {
-  const code = readFileSync(join(import.meta.dirname, 'mysql.spec.ts'), 'utf8');
+  const code = readFileSync(join(import.meta.dirname, 'mysql.slow.spec.ts'), 'utf8');
   expect(code).toMatch(/^describe\.each\(MYSQL_FLAVORS\)\('/m);
 });

@@ -1,4 +1,4 @@
-/** Redis expires such keys by itself; see `redis-keys.spec.ts`. */
+/** Redis expires such keys by itself; see `redis-keys.slow.spec.ts`. */
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { Peer } from './store-suite.js';

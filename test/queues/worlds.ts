@@ -13,7 +13,7 @@ export interface World {
   stop(): Promise<void>;
 }
 
-/** All Redis topologies; `matrix.spec.ts` checks that the suites cover them. */
+/** All Redis topologies; `matrix.slow.spec.ts` checks that the suites cover them. */
 export const REDIS_WORLDS: readonly { readonly where: string; start(): Promise<World> }[] = [
   {
     where: 'a Redis server',

@@ -3,8 +3,8 @@ import { Cron } from '@nestjs/schedule';
 import { OnJobFailed, Sharded, type JobRecord, type Shard } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
-import { jobsOf } from './support/job-apps.js';
-import { JobFixture } from './support/job-fixture.js';
+import { jobsOf } from '../jobs/support/job-apps.js';
+import { JobFixture } from '../jobs/support/job-fixture.js';
 
 const JOB = 'Billing.run';
 const ALL = [0, 1, 2, 3, 4, 5, 6, 7];

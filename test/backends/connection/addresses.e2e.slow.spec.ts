@@ -4,7 +4,7 @@ import { LockConfigurationError, LockService, type LockBackend } from 'nestjs-in
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { failureOf } from '../support/apps/guarded-app.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
 
 type Make = (...given: never[]) => LockBackend;
 

@@ -8,7 +8,7 @@ import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis, redlock } from 'nestjs-interlock/redis';
-import { recordLog } from '../support/apps/log-recorder.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
 
 const lines = recordLog();
 const servers = [0, 1, 2].map(() => createServer((socket) => socket.destroy()));

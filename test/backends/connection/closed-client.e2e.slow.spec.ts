@@ -18,12 +18,12 @@ import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { Gate } from '../support/gate.js';
-import { serve } from '../support/apps/http-app.js';
-import { MariadbServer } from '../support/servers/mariadb-server.js';
-import { MongodbServer } from '../support/servers/mongodb-server.js';
-import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisServer } from '../support/servers/redis-server.js';
+import { Gate } from '../../support/gate.js';
+import { serve } from '../../support/apps/http-app.js';
+import { MariadbServer } from '../../support/servers/mariadb-server.js';
+import { MongodbServer } from '../../support/servers/mongodb-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 /** A user-supplied client or pool. */
 interface SuppliedClient {

@@ -14,7 +14,7 @@ import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 /** How long a queue entry lives without a heartbeat. */
 const ENTRY_TTL_MS = 1_000;
 
-// handoff-procedures.spec.ts compares single entries with `claim` and `release`, in every state of a key.
+// handoff-procedures.slow.spec.ts compares single entries with `claim` and `release`, in every state of a key.
 describe.each(MYSQL_FLAVORS)('a batch of contended keys on $name', (flavor) => {
   const closers: (() => unknown)[] = [];
   let fixture: MysqlWakeupFixture;

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { createClient } from 'redis';
 import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisServer } from '../support/servers/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 const connect = (url: string) =>
   createClient({ url })

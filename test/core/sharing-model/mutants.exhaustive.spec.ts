@@ -4,7 +4,7 @@ import { root } from '../../../scripts/run.mjs';
 import { variants } from '../../support/variants.js';
 import { MUTANTS } from './mutants.js';
 
-/** `model.spec.ts` shows that these seeds pass without a mutant. */
+/** `model.slow.spec.ts` shows that these seeds pass without a mutant. */
 const SEEDS = 6_000;
 const LIMIT_MS = 120_000;
 

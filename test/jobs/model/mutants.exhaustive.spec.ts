@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { root } from '../../../scripts/run.mjs';
 import { MUTANTS } from './mutants.js';
 
-/** `model.spec.ts` shows that these seeds pass without a mutant. */
+/** `model.slow.spec.ts` shows that these seeds pass without a mutant. */
 const SEEDS = 112;
 const LIMIT_MS = 900_000;
 

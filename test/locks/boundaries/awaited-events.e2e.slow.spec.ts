@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { trackTransaction } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
-import { guardedApp } from '../support/apps/guarded-app.js';
+import { sleep } from '../../../lib/common/timeouts.js';
+import { guardedApp } from '../../support/apps/guarded-app.js';
 
 async function start() {
   const { app, locks, clock } = await guardedApp(

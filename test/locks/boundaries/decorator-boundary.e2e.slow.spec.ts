@@ -19,8 +19,8 @@ import {
 } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { Gate } from '../support/gate.js';
-import { until } from '../support/until.js';
+import { Gate } from '../../support/gate.js';
+import { until } from '../../support/until.js';
 
 const HOLD = { holdUntil: 'request' } as const;
 const YEARLY = '0 0 1 1 *';

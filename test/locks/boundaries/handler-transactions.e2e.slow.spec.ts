@@ -32,11 +32,11 @@ import {
 } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { currentTransaction } from '../../lib/core/boundaries/transaction-tracking.js';
-import { closeLater, serve } from '../support/apps/http-app.js';
-import { ManualCounter, PAIRS, type Session, type Work } from '../support/apps/manual-counter.js';
-import { freePort } from '../support/network/ports.js';
-import { until } from '../support/until.js';
+import { currentTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { ManualCounter, PAIRS, type Session, type Work } from '../../support/apps/manual-counter.js';
+import { freePort } from '../../support/network/ports.js';
+import { until } from '../../support/until.js';
 
 declare const NEST_MAJOR: number;
 

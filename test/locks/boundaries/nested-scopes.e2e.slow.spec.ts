@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { LockTimeoutError, type LockService } from 'nestjs-interlock';
-import { Gate } from '../support/gate.js';
-import { guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
+import { Gate } from '../../support/gate.js';
+import { guardedApp, ConcurrencyProbe, turns } from '../../support/apps/guarded-app.js';
 
 const HOLD = { holdUntil: 'request' } as const;
 type Around = (locks: LockService, work: () => Promise<unknown>) => Promise<unknown>;

@@ -14,9 +14,9 @@ import { Test } from '@nestjs/testing';
 import { firstValueFrom, from, lastValueFrom, map, of, type Observable } from 'rxjs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Locked, LockModule, memory } from 'nestjs-interlock';
-import { closeLater, serve } from '../support/apps/http-app.js';
-import { changed } from '../support/apps/rig.js';
-import { freePort } from '../support/network/ports.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { changed } from '../../support/apps/rig.js';
+import { freePort } from '../../support/network/ports.js';
 
 const INTERCEPTORS: Record<string, NestInterceptor[]> = {
   'no interceptor': [],

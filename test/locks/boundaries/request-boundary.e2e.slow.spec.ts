@@ -31,11 +31,11 @@ import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { defer, from, lastValueFrom, map, NEVER, of, race, startWith, Subject, take, toArray } from 'rxjs';
 import { LockConfigurationError, Locked, LockError, LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
-import { Gate } from '../support/gate.js';
-import { ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
-import { closeLater, serve } from '../support/apps/http-app.js';
-import { freePort } from '../support/network/ports.js';
-import { until } from '../support/until.js';
+import { Gate } from '../../support/gate.js';
+import { ConcurrencyProbe, turns } from '../../support/apps/guarded-app.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { freePort } from '../../support/network/ports.js';
+import { until } from '../../support/until.js';
 
 declare const NEST_MAJOR: number;
 

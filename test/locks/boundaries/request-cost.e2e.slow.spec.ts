@@ -25,10 +25,10 @@ import {
   LockService,
   type LockModuleOptions,
 } from 'nestjs-interlock';
-import { findRequestScope } from '../../lib/core/boundaries/request-scope.js';
-import { failure } from '../support/failure.js';
-import { turns } from '../support/apps/guarded-app.js';
-import { serve } from '../support/apps/http-app.js';
+import { findRequestScope } from '../../../lib/core/boundaries/request-scope.js';
+import { failure } from '../../support/failure.js';
+import { turns } from '../../support/apps/guarded-app.js';
+import { serve } from '../../support/apps/http-app.js';
 
 const HOLD = { holdUntil: 'request' } as const;
 

@@ -23,8 +23,8 @@ import {
   LockUnavailableError,
   NotLeaderError,
 } from 'nestjs-interlock';
-import { failureOf, guardedApp } from '../support/apps/guarded-app.js';
-import { serve, type HttpApp } from '../support/apps/http-app.js';
+import { failureOf, guardedApp } from '../../support/apps/guarded-app.js';
+import { serve, type HttpApp } from '../../support/apps/http-app.js';
 
 const SECRET = 'order:of-somebody-else on redis.internal';
 const details = { key: SECRET };

@@ -27,9 +27,9 @@ import {
   type LockError,
 } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
-import { closeLater, serve } from '../support/apps/http-app.js';
-import { freePort } from '../support/network/ports.js';
-import { until } from '../support/until.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { freePort } from '../../support/network/ports.js';
+import { until } from '../../support/until.js';
 
 const GLOBAL = { provide: APP_FILTER, useClass: LockExceptionFilter };
 

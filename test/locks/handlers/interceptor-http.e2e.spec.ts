@@ -29,8 +29,8 @@ import {
 import { HttpAdapterHost } from '@nestjs/core';
 import { once } from 'node:events';
 import { request, type IncomingMessage, type ServerResponse } from 'node:http';
-import { Gate, until } from '../support/gate.js';
-import { serve, type HttpApp } from '../support/apps/http-app.js';
+import { Gate, until } from '../../support/gate.js';
+import { serve, type HttpApp } from '../../support/apps/http-app.js';
 
 interface Person {
   user?: { id: string };

@@ -22,10 +22,10 @@ import {
   LockUnavailableError,
 } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
-import { failure } from '../support/failure.js';
-import { until } from '../support/gate.js';
-import { closeLater, serve } from '../support/apps/http-app.js';
-import { freePort } from '../support/network/ports.js';
+import { failure } from '../../support/failure.js';
+import { until } from '../../support/gate.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { freePort } from '../../support/network/ports.js';
 
 let ran: unknown[] = [];
 let numbers = new Subject<number>();

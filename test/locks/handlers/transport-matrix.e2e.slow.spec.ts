@@ -9,10 +9,10 @@ import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { lastValueFrom } from 'rxjs';
 import { LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
-import { closeLater } from '../support/apps/http-app.js';
-import { expectedOf, hostOf, Rival, SHAPES } from '../support/apps/lock-shapes.js';
-import { freePort } from '../support/network/ports.js';
-import { variants } from '../support/variants.js';
+import { closeLater } from '../../support/apps/http-app.js';
+import { expectedOf, hostOf, Rival, SHAPES } from '../../support/apps/lock-shapes.js';
+import { freePort } from '../../support/network/ports.js';
+import { variants } from '../../support/variants.js';
 
 declare const NEST_MAJOR: number;
 

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger } from '@nestjs/common';
 import { Locked } from 'nestjs-interlock';
-import { Gate } from '../support/gate.js';
-import { failureOf, guardedApp } from '../support/apps/guarded-app.js';
+import { Gate } from '../../support/gate.js';
+import { failureOf, guardedApp } from '../../support/apps/guarded-app.js';
 
 let gate: Gate;
 

@@ -19,11 +19,11 @@ import {
   type LockOptions,
 } from 'nestjs-interlock';
 import { ManualClock, provideLocks } from 'nestjs-interlock/testing';
-import { printedKey } from '../../lib/core/holders/holder-text.js';
-import { BackendError } from '../../lib/spi/backend-error.js';
-import { MemoryReportStore } from '../../lib/storage/reports/memory-report-store.js';
-import { recordLog } from '../support/apps/log-recorder.js';
-import { changed } from '../support/apps/rig.js';
+import { printedKey } from '../../../lib/core/holders/holder-text.js';
+import { BackendError } from '../../../lib/spi/backend-error.js';
+import { MemoryReportStore } from '../../../lib/storage/reports/memory-report-store.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
+import { changed } from '../../support/apps/rig.js';
 
 type Work = () => Promise<unknown>;
 

@@ -3,8 +3,8 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, Post } from '@nestjs/common';
 import { currentLease, Locked, OncePerKey } from 'nestjs-interlock';
 import { connectable, defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
-import { Gate } from '../support/gate.js';
-import { guardedApp, turns } from '../support/apps/guarded-app.js';
+import { Gate } from '../../support/gate.js';
+import { guardedApp, turns } from '../../support/apps/guarded-app.js';
 
 /** Starts at once and does not replay, like `ClientProxy.emit()`. */
 function emit(source: Observable<string>): Observable<string> {

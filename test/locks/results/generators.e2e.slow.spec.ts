@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-interlock';
 import { EventEmitter, on } from 'node:events';
-import { guardedApp } from '../support/apps/guarded-app.js';
+import { guardedApp } from '../../support/apps/guarded-app.js';
 
 it('[56] @Locked rejects generators, which would run after the release', () => {
   const problem =

@@ -16,8 +16,8 @@ import {
   toArray,
 } from 'rxjs';
 import { LeaderOnly, LeaderService, Locked, LockModule, LockService } from 'nestjs-interlock';
-import { closeLater } from '../support/apps/http-app.js';
-import { until } from '../support/gate.js';
+import { closeLater } from '../../support/apps/http-app.js';
+import { until } from '../../support/gate.js';
 
 /** Decorates like esbuild, without return type metadata. */
 function decorate(prototype: object, property: string, decorator: MethodDecorator): void {

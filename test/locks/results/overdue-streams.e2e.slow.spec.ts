@@ -5,8 +5,8 @@ import { finished } from 'node:stream/promises';
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor } from 'nestjs-interlock';
-import { Gate, until } from '../support/gate.js';
-import { guardedApp, turns } from '../support/apps/guarded-app.js';
+import { Gate, until } from '../../support/gate.js';
+import { guardedApp, turns } from '../../support/apps/guarded-app.js';
 
 @Injectable()
 class Files {

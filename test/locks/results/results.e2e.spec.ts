@@ -4,8 +4,8 @@ import { Injectable } from '@nestjs/common';
 import { currentLease, Locked, LockKeyError, LockTimeoutError, type LockService } from 'nestjs-interlock';
 import { BehaviorSubject, concat, firstValueFrom, NEVER, Observable, of, Subject, throwError } from 'rxjs';
 import { toArray } from 'rxjs/operators';
-import { Gate } from '../support/gate.js';
-import { failureOf, guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
+import { Gate } from '../../support/gate.js';
+import { failureOf, guardedApp, ConcurrencyProbe, turns } from '../../support/apps/guarded-app.js';
 
 const held = async (locks: LockService, key = 'k'): Promise<boolean> => (await locks.inspect(key)) !== null;
 

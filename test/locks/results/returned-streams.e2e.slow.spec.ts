@@ -5,8 +5,8 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { currentLease, Locked, LockInterceptor, type Lease } from 'nestjs-interlock';
 import { lastValueFrom, Observable, of } from 'rxjs';
-import { Gate, until } from '../support/gate.js';
-import { guardedApp, turns } from '../support/apps/guarded-app.js';
+import { Gate, until } from '../../support/gate.js';
+import { guardedApp, turns } from '../../support/apps/guarded-app.js';
 
 /** Creates the returned streams and records what they observe. */
 class Source {

@@ -24,7 +24,7 @@ describeSignals('PostgreSQL', {
   processes: () => ({ url: server.url }),
 });
 
-// LISTEN is unavailable there, so all clients poll; in CI, ../databases.spec.ts covers polling
+// LISTEN is unavailable there, so all clients poll; in CI, ../databases.slow.spec.ts covers polling
 if (!IS_SAMPLED)
   describeSignals('PostgreSQL behind a pooler of transactions', {
     open: async () => {

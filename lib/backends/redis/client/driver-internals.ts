@@ -1,5 +1,5 @@
 /**
- * The uses of undocumented ioredis and node-redis APIs. Each has a canary in driver-internals.spec.ts, so that a
+ * The uses of undocumented ioredis and node-redis APIs. Each has a canary in driver-internals.slow.spec.ts, so that a
  * driver upgrade that removes one fails a test.
  */
 import type { Socket } from 'node:net';

@@ -7,7 +7,7 @@ const SETTLED = Promise.resolve() as Promise<never>;
 
 /**
  * A script request in the shape of ioredis's private command class. It sends the same bytes as `evalsha()` but skips
- * the driver's option handling and conversions (ADR 15). Its canary is in driver-internals.spec.ts.
+ * the driver's option handling and conversions (ADR 15). Its canary is in driver-internals.slow.spec.ts.
  */
 export class ScriptCall<T = unknown> {
   readonly name = 'evalsha';
