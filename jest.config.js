@@ -32,6 +32,9 @@ const publicNames = {
 
 const relative = { '^(\\.{1,2}/.*)\\.js$': '$1' };
 
+/** @param {...string} globs paths in `test`, without the tier and `.spec.ts` */
+const inAnyTier = (...globs) => globs.map((glob) => `<rootDir>/test/${glob}{,.slow,.exhaustive}.spec.ts`);
+
 const common = {
   rootDir: import.meta.dirname,
   roots: ['lib', 'test', 'sample']
@@ -85,22 +88,20 @@ export default {
       ...common,
       displayName: 'nest-11',
       globals: { NEST_MAJOR: 11 },
-      // it is about the servers, and takes minutes
-      testPathIgnorePatterns: [...common.testPathIgnorePatterns, '<rootDir>/test/e2e/health-in-trouble'],
       moduleNameMapper: {
         ...publicNames,
         '^(@nestjs/.+|ioredis(?:/.+)?|redis)$': '<rootDir>/test/nest-11/node_modules/$1',
         ...relative,
       },
-      testMatch: [
-        '<rootDir>/test/e2e/**/*.spec.ts',
-        '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
-        '<rootDir>/test/locks/handlers/differential.spec.ts',
-        '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
-        '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
-        '<rootDir>/test/backends/redis/{cluster,connection-faults}.spec.ts',
-        '<rootDir>/test/console/host-application.spec.ts',
-      ],
+      testMatch: inAnyTier(
+        '**/*.e2e',
+        'locks/once/{transport-table,abandoned-requests}',
+        'locks/handlers/differential',
+        'conformance/redis{,-clients,-cluster,-sentinel}',
+        'conformance/node-redis{,-clients,-cluster}',
+        'backends/redis/{cluster,connection-faults}',
+        'console/host-application',
+      ),
     },
     {
       ...common,
@@ -112,13 +113,13 @@ export default {
         '^(@nestjs/.+)$': '<rootDir>/test/nest-10/node_modules/$1',
         ...relative,
       },
-      testMatch: [
-        '<rootDir>/test/e2e/{versions,internals,module,option-dependencies,shutdown-handlers,duplicate-modules,shutdown,health,interceptor-http,exception-filter,request-boundary,request-cost,transport-matrix,global-filter,leader-only,once-per-tick,scheduled,signals,message-handlers,testing-module}.spec.ts',
-        '<rootDir>/test/latches/shutdown.spec.ts',
-        '<rootDir>/test/locks/once/{transport-table,abandoned-requests}.spec.ts',
-        '<rootDir>/test/locks/handlers/differential.spec.ts',
-        '<rootDir>/test/console/host-application.spec.ts',
-      ],
+      testMatch: inAnyTier(
+        '**/{versions,internals,module,option-dependencies,shutdown-handlers,duplicate-modules,shutdown,health,interceptor-http,exception-filter,request-boundary,request-cost,transport-matrix,global-filter,leader-only,once-per-tick,scheduled,signals,message-handlers,testing-module}.e2e',
+        'latches/shutdown',
+        'locks/once/{transport-table,abandoned-requests}',
+        'locks/handlers/differential',
+        'console/host-application',
+      ),
     },
   ],
 };

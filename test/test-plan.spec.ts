@@ -19,8 +19,12 @@ it('leaves out on macOS only the tests that need Linux', () => {
   expect(prerequisitesOf('test/conformance/redlock.spec.ts', 'nest-12', 'darwin')).toEqual(['redis']);
 });
 
-it('runs a new test file in CI', () => {
-  expect(tierOf('nest-12', 'test/new-feature/new.spec.ts')).toBe('ci');
+it.each([
+  ['new.spec.ts', 'quick'],
+  ['new.e2e.slow.spec.ts', 'ci'],
+  ['new.exhaustive.spec.ts', 'exhaustive'],
+])('runs %s in the tier %s', (name, tier) => {
+  expect(tierOf('nest-12', `test/new-feature/${name}`)).toBe(tier);
 });
 
 const filesIn = (folder: string): string[] =>
@@ -34,6 +38,10 @@ const specs = ['lib', 'test']
   .flatMap(filesIn)
   .filter((file) => /^(?!test\/compat\/).*\.spec\.ts$/.test(file));
 const quick = specs.filter((file) => tierOf('nest-12', file) === 'quick');
+
+it('knows every suffix in the name of a spec', () => {
+  expect(specs.filter((file) => !/^[^.]+(\.e2e)?(\.slow|\.exhaustive)?\.spec\.ts$/.test(file))).toEqual([]);
+});
 
 it('needs only one server per backend for npm test', () => {
   expect(new Set(quick.flatMap((file) => prerequisitesOf(file, 'nest-12', 'linux')))).toEqual(

@@ -18,7 +18,7 @@ await script(async () => {
     INTERLOCK_ETCD: await unpackEtcd35(),
     INTERLOCK_SAMPLE: 'true',
   };
-  const files = ['test/conformance/(redis|postgres|mysql-variants|etcd).spec.ts', 'test/backends/etcd/'];
+  const files = ['test/conformance/(redis|postgres|mysql-variants|etcd)[.]', 'test/backends/etcd/'];
   const args = ['scripts/test/main.mjs', ...files, '--selectProjects', 'nest-12'];
   process.exitCode = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit', env }).status ?? 1;
 });

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it } from '@jest/globals';
 import config from '../../jest.config.js';
+import { specFile } from '../support/spec-file.js';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
@@ -60,7 +61,7 @@ it.each([
     setup: 'RedisClusterTopology',
   },
 ] as const)('the contract is run on $topology, with $client $majors', ({ client, majors, file, setup }) => {
-  const path = `test/conformance/${file}.spec.ts`;
+  const path = relative(root, specFile(import.meta.dirname, file));
   const code = readFileSync(join(root, path), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLockBackend\\('redis`, 'm'));
   expect(code).toContain(`await ${setup}.start()`);
@@ -103,7 +104,7 @@ it.each([
     const contract = contractOn(file);
     expect(contract.match(/^ *describeLockBackend\('/gm)).toHaveLength(suitesOfContract);
     expect(contract).toContain(setup);
-    const scenes = locks.map((name) => readFileSync(join(root, `test/conformance/${name}.spec.ts`), 'utf8'));
+    const scenes = locks.map((name) => readFileSync(specFile(import.meta.dirname, name), 'utf8'));
     expect(scenes.join('').match(suites)).toHaveLength(2);
     for (const code of [contract, scenes.join('')]) expect(code).toMatch(/(max|connectionLimit): 1[ ,]/);
   },
@@ -144,7 +145,7 @@ it.each([
 });
 
 it.each(['memory', 'redis', 'zookeeper', 'etcd', 'mongodb'])('the locks suite is run on %s', (name) => {
-  const code = readFileSync(join(root, `test/conformance/${name}-locks.spec.ts`), 'utf8');
+  const code = readFileSync(specFile(import.meta.dirname, `${name}-locks`), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLocks\\('${name}', {`, 'm'));
 });
 
@@ -161,7 +162,7 @@ it.each([
   { setup: 'a cluster that announces names, over TLS', file: 'redis-cluster-tls', of: /clusterWithNames\(/ },
   { setup: 'PgBouncer in both modes', file: 'postgres-pooled', of: /\['session', 'transaction'\]/ },
 ])('the contract is run on $setup', ({ file, of }) => {
-  const code = readFileSync(join(root, `test/conformance/${file}.spec.ts`), 'utf8');
+  const code = readFileSync(specFile(import.meta.dirname, file), 'utf8');
   expect(code).toMatch(/^ *describeLockBackend\('/m);
   expect(code).toMatch(of);
 });
@@ -169,7 +170,7 @@ it.each([
 /** The source of a contract's spec and its variants. */
 function contractOn(file: string): string {
   return [file, `${file}-variants`]
-    .map((name) => readFileSync(join(root, `test/conformance/${name}.spec.ts`), 'utf8'))
+    .map((name) => readFileSync(specFile(import.meta.dirname, name), 'utf8'))
     .join('');
 }
 

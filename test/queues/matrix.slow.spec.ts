@@ -3,9 +3,10 @@ import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { KINDS } from '../../lib/queues/queue-runtime.js';
 import { REDIS_WORLDS } from './worlds.js';
+import { specFile } from '../support/spec-file.js';
 
 it.each(KINDS)('the store and service suites run on %s', (kind) => {
-  const code = readFileSync(join(import.meta.dirname, `${kind}.spec.ts`), 'utf8');
+  const code = readFileSync(specFile(import.meta.dirname, kind), 'utf8');
   expect(code).toMatch(/^ *describeQueueStore\(/m);
   expect(code).toMatch(/^ *describeQueues\(/m);
 });

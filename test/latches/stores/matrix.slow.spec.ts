@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { KINDS } from '../../../lib/latches/latch-runtime.js';
+import { specFile } from '../../support/spec-file.js';
 
 type Suite = readonly [file: string, title: string, world: string];
 
@@ -28,8 +28,8 @@ it('every latch store has a suite', () => {
   expect(Object.keys(SUITES).sort()).toEqual([...KINDS].sort());
 });
 
-it.each<Suite>(Object.values(SUITES).flat())('%s.spec.ts runs the suite on %s', (file, title, world) => {
-  const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
+it.each<Suite>(Object.values(SUITES).flat())('%s runs the suite on %s', (file, title, world) => {
+  const code = readFileSync(specFile(import.meta.dirname, file), 'utf8');
   expect(code).toMatch(new RegExp(`^ *describeLatches\\(${title}, {$`, 'm'));
   expect(code).toContain(world);
 });

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { KINDS } from '../../../lib/signals/signal-runtime.js';
+import { specFile } from '../../support/spec-file.js';
 
 type Combination = readonly [file: string, title: string, server: string];
 
@@ -25,8 +25,8 @@ it('every signal store has a suite', () => {
   expect(Object.keys(COMBINATIONS).sort()).toEqual([...KINDS].sort());
 });
 
-it.each(Object.values(COMBINATIONS).flat())('%s.spec.ts runs the suite on %s', (file, title, server) => {
-  const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
+it.each(Object.values(COMBINATIONS).flat())('%s runs the suite on %s', (file, title, server) => {
+  const code = readFileSync(specFile(import.meta.dirname, file), 'utf8');
   expect(code).toMatch(new RegExp(`^ *describeSignals\\(${title}, {$`, 'm'));
   expect(code).toContain(server);
 });
