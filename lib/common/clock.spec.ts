@@ -33,7 +33,7 @@ describe('the system clock', () => {
     expect(Math.abs(clock.now() - startMs - 1_000)).toBeLessThan(2);
   });
 
-  it('[25] includes time spent in system suspend', () => {
+  it('includes time spent in system suspend', () => {
     const time = machine();
     const clock = new SystemClock();
     const startMs = clock.now();
@@ -41,7 +41,7 @@ describe('the system clock', () => {
     expect(clock.now() - startMs).toBeGreaterThan(HOUR_MS - 10);
   });
 
-  it('[38] keeps advancing when the wall clock is set back', () => {
+  it('keeps advancing when the wall clock is set back', () => {
     const time = machine();
     const clock = new SystemClock();
     const startMs = clock.now();
@@ -50,7 +50,7 @@ describe('the system clock', () => {
     expect(Math.abs(clock.now() - startMs - 1_000)).toBeLessThan(10);
   });
 
-  it('[38] keeps advancing after the wall clock jumps forward and back', () => {
+  it('keeps advancing after the wall clock jumps forward and back', () => {
     const time = machine();
     const clock = new SystemClock();
     time.wallMs += HOUR_MS;

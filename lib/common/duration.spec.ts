@@ -58,11 +58,11 @@ describe('durations', () => {
     ['-1s', 'wait is "-1s"; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     [2_592_000_001, 'wait is 2592000001; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     ['5 weeks', 'wait is "5 weeks"; it must be between 0 ms and 2592000000 ms, or Infinity.'],
-  ])('[3] rejects %p with a descriptive error', (value, message) => {
+  ])('rejects %p with a descriptive error', (value, message) => {
     expect(() => parse(value)).toThrow(new LockConfigurationError(message));
   });
 
-  it('[3] rejects Infinity where a finite duration is required', () => {
+  it('rejects Infinity where a finite duration is required', () => {
     const limits = { minMs: 20, maxMs: 1_000 };
     expect(() => durationMs('ttl', Infinity, limits)).toThrow(
       new LockConfigurationError('ttl is Infinity; use an integer number of milliseconds.'),
@@ -74,7 +74,7 @@ describe('durations', () => {
     );
   });
 
-  it('[3] rejects a very long string unparsed and truncates it in the message', () => {
+  it('rejects a very long string unparsed and truncates it in the message', () => {
     const text = `${'9'.repeat(50_000)}x`;
     expect(() => parse(text)).toThrow(LockConfigurationError);
     expect(() => parse(text)).toThrow(/^wait is "9{78}…; use a number of milliseconds/);

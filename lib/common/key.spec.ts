@@ -5,7 +5,7 @@ import { HOSTILE_KEYS } from '../../test/support/backends/hostile-keys.js';
 import { setUp } from '../../test/support/apps/rig.js';
 
 describe('keys', () => {
-  it('[4] distinct keys stay distinct, whatever a server does with case, Unicode forms and length', () => {
+  it('distinct keys stay distinct, whatever a server does with case, Unicode forms and length', () => {
     expect(new Set(HOSTILE_KEYS).size).toBe(HOSTILE_KEYS.length);
     const canonical = HOSTILE_KEYS.map((key) => canonicalKey('app', key));
     expect(new Set(canonical).size).toBe(HOSTILE_KEYS.length);
@@ -14,25 +14,25 @@ describe('keys', () => {
     expect(new Set(shortened).size).toBe(shortened.length);
   });
 
-  it('[4] every canonical key is short and plain, and equal keys have equal ones', () => {
+  it('every canonical key is short and plain, and equal keys have equal ones', () => {
     for (const key of HOSTILE_KEYS) {
       expect(canonicalKey('app', key)).toMatch(/^app:[A-Za-z0-9_.:/@~-]{1,200}$/);
       expect(canonicalKey('app', key)).toBe(canonicalKey('app', `${key}x`.slice(0, -1)));
     }
   });
 
-  it('[4] no key can pretend to be the short form of another', () => {
+  it('no key can pretend to be the short form of another', () => {
     const long = 'x'.repeat(300);
     const short = canonicalKey('app', long).slice('app:'.length);
     expect(canonicalKey('app', short)).not.toBe(canonicalKey('app', long));
   });
 
-  it('[4] a plain key stays readable, an unusual one keeps its readable beginning', () => {
+  it('a plain key stays readable, an unusual one keeps its readable beginning', () => {
     expect(canonicalKey('app', 'seat:12/row@hall-3.a_b')).toBe('app:seat:12/row@hall-3.a_b');
     expect(canonicalKey('app', 'größe {1}')).toMatch(/^app:gr__e__1_~[0-9a-f]{64}$/);
   });
 
-  it('[4] hostile keys are locked without collisions', async () => {
+  it('hostile keys are locked without collisions', async () => {
     const { locks } = setUp();
     const leases = [];
     for (const key of HOSTILE_KEYS) leases.push(await locks.acquire(key, { wait: 0 }));
@@ -42,7 +42,7 @@ describe('keys', () => {
     for (const lease of leases) expect(await lease.release()).toBe(true);
   });
 
-  it('[5] the prefix isolates, and no key of one prefix reaches into another', async () => {
+  it('the prefix isolates, and no key of one prefix reaches into another', async () => {
     const one = setUp({ prefix: 'one' });
     const two = one.replica({ prefix: 'two' });
     const held = await one.locks.acquire('a');
@@ -60,7 +60,7 @@ describe('keys', () => {
     ['x'.repeat(65), `prefix is "${'x'.repeat(65)}"; use`],
     [5, 'prefix is 5; use'],
     [null, 'prefix is null; use'],
-  ])('[3] rejects the prefix %p', (prefix, start) => {
+  ])('rejects the prefix %p', (prefix, start) => {
     expect(() => checkPrefix(prefix)).toThrow(
       new LockConfigurationError(
         `${start} 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).`,
@@ -81,11 +81,11 @@ describe('keys', () => {
     [[['a']], 'A lock key must be a string, but is an array.'],
     // a hole, as in [, 'a']
     [Object.assign(['a', 'b'], { length: 3 }), 'A lock key must be a string, but is undefined.'],
-  ])('[3] rejects the key %p with a descriptive error', (keys, message) => {
+  ])('rejects the key %p with a descriptive error', (keys, message) => {
     expect(() => new KeyResolver('app').resolve(keys)).toThrow(new LockKeyError(message));
   });
 
-  it('[3] rejects an invalid key before sending anything', async () => {
+  it('rejects an invalid key before sending anything', async () => {
     const { locks, backend } = setUp();
     for (const call of [
       () => locks.acquire(''),
@@ -100,7 +100,7 @@ describe('keys', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[43] several keys are deduplicated and sorted in a global order', () => {
+  it('several keys are deduplicated and sorted in a global order', () => {
     const names = new KeyResolver('app');
     const one = names.resolve(['b', 'ä', 'a', 'b', 'B']);
     const two = names.resolve(['B', 'a', 'b', 'ä']);
@@ -108,7 +108,7 @@ describe('keys', () => {
     expect(one.map(({ name }) => name).sort()).toEqual(['B', 'a', 'b', 'ä']);
   });
 
-  it('[3] explains why a blank prefix is refused', () => {
+  it('explains why a blank prefix is refused', () => {
     expect(() => checkPrefix('')).toThrow(/^prefix is ""; use .* does not select the default/);
   });
 });

@@ -81,7 +81,7 @@ describe.each([
   ['esbuild --minify', true],
   ['esbuild', false],
 ])('two releases bundled by %s with different class names', (_, minify) => {
-  test('[54] run each tick once, both together and after the older one has closed', async () => {
+  test('run each tick once, both together and after the older one has closed', async () => {
     const runs: Run[] = [];
     const ticksOf = (job: string): string[] => runs.filter((run) => run.job === job).map(({ tick }) => tick);
     const bothRun = (): Promise<void> => {

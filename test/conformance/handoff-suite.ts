@@ -80,7 +80,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     };
     const remainingMs = async (): Promise<number> => (await here.inspect(key))?.holders[0]?.expiresInMs ?? 0;
 
-    scenario('[15] delivers the grant with the notification, so the waiter sends no request', async () => {
+    scenario('delivers the grant with the notification, so the waiter sends no request', async () => {
       const [holder, place, claim] = await begin();
       const grant = await release(holder, place);
       checkTiming(() => expect(grant).toBeDefined());
@@ -93,7 +93,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     });
 
     scenario(
-      '[26] starts the lease at the last heartbeat for the waiter, and at the release for the server',
+      'starts the lease at the last heartbeat for the waiter, and at the release for the server',
       async () => {
         const { clock } = stage.fixture;
         const [holder, place, claim] = await begin();
@@ -115,7 +115,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     );
 
     scenario(
-      '[26] makes the waiter confirm the grant if half its TTL has passed since that heartbeat',
+      'makes the waiter confirm the grant if half its TTL has passed since that heartbeat',
       async () => {
         const [holder, place, claim] = await begin({ ttlMs: SILENCE_MS });
         await sleep(SILENCE_MS / 2 + 50);
@@ -126,7 +126,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       },
     );
 
-    scenario('[37] does not hand off to a process that receives no notifications', async () => {
+    scenario('does not hand off to a process that receives no notifications', async () => {
       const [holder] = await begin();
       await there.stop();
       await sleep(100); // let the server notice
@@ -151,7 +151,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       expect(await holders()).toEqual([]);
     });
 
-    scenario('[37] treats a waiter that crashes during the handoff as a crashed holder', async () => {
+    scenario('treats a waiter that crashes during the handoff as a crashed holder', async () => {
       const [holder, dead] = await begin({ ttlMs: 2 * SILENCE_MS });
       const next = waitFor(here, stage.fixture.claim({ key, queue: true }));
       listenTo(dead);
@@ -165,7 +165,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       checkTiming(() => expect(performance.now() - fromMs).toBeLessThan(2 * SILENCE_MS + SLACK_MS));
     });
 
-    scenario('[11] releases a lock handed to a waiter that had given up', async () => {
+    scenario('releases a lock handed to a waiter that had given up', async () => {
       const [holder, , claim] = await begin();
       const next = waitFor(here, stage.fixture.claim({ key, queue: true }));
       await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
@@ -175,7 +175,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       expect(await next).toHaveProperty('fence');
     });
 
-    scenario('[27] grants the full TTL without a renewal', async () => {
+    scenario('grants the full TTL without a renewal', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       try {
         for (const renew of [true, false]) {
@@ -193,7 +193,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       }
     });
 
-    scenario('[25] keeps the lock for a waiter that immediately blocks the event loop', async () => {
+    scenario('keeps the lock for a waiter that immediately blocks the event loop', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       const losses: string[] = [];
       waiter.events$.subscribe(({ type }) => type === 'lost' && losses.push(type));
@@ -215,7 +215,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       }
     });
 
-    scenario('[54] counts minHold from when the waiter received the lock', async () => {
+    scenario('counts minHold from when the waiter received the lock', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       try {
         const first = await holder.acquire(key);

@@ -268,21 +268,18 @@ function holders(scenario: Scenario, { otherModes }: LocksSuiteOptions): void {
 }
 
 function basics(scenario: Scenario): void {
-  scenario(
-    '[1] acquires a free key, and tryAcquire returns null immediately for a held one',
-    async (fixture) => {
-      const [one, two] = await pair(fixture);
-      const lease = await one.acquire('k');
-      expect(lease).toMatchObject({ key: 'k', held: true });
-      await expectRefused(two, 'k', lease);
-      await expectRefused(one, 'k', lease);
-      expect((await two.inspect('k'))?.waiting).toBe(0);
-      await expectReleased(lease);
-      await expectReleased(await two.tryAcquire('k'));
-    },
-  );
+  scenario('acquires a free key, and tryAcquire returns null immediately for a held one', async (fixture) => {
+    const [one, two] = await pair(fixture);
+    const lease = await one.acquire('k');
+    expect(lease).toMatchObject({ key: 'k', held: true });
+    await expectRefused(two, 'k', lease);
+    await expectRefused(one, 'k', lease);
+    expect((await two.inspect('k'))?.waiting).toBe(0);
+    await expectReleased(lease);
+    await expectReleased(await two.tryAcquire('k'));
+  });
 
-  scenario('[2] a released key is immediately available to any service', async (fixture) => {
+  scenario('a released key is immediately available to any service', async (fixture) => {
     const [one, two] = await pair(fixture);
     for (const locks of [one, two]) {
       const lease = await one.acquire('k', { ttl: '10s' });
@@ -295,7 +292,7 @@ function basics(scenario: Scenario): void {
     }
   });
 
-  scenario('[2] different keys never interfere, and keys are case-sensitive', async (fixture) => {
+  scenario('different keys never interfere, and keys are case-sensitive', async (fixture) => {
     const [one, two] = await pair(fixture);
     const leases = [];
     for (const key of ['seat', 'Seat', 'SEAT', 'seat:1', 'seat:11', 'seat:']) {
@@ -305,7 +302,7 @@ function basics(scenario: Scenario): void {
     for (const lease of leases) await expectReleased(lease);
   });
 
-  scenario('[4] hostile keys: distinct ones never collide, equal ones always do', async (fixture) => {
+  scenario('hostile keys: distinct ones never collide, equal ones always do', async (fixture) => {
     const [one, two] = await pair(fixture);
     const leases = [];
     for (const key of HOSTILE_KEYS) leases.push(await one.acquire(key, { wait: 0, ttl: '30s' }));
@@ -316,7 +313,7 @@ function basics(scenario: Scenario): void {
     for (const lease of leases) await expectReleased(lease);
   });
 
-  scenario('[5] the prefix isolates', async (fixture) => {
+  scenario('the prefix isolates', async (fixture) => {
     const { locks } = await fixture.service();
     const other = await fixture.service({ prefix: `${fixture.prefix}/other` });
     const lease = await locks.acquire('k');
@@ -328,7 +325,7 @@ function basics(scenario: Scenario): void {
     await lease.release();
   });
 
-  scenario('[6] 100 contenders all acquire the lock, one at a time', async (fixture) => {
+  scenario('100 contenders all acquire the lock, one at a time', async (fixture) => {
     const services = await fixture.all(4);
     let turns = 0;
     const work = Array.from({ length: 100 }, (_, n) =>
@@ -341,7 +338,7 @@ function basics(scenario: Scenario): void {
     expect(turns).toBe(100);
   });
 
-  scenario("[7] using returns the body's value and rethrows its error, the same object", async (fixture) => {
+  scenario("using returns the body's value and rethrows its error, the same object", async (fixture) => {
     const { locks, backend } = await fixture.service({ callTimeout: 100 });
     const value = {};
     const thrown = new Error('sold out');
@@ -357,7 +354,7 @@ function basics(scenario: Scenario): void {
     }
   });
 
-  scenario('[8] await using releases once, and a second release returns the same result', async (fixture) => {
+  scenario('await using releases once, and a second release returns the same result', async (fixture) => {
     const { locks, backend } = await fixture.service();
     let leaked;
     {
@@ -368,7 +365,7 @@ function basics(scenario: Scenario): void {
     expect(backend.calls.filter(({ method }) => method === 'release')).toHaveLength(1);
   });
 
-  scenario('[47] fencing tokens increase across release, expiry, eviction and cleanup', async (fixture) => {
+  scenario('fencing tokens increase across release, expiry, eviction and cleanup', async (fixture) => {
     const [one, two] = await pair(fixture);
     let newest = 0n;
     const rises = (lease: Lease): Lease => {
@@ -388,7 +385,7 @@ function basics(scenario: Scenario): void {
 }
 
 function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
-  scenario('[9] honours a finite, zero and infinite wait', async (fixture) => {
+  scenario('honours a finite, zero and infinite wait', async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k');
     for (const wait of [0, 30, 300]) {
@@ -404,7 +401,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
   });
 
   scenario(
-    '[10] an aborted call sends nothing if it has not started, and leaves nothing otherwise',
+    'an aborted call sends nothing if it has not started, and leaves nothing otherwise',
     async (fixture) => {
       const holder = await fixture.service();
       const { locks, backend } = await fixture.service();
@@ -425,7 +422,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
     },
   );
 
-  scenario('[11] an abort at the moment of the grant never orphans the lock', async (fixture) => {
+  scenario('an abort at the moment of the grant never orphans the lock', async (fixture) => {
     const holder = await fixture.service({ ttl: '30s' });
     const { locks } = await fixture.service({ ttl: '30s' });
     let granted = 0;
@@ -449,7 +446,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
     checkTiming(() => expect(granted).toBeLessThan(60));
   });
 
-  scenario('[12] a release while a waiter is about to listen is not missed', async (fixture) => {
+  scenario('a release while a waiter is about to listen is not missed', async (fixture) => {
     const [one, two] = await pair(fixture);
     for (let round = 0; round < 40; round++) {
       const lease = await one.acquire('k', { ttl: '30s' });
@@ -462,7 +459,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
     }
   });
 
-  scenario("[13] one waiter's timeout does not stop notifications to the others", async (fixture) => {
+  scenario("one waiter's timeout does not stop notifications to the others", async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '30s' });
     const others = [two, two, one].map((locks) => timed(() => locks.acquire('k', { wait: '10s' })));
@@ -479,32 +476,29 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
 
   const { killNotifications } = options;
   if (typeof killNotifications === 'function') {
-    scenario(
-      '[14] when the notifications die, waiters fall back to polling within a second',
-      async (fixture) => {
-        const [one, two] = await pair(fixture);
-        for (let round = 0; round < 3; round++) {
-          const lease = await one.acquire('k', { ttl: '30s' });
-          const waiter = timed(() => two.acquire('k', { wait: '10s', ttl: '30s' }));
-          await until(async () => (await one.inspect('k'))?.waiting === 1, 'the waiter');
-          await killNotifications();
-          const freedMs = performance.now();
-          await lease.release();
-          const { value } = await waiter;
-          checkTiming(() => expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS));
-          await expectReleased(value);
-        }
-      },
-    );
+    scenario('when the notifications die, waiters fall back to polling within a second', async (fixture) => {
+      const [one, two] = await pair(fixture);
+      for (let round = 0; round < 3; round++) {
+        const lease = await one.acquire('k', { ttl: '30s' });
+        const waiter = timed(() => two.acquire('k', { wait: '10s', ttl: '30s' }));
+        await until(async () => (await one.inspect('k'))?.waiting === 1, 'the waiter');
+        await killNotifications();
+        const freedMs = performance.now();
+        await lease.release();
+        const { value } = await waiter;
+        checkTiming(() => expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS));
+        await expectReleased(value);
+      }
+    });
   } else {
-    scenario(`[14] has no notifications to lose: ${killNotifications.absent}`, async (fixture) => {
+    scenario(`has no notifications to lose: ${killNotifications.absent}`, async (fixture) => {
       const { locks } = await fixture.service();
       expect(locks.gauges.waiting).toBe(0);
     });
   }
 
   scenario(
-    '[15] the waiters of one service share a queue entry, and a handoff takes O(1) calls',
+    'the waiters of one service share a queue entry, and a handoff takes O(1) calls',
     async (fixture) => {
       const holder = await fixture.service({ ttl: '30s' });
       const { locks, backend } = await fixture.service({ ttl: '30s' });
@@ -526,26 +520,23 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
     },
   );
 
-  scenario(
-    '[16] an unresponsive holder is replaced at about its TTL, without a notification',
-    async (fixture) => {
-      const dead = await fixture.service();
-      const { locks } = await fixture.service();
-      const lease = await dead.locks.acquire('k');
-      fixture.witness.hold(lease);
-      dead.backend.plan = hungBy();
-      const { tookMs, value } = await timed(() => locks.acquire('k', { wait: '10s' }));
-      if (value) fixture.witness.hold(value);
-      checkTiming(() => expect(tookMs).toBeGreaterThan(TTL_MS - 200));
-      checkTiming(() => expect(tookMs).toBeLessThan(TTL_MS + 1_000 + SLACK_MS));
-      if (value) fixture.witness.end(value);
-      await expectReleased(value);
-    },
-  );
+  scenario('an unresponsive holder is replaced at about its TTL, without a notification', async (fixture) => {
+    const dead = await fixture.service();
+    const { locks } = await fixture.service();
+    const lease = await dead.locks.acquire('k');
+    fixture.witness.hold(lease);
+    dead.backend.plan = hungBy();
+    const { tookMs, value } = await timed(() => locks.acquire('k', { wait: '10s' }));
+    if (value) fixture.witness.hold(value);
+    checkTiming(() => expect(tookMs).toBeGreaterThan(TTL_MS - 200));
+    checkTiming(() => expect(tookMs).toBeLessThan(TTL_MS + 1_000 + SLACK_MS));
+    if (value) fixture.witness.end(value);
+    await expectReleased(value);
+  });
 }
 
 function loss(scenario: Scenario): void {
-  scenario('[17] a lease expires without renewal, and lasts with it', async (fixture) => {
+  scenario('a lease expires without renewal, and lasts with it', async (fixture) => {
     const [one, two] = await pair(fixture);
     const brief = await one.acquire('brief', { ttl: 300, renew: false });
     const long = await one.acquire('long', { ttl: TTL_MS });
@@ -557,7 +548,7 @@ function loss(scenario: Scenario): void {
     await expectReleased(long);
   });
 
-  scenario('[19] no renewal after the release, and none in flight revives the key', async (fixture) => {
+  scenario('no renewal after the release, and none in flight revives the key', async (fixture) => {
     const { locks, backend } = await fixture.service();
     for (let round = 0; round < 3; round++) {
       const lease = await locks.acquire('k');
@@ -571,7 +562,7 @@ function loss(scenario: Scenario): void {
     expect(await locks.inspect('k')).toBeNull();
   });
 
-  scenario('[20] one failed renewal and then a good one is not a loss', async (fixture) => {
+  scenario('one failed renewal and then a good one is not a loss', async (fixture) => {
     const faults = ['before', 'after', 'hang', 'hang-after', 'rubbish'] as const;
     const work = faults.map(async (fault) => {
       const { locks, backend } = await fixture.service();
@@ -584,7 +575,7 @@ function loss(scenario: Scenario): void {
     await Promise.all(work);
   });
 
-  scenario('[21] the signal of an evicted lock aborts within one renewal', async (fixture) => {
+  scenario('the signal of an evicted lock aborts within one renewal', async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '3s' });
     const { signal } = lease;
@@ -597,7 +588,7 @@ function loss(scenario: Scenario): void {
   });
 
   scenario(
-    '[22] with an unresponsive server, the signal aborts before another client can acquire',
+    'with an unresponsive server, the signal aborts before another client can acquire',
     async (fixture) => {
       const { locks, backend } = await fixture.service();
       const other = await fixture.service();
@@ -618,7 +609,7 @@ function loss(scenario: Scenario): void {
     },
   );
 
-  scenario('[25] an event loop that was blocked past the ttl: assertHeld throws at once', async (fixture) => {
+  scenario('an event loop that was blocked past the ttl: assertHeld throws at once', async (fixture) => {
     const { locks } = await fixture.service();
     const lease = await locks.acquire('k', { ttl: 150 });
     const endMs = performance.now() + 200;
@@ -626,7 +617,7 @@ function loss(scenario: Scenario): void {
     expect(() => lease.assertHeld()).toThrow(LockLostError);
   });
 
-  scenario('[27] extend changes the remaining time, on the server as well', async (fixture) => {
+  scenario('extend changes the remaining time, on the server as well', async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: TTL_MS, renew: false });
     await lease.extend('6s');
@@ -638,7 +629,7 @@ function loss(scenario: Scenario): void {
     await expectReleased(lease);
   });
 
-  scenario('[28] 1,000 leases renew in at most 10 calls a tick', async (fixture) => {
+  scenario('1,000 leases renew in at most 10 calls a tick', async (fixture) => {
     const { locks, backend } = await fixture.service();
     const leases: Lease[] = [];
     // In batches, because some backends have a single connection.
@@ -660,7 +651,7 @@ function loss(scenario: Scenario): void {
 
 function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOptions): void {
   scenario(
-    '[29] a stale owner can neither release nor extend after a take-over; the new one can',
+    'a stale owner can neither release nor extend after a take-over; the new one can',
     async (fixture) => {
       const [one, two] = await pair(fixture);
       const lost: string[] = [];
@@ -682,7 +673,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     },
   );
 
-  scenario('[30] release returns false after expiry, and true after a lost reply', async (fixture) => {
+  scenario('release returns false after expiry, and true after a lost reply', async (fixture) => {
     const { locks, backend } = await fixture.service();
     const expired = await locks.acquire('k', { ttl: 100, renew: false });
     await sleep(150);
@@ -693,7 +684,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     expect(await locks.inspect('k')).toBeNull();
   });
 
-  scenario('[31] a handle is adopted and released elsewhere', async (fixture) => {
+  scenario('a handle is adopted and released elsewhere', async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire(['a', 'b'], { renew: false });
     const adopted = await two.adopt(lease.handle());
@@ -705,7 +696,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
   });
 
   scenario(
-    '[32] inspect reports the lock; forceRelease frees it, wakes waiters and notifies the holder',
+    'inspect reports the lock; forceRelease frees it, wakes waiters and notifies the holder',
     async (fixture) => {
       const holder = await fixture.service({ identity: 'holder' });
       const { locks } = await fixture.service();
@@ -737,7 +728,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     },
   );
 
-  scenario('[33] a shutdown releases every lease and rejects every waiter', async (fixture) => {
+  scenario('a shutdown releases every lease and rejects every waiter', async (fixture) => {
     const { locks } = await fixture.service({ ttl: '30s' });
     const other = await fixture.service();
     const elsewhere = await other.locks.acquire('elsewhere');
@@ -759,7 +750,7 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
 }
 
 function order(scenario: Scenario): void {
-  scenario('[36] first come, first served, inside a service and across services', async (fixture) => {
+  scenario('first come, first served, inside a service and across services', async (fixture) => {
     const services = await fixture.all(3);
     const lease = await services[0]!.acquire('k', { ttl: '30s' });
     const order: number[] = [];
@@ -778,7 +769,7 @@ function order(scenario: Scenario): void {
     order.forEach((n, place) => checkTiming(() => expect(Math.abs(n - place)).toBeLessThanOrEqual(3)));
   });
 
-  scenario('[37] a waiter that left or crashed delays the others by at most a second', async (fixture) => {
+  scenario('a waiter that left or crashed delays the others by at most a second', async (fixture) => {
     const [one, two] = await pair(fixture);
     const dead = await fixture.service();
     const lease = await one.acquire('k', { ttl: '30s' });
@@ -795,7 +786,7 @@ function order(scenario: Scenario): void {
     await ghost;
   });
 
-  scenario('[38] clients with clocks an hour off change nothing', async (fixture) => {
+  scenario('clients with clocks an hour off change nothing', async (fixture) => {
     const hourMs = 3_600_000;
     const settings = [{}, { clock: skewed(hourMs) }, { clock: skewed(-hourMs) }];
     const services: Locks[] = [];
@@ -814,7 +805,7 @@ function order(scenario: Scenario): void {
     await expectReleased(lease);
   });
 
-  scenario('[38] immediate reacquisition starves no waiter', async (fixture) => {
+  scenario('immediate reacquisition starves no waiter', async (fixture) => {
     const services = await fixture.all(3);
     const turns = [0, 0, 0];
     const sum = (): number => turns.reduce((sum, count) => sum + count, 0);
@@ -832,7 +823,7 @@ function order(scenario: Scenario): void {
 }
 
 function sharing(scenario: Scenario): void {
-  scenario('[39] admits concurrent readers or one writer, and starves neither', async (fixture) => {
+  scenario('admits concurrent readers or one writer, and starves neither', async (fixture) => {
     const services = await fixture.all(3);
     const done = { reads: 0, writes: 0 };
     const work = Array.from({ length: 9 }, async (_, n) => {
@@ -856,7 +847,7 @@ function sharing(scenario: Scenario): void {
     checkTiming(() => expect(done.reads).toBeGreaterThan(10));
   });
 
-  scenario('[41] waiters that are compatible claim concurrently after a writer', async (fixture) => {
+  scenario('waiters that are compatible claim concurrently after a writer', async (fixture) => {
     const { locks: writer } = await fixture.service();
     const { locks, backend } = await fixture.service({ ttl: '1m', wait: '30s' });
     for (const options of [{ mode: 'shared' }, { permits: 40, take: 2 }] as const) {
@@ -879,7 +870,7 @@ function sharing(scenario: Scenario): void {
     }
   });
 
-  scenario('[36] conflicting calls of one service acquire in call order, in every mode', async (fixture) => {
+  scenario('conflicting calls of one service acquire in call order, in every mode', async (fixture) => {
     const { locks: other } = await fixture.service();
     const { locks } = await fixture.service({ ttl: '1m', wait: '30s' });
     const expectInOrder = async (calls: readonly LockOptions[]): Promise<void> => {
@@ -896,7 +887,7 @@ function sharing(scenario: Scenario): void {
     }
   });
 
-  scenario('[39] a waiting writer holds back new readers', async (fixture) => {
+  scenario('a waiting writer holds back new readers', async (fixture) => {
     const [one, two] = await pair(fixture);
     const reader = await one.acquire('k', { mode: 'shared', ttl: '20s' });
     const writer = timed(() => two.acquire('k', { wait: '10s', ttl: '20s' }));
@@ -911,7 +902,7 @@ function sharing(scenario: Scenario): void {
   });
 
   scenario(
-    '[40] exclusive → shared is allowed in a scope, shared → exclusive is refused at once',
+    'exclusive → shared is allowed in a scope, shared → exclusive is refused at once',
     async (fixture) => {
       const { locks } = await fixture.service();
       await locks.using('k', () =>
@@ -926,7 +917,7 @@ function sharing(scenario: Scenario): void {
   );
 
   scenario(
-    "[41] a writer's release wakes all readers; a dead reader neither frees nor prolongs the others",
+    "a writer's release wakes all readers; a dead reader neither frees nor prolongs the others",
     async (fixture) => {
       const [one, two] = await pair(fixture);
       const dead = await fixture.service();
@@ -947,7 +938,7 @@ function sharing(scenario: Scenario): void {
     },
   );
 
-  scenario('[42] permits never exceed the maximum, and a large request is not starved', async (fixture) => {
+  scenario('permits never exceed the maximum, and a large request is not starved', async (fixture) => {
     const services = await fixture.all(3);
     const terms = { permits: 4, wait: '30s', ttl: '5s' } as const;
     let served = 0;
@@ -971,7 +962,7 @@ function sharing(scenario: Scenario): void {
     checkTiming(() => expect(meanwhile).toBeLessThan(100));
   });
 
-  scenario("[42] dead holders' permits return at expiry", async (fixture) => {
+  scenario("dead holders' permits return at expiry", async (fixture) => {
     const dead = await fixture.service();
     const { locks } = await fixture.service();
     for (let n = 0; n < 3; n++) await dead.locks.acquire('k', { permits: 3 });
@@ -983,7 +974,7 @@ function sharing(scenario: Scenario): void {
 }
 
 function exclusiveOnly(scenario: Scenario, { absent }: Absent): void {
-  scenario(`[3] refuses shared locks and permits at once, with the reason: ${absent}`, async (fixture) => {
+  scenario(`refuses shared locks and permits at once, with the reason: ${absent}`, async (fixture) => {
     const { locks, backend } = await fixture.service();
     const before = backend.calls.length;
     for (const options of [{ mode: 'shared' }, { permits: 3 }] as const)
@@ -1025,30 +1016,27 @@ function slowKey(scenario: Scenario, options: LocksSuiteOptions): void {
 }
 
 function several(scenario: Scenario): void {
-  scenario(
-    '[43] {a, b} against {b, a} never deadlocks, and a refusal leaves nothing behind',
-    async (fixture) => {
-      const services = await fixture.all(3);
-      const sets = [
-        ['a', 'b'],
-        ['b', 'a'],
-        ['c', 'a', 'b'],
-      ];
-      const work = Array.from({ length: 60 }, (_, n) =>
-        fixture.using(services[n % 3]!, sets[n % 3]!, { wait: '20s' }, () => sleep(1)),
-      );
-      await Promise.all(work);
-      const lease = await services[0]!.acquire('c');
-      expect(await services[1]!.tryAcquire(['a', 'b', 'c'])).toBeNull();
-      for (const key of ['a', 'b']) expect(await services[2]!.inspect(key)).toBeNull();
-      await lease.release();
-    },
-  );
+  scenario('{a, b} against {b, a} never deadlocks, and a refusal leaves nothing behind', async (fixture) => {
+    const services = await fixture.all(3);
+    const sets = [
+      ['a', 'b'],
+      ['b', 'a'],
+      ['c', 'a', 'b'],
+    ];
+    const work = Array.from({ length: 60 }, (_, n) =>
+      fixture.using(services[n % 3]!, sets[n % 3]!, { wait: '20s' }, () => sleep(1)),
+    );
+    await Promise.all(work);
+    const lease = await services[0]!.acquire('c');
+    expect(await services[1]!.tryAcquire(['a', 'b', 'c'])).toBeNull();
+    for (const key of ['a', 'b']) expect(await services[2]!.inspect(key)).toBeNull();
+    await lease.release();
+  });
 }
 
 function processes(scenario: Scenario, options: LocksSuiteOptions): void {
   if (typeof options.processes !== 'function') {
-    scenario(`[6, 16] has no other processes: ${options.processes.absent}`, async (fixture) => {
+    scenario(`has no other processes: ${options.processes.absent}`, async (fixture) => {
       const { locks } = await fixture.service();
       await fixture.using(locks, 'k', {}, (lease) => lease.assertHeld());
     });
@@ -1079,25 +1067,22 @@ function processes(scenario: Scenario, options: LocksSuiteOptions): void {
       expect(BigInt(turns[n]!.enteredNs)).toBeGreaterThanOrEqual(BigInt(turns[n - 1]!.leftNs));
     }
   };
-  scenario(`[6] ${PROCESSES} processes all acquire the lock, one at a time`, (fixture) =>
+  scenario(`${PROCESSES} processes all acquire the lock, one at a time`, (fixture) =>
     exclusion(fixture, PROCESSES, 'work', 1),
   );
   if (options.localHandoff)
-    scenario(
-      `[3] refuses local handoff without the server: ${options.localHandoff.absent}`,
-      async (fixture) => {
-        const { locks } = await fixture.service();
-        await expect(locks.acquire('k', { localHandoff: 5 })).rejects.toThrow(
-          'does not support localHandoff (5 ms)',
-        );
-      },
-    );
+    scenario(`refuses local handoff without the server: ${options.localHandoff.absent}`, async (fixture) => {
+      const { locks } = await fixture.service();
+      await expect(locks.acquire('k', { localHandoff: 5 })).rejects.toThrow(
+        'does not support localHandoff (5 ms)',
+      );
+    });
   else
-    scenario('[6, 47] mutual exclusion holds across processes with local handoff', (fixture) =>
+    scenario('mutual exclusion holds across processes with local handoff', (fixture) =>
       exclusion(fixture, 3, 'crowd', 4),
     );
 
-  scenario("[6, 16] a killed holder's key is free at its ttl", async (fixture) => {
+  scenario("a killed holder's key is free at its ttl", async (fixture) => {
     const { locks } = await fixture.service();
     const { child, lines } = fixture.process('hold', 'k', '1500');
     expect((await lines.next()).value).toContain('held');

@@ -235,7 +235,7 @@ describe('ioredis clients', () => {
     expect(await fixture.names()).toEqual([]);
   });
 
-  it('[10] reconnect after connections that broke before they were ready', async () => {
+  it('reconnect after connections that broke before they were ready', async () => {
     await using proxy = await FaultProxy.to(fixture.server.port);
     const named = `${proxy.url}?connectionName=locks`;
     for (const own of [redis(proxy.url), redis(proxy.url, { connectionName: 'locks' }), redis(named)]) {
@@ -267,7 +267,7 @@ describe('ioredis clients', () => {
     }
   });
 
-  it('[10] reconnect likewise through Sentinel', async () => {
+  it('reconnect likewise through Sentinel', async () => {
     await using proxy = await FaultProxy.to(fixture.server.port);
     const file = [`sentinel monitor lone 127.0.0.1 ${fixture.server.port} 2`];
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });

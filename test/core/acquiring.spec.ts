@@ -4,7 +4,7 @@ import { LockTimeoutError } from '../../lib/common/errors.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 describe('acquiring', () => {
-  it('[1] acquires a free key with one server call', async () => {
+  it('acquires a free key with one server call', async () => {
     const { locks, backend } = setUp();
     const lease = await locks.acquire('seat:12');
     expect(lease).toMatchObject({ key: 'seat:12', keys: ['seat:12'], held: true });
@@ -14,7 +14,7 @@ describe('acquiring', () => {
     expect(backend.calls.map(({ method }) => method)).toEqual(['start', 'claim', 'release']);
   });
 
-  it('[1] tryAcquire returns null immediately for a held key and leaves no state', async () => {
+  it('tryAcquire returns null immediately for a held key and leaves no state', async () => {
     const { locks, backend, clock } = setUp();
     const lease = await locks.acquire('k');
     const startMs = clock.now();
@@ -29,7 +29,7 @@ describe('acquiring', () => {
     await next.release();
   });
 
-  it('[1] acquire without waiting reports the holder and its remaining lease', async () => {
+  it('acquire without waiting reports the holder and its remaining lease', async () => {
     const rig = setUp({ identity: 'web-1' });
     const other = rig.replica({ identity: 'web-2' });
     const lease = await rig.locks.acquire('k', { ttl: '10s', renew: false });
@@ -46,7 +46,7 @@ describe('acquiring', () => {
     await lease.release();
   });
 
-  it('[2] a released key can be acquired immediately', async () => {
+  it('a released key can be acquired immediately', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const next = rig.watch(rig.locks.acquire('k'));
@@ -62,7 +62,7 @@ describe('acquiring', () => {
     await remote.value?.release();
   });
 
-  it('[2] different keys never interfere, and keys are case-sensitive', async () => {
+  it('different keys never interfere, and keys are case-sensitive', async () => {
     const { locks } = setUp();
     const leases = [];
     for (const key of ['seat', 'Seat', 'SEAT', 'seat:', 'seat:1', 'seat:11']) {
@@ -73,7 +73,7 @@ describe('acquiring', () => {
     for (const lease of leases) await lease.release();
   });
 
-  it('[6] 100 contenders in 4 services all acquire the key, one at a time', async () => {
+  it('100 contenders in 4 services all acquire the key, one at a time', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica(), rig.replica()];
     let inside = 0;
@@ -95,7 +95,7 @@ describe('acquiring', () => {
     expect(fences).toEqual([...fences].sort((a, b) => Number(a - b)));
   });
 
-  it('[16] a killed holder is replaced at its TTL without a notification', async () => {
+  it('a killed holder is replaced at its TTL without a notification', async () => {
     const rig = setUp();
     const dead = rig.replica({ plan: (call) => (call.method === 'renew' ? 'hang' : undefined) });
     await dead.locks.acquire('k', { ttl: '2s' });
@@ -107,7 +107,7 @@ describe('acquiring', () => {
     await next.value?.release();
   });
 
-  it('[26] rejects a grant timed by another clock, which would never expire', async () => {
+  it('rejects a grant timed by another clock, which would never expire', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -123,7 +123,7 @@ describe('acquiring', () => {
     expect(await rig.replica().locks.inspect('k')).toBeNull();
   });
 
-  it('[26] fails and releases an acquisition that took longer than its TTL', async () => {
+  it('fails and releases an acquisition that took longer than its TTL', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -144,7 +144,7 @@ describe('acquiring', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[26] the validity is positive, below the TTL and counted from before sending', async () => {
+  it('the validity is positive, below the TTL and counted from before sending', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {

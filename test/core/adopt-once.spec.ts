@@ -3,7 +3,7 @@ import { setUp } from '../support/apps/rig.js';
 
 describe('adopting a handle once', () => {
   it.each(['claim', 'renew'] as const)(
-    '[31] can be retried elsewhere after a failed %s, which is not reported as a duplicate',
+    'can be retried elsewhere after a failed %s, which is not reported as a duplicate',
     async (method) => {
       const rig = setUp();
       const failing = rig.replica({ plan: { call: 1, method, fault: 'before' } });

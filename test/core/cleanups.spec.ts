@@ -72,7 +72,7 @@ describe('cleanups', () => {
     }
   });
 
-  it('[36] run immediately on a healthy server', async () => {
+  it('run immediately on a healthy server', async () => {
     const self = fixture();
     const { cleanups, clock, told } = self;
     self.schedule('a');
@@ -205,7 +205,7 @@ describe('cleanups', () => {
     expect(self.told.filter(({ type }) => type === 'cleanup-paid')).toHaveLength(10_100);
   });
 
-  it('[33] shutdown runs them without waiting for the backoff', async () => {
+  it('shutdown runs them without waiting for the backoff', async () => {
     const self = fixture();
     self.down.add('*');
     for (let n = 0; n < 100; n++) self.schedule(`k${n}`);
@@ -219,7 +219,7 @@ describe('cleanups', () => {
     expect(self.told.filter(({ type }) => type === 'cleanup-paid')).toHaveLength(100);
   });
 
-  it('[33] a shutdown waits for them no longer than its limit, and leaves no timer', async () => {
+  it('a shutdown waits for them no longer than its limit, and leaves no timer', async () => {
     const self = fixture();
     self.hanging.add('hung');
     self.schedule('hung');
@@ -241,7 +241,7 @@ describe('cleanups', () => {
 });
 
 describe('pending cleanups of a service', () => {
-  it('[9, 36] a lost claim is cleaned up in the background, and the key is free long before its ttl', async () => {
+  it('a lost claim is cleaned up in the background, and the key is free long before its ttl', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'after' } });
     const other = rig.replica();
     expect(await rig.failure(0, rig.locks.acquire('k', { wait: 0 }))).toMatchObject({
@@ -254,7 +254,7 @@ describe('pending cleanups of a service', () => {
     expect(rig.locks.pendingCleanups).toBe(0);
   });
 
-  it('[11, 21] include a claim still in flight for an evicted lock', async () => {
+  it('include a claim still in flight for an evicted lock', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'after' } });
     const lease = await rig.within(1_000, rig.locks.acquire('k'));
     await rig.locks.forceRelease('k');
@@ -330,7 +330,7 @@ describe('pending cleanups of a service', () => {
     await lease.release();
   });
 
-  it('[19, 24] a retried claim whose first request arrives after the release is denied', async () => {
+  it('a retried claim whose first request arrives after the release is denied', async () => {
     let claims = 0;
     const rig = setUp({
       between: (inner) =>
@@ -350,7 +350,7 @@ describe('pending cleanups of a service', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[27] last for the longest TTL that the server may have received', async () => {
+  it('last for the longest TTL that the server may have received', async () => {
     const rig = setUp();
     const released = await rig.locks.acquire('released', { ttl: '1s' });
     const lost = await rig.locks.acquire('lost', { ttl: '1s' });

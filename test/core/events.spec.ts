@@ -83,7 +83,7 @@ describe('events', () => {
     expect(again).toHaveLength(3);
   });
 
-  it('[10] let a listener abort the wait being reported', async () => {
+  it('let a listener abort the wait being reported', async () => {
     const rig = setUp();
     const holder = await rig.replica().locks.acquire('k');
     const gone = new AbortController();
@@ -99,7 +99,7 @@ describe('events', () => {
     await holder.release();
   });
 
-  it('[10] an abort from a listener leaves no stale head in the wait queue', async () => {
+  it('an abort from a listener leaves no stale head in the wait queue', async () => {
     const rig = setUp();
     const writer = await rig.replica().locks.acquire('k');
     const gone = new AbortController();
@@ -130,7 +130,7 @@ describe('events', () => {
     await next.release();
   });
 
-  it('[34] run listeners outside the emitting scope, so that they do not reenter its lock', async () => {
+  it('run listeners outside the emitting scope, so that they do not reenter its lock', async () => {
     const rig = setUp();
     const other = await rig.locks.acquire('other');
     const tries: Promise<Lease | null>[] = [];
@@ -294,7 +294,7 @@ describe('events', () => {
     expect(seen).toEqual([]);
   });
 
-  it('[59] gauges return to zero when everything is released', async () => {
+  it('gauges return to zero when everything is released', async () => {
     const rig = setUp();
     const leases = [await rig.locks.acquire(['a', 'b']), await rig.locks.acquire('c', { mode: 'shared' })];
     const waiting = [rig.watch(rig.locks.acquire('a')), rig.watch(rig.locks.acquire('a', { wait: 50 }))];

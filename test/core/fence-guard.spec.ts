@@ -4,7 +4,7 @@ import { FenceGuard, StaleFenceError } from '../../lib/core/lease/fence-guard.js
 import { setUp } from '../support/apps/rig.js';
 
 describe('the fence guard', () => {
-  it('[47] accepts an equal or a newer fence, and rejects an older one', () => {
+  it('accepts an equal or a newer fence, and rejects an older one', () => {
     const guard = new FenceGuard();
     expect(guard.accepts('seat', 7n)).toBe(true);
     expect(guard.accepts('seat', 7n)).toBe(true);
@@ -14,7 +14,7 @@ describe('the fence guard', () => {
     expect(guard.accepts('seat', 9n)).toBe(true);
   });
 
-  it('[47] a rejected fence changes nothing, and each key has its own', () => {
+  it('a rejected fence changes nothing, and each key has its own', () => {
     const guard = new FenceGuard();
     guard.check('a', 5n);
     expect(guard.accepts('a', 4n)).toBe(false);
@@ -23,7 +23,7 @@ describe('the fence guard', () => {
     expect(guard.accepts('b', 1n)).toBe(true);
   });
 
-  it('[47] rejects a fencing token that is not a bigint', () => {
+  it('rejects a fencing token that is not a bigint', () => {
     const guard = new FenceGuard();
     guard.check('seat', 7n);
     for (const wrong of [undefined, null, NaN, 8, '8', {}] as unknown as bigint[]) {
@@ -34,13 +34,13 @@ describe('the fence guard', () => {
     expect(guard.accepts('seat', 7n)).toBe(true);
   });
 
-  it('[47] compares fences beyond 2^53 exactly', () => {
+  it('compares fences beyond 2^53 exactly', () => {
     const guard = new FenceGuard();
     guard.check('a', 2n ** 53n + 1n);
     expect(guard.accepts('a', 2n ** 53n)).toBe(false);
   });
 
-  it('[47] identifies the stale write in its error', () => {
+  it('identifies the stale write in its error', () => {
     const guard = new FenceGuard();
     guard.check('seat:1', 9n);
     const stale = (): void => guard.check('seat:1', 8n);
@@ -52,7 +52,7 @@ describe('the fence guard', () => {
     expect(stale).toThrow(expect.objectContaining({ fence: 8n, newestFence: 9n, key: 'seat:1' }));
   });
 
-  it('[47] rejects a holder that was paused beyond its TTL', async () => {
+  it('rejects a holder that was paused beyond its TTL', async () => {
     const { locks, clock } = setUp();
     const guard = new FenceGuard();
     const frozen = await locks.acquire('seat', { ttl: 1_000, renew: false });
@@ -63,7 +63,7 @@ describe('the fence guard', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('[47] fencing tokens strictly increase across release, expiry, eviction and cleanup', async () => {
+  it('fencing tokens strictly increase across release, expiry, eviction and cleanup', async () => {
     const rig = setUp();
     const { locks, clock } = rig;
     const fences: bigint[] = [];

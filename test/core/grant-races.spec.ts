@@ -43,7 +43,7 @@ async function sweep(run: (rig: Rig, wait: () => Promise<void>) => Promise<void>
 const options: RigOptions = { between: slowly(3) };
 
 describe('races with the grant', () => {
-  it('[11] an abort at any step of a first claim leaves the lock held or released', async () => {
+  it('an abort at any step of a first claim leaves the lock held or released', async () => {
     const outcomes = new Set<string>();
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
@@ -60,7 +60,7 @@ describe('races with the grant', () => {
     expect(outcomes).toEqual(new Set(['held', 'free']));
   });
 
-  it('[11] an abort at any step of a handoff leaves the lock held or released', async () => {
+  it('an abort at any step of a handoff leaves the lock held or released', async () => {
     for (const where of ['same', 'other']) {
       const outcomes = new Set<string>();
       await sweep(async (rig, wait) => {
@@ -81,7 +81,7 @@ describe('races with the grant', () => {
     }
   });
 
-  it('[11] a timeout at any millisecond of a handoff leaves the lock held or released', async () => {
+  it('a timeout at any millisecond of a handoff leaves the lock held or released', async () => {
     const outcomes = new Set<string>();
     for (let sooner = -5; sooner <= 30; sooner++) {
       const rig = new Rig();
@@ -111,7 +111,7 @@ describe('races with the grant', () => {
     expect(outcomes).toEqual(new Set(['held', 'free']));
   });
 
-  it('[11] after an abort at any step, the next waiter acquires immediately', async () => {
+  it('after an abort at any step, the next waiter acquires immediately', async () => {
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
       const other = rig.replica(options);
@@ -137,7 +137,7 @@ describe('races with the grant', () => {
     });
   });
 
-  it('[11, 32] an eviction at any step leaves the lock held or reported as lost', async () => {
+  it('an eviction at any step leaves the lock held or reported as lost', async () => {
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
       const other = rig.replica();

@@ -6,7 +6,7 @@ import { changed, count, got, setUp } from '../support/apps/rig.js';
 const NO_HANDLE = 'Invalid lease handle; pass the result of lease.handle() unchanged.';
 
 describe('a handle', () => {
-  it('[31] is adopted and released elsewhere', async () => {
+  it('is adopted and released elsewhere', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -21,7 +21,7 @@ describe('a handle', () => {
     expect(await lease.release()).toBe(false);
   });
 
-  it('[31, 33] a late claim of its owner is denied after the release', async () => {
+  it('a late claim of its owner is denied after the release', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -33,7 +33,7 @@ describe('a handle', () => {
     expect(await rig.locks.inspect('seat')).toBeNull();
   });
 
-  it('[31] the issuer does not release the lock when its own lease expires', async () => {
+  it('the issuer does not release the lock when its own lease expires', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -71,7 +71,7 @@ describe('a handle', () => {
     expect(there.events.filter(({ type }) => type === 'lost')).toHaveLength(1);
   });
 
-  it('[31] survives the shutdown of its issuer', async () => {
+  it('survives the shutdown of its issuer', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -83,7 +83,7 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
-  it('[31, 43] carries several keys, every mode and an extended TTL', async () => {
+  it('carries several keys, every mode and an extended TTL', async () => {
     const rig = setUp();
     const there = rig.replica();
     const both = await rig.locks.acquire(['b', 'a'], { renew: false, permits: 5, take: 2 });
@@ -100,7 +100,7 @@ describe('a handle', () => {
     expect(await reader.release()).toBe(true);
   });
 
-  it('[31] outlives the scope of its lease, which releases only untransferred locks', async () => {
+  it('outlives the scope of its lease, which releases only untransferred locks', async () => {
     const rig = setUp();
     const there = rig.replica();
     const options = { ttl: '10s', renew: false, onLost: 'throw' } as const;
@@ -122,7 +122,7 @@ describe('a handle', () => {
     expect(await there.locks.inspect('a')).toBeNull();
   });
 
-  it('[31, 54] carries the rest of a minHold', async () => {
+  it('carries the rest of a minHold', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('k', { ttl: '10s', renew: false, minHold: '8s' });
@@ -137,7 +137,7 @@ describe('a handle', () => {
     await next.release();
   });
 
-  it('[31] is rejected as lost if its owner no longer holds the lock', async () => {
+  it('is rejected as lost if its owner no longer holds the lock', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const handle = lease.handle();
@@ -152,7 +152,7 @@ describe('a handle', () => {
     expect(rig.locks.gauges.held).toBe(0);
   });
 
-  it.each(FAULTS)('[31] is not adopted unless the server confirms it (%s)', async (fault) => {
+  it.each(FAULTS)('is not adopted unless the server confirms it (%s)', async (fault) => {
     const rig = setUp();
     const there = rig.replica({ plan: { method: 'renew', call: 1, fault } });
     const lease = await rig.locks.acquire('k', { renew: false });
@@ -165,7 +165,7 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
-  it('[26] is not adopted if the response took longer than the TTL', async () => {
+  it('is not adopted if the response took longer than the TTL', async () => {
     const rig = setUp();
     const there = rig.replica({
       between: (inner) =>
@@ -182,7 +182,7 @@ describe('a handle', () => {
     expect(there.locks.gauges.held).toBe(0);
   });
 
-  it('[33] is not adopted while the service shuts down', async () => {
+  it('is not adopted while the service shuts down', async () => {
     const rig = setUp();
     const there = rig.replica({
       between: (inner) =>
@@ -218,13 +218,13 @@ describe('a handle', () => {
     [encode([1, ['k', 'interlock:k', 'o', 'any', 1, 1, 1_000, '1']]), NO_HANDLE],
     [encode([1, ['k', 'interlock:k', 'o p', 'exclusive', 1, 1, 1_000, '1']]), NO_HANDLE],
     [encode([1, ['k', 'interlock:k', 'o', 'exclusive', 1, 1, 1_000, '1'], 'x']), NO_HANDLE],
-  ])('[3] %j is rejected', async (handle, message) => {
+  ])('%j is rejected', async (handle, message) => {
     const { locks, backend } = setUp();
     await expect(locks.adopt(handle as string)).rejects.toThrow(new LockConfigurationError(message));
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3, 5] is rejected for another prefix or a mismatched key', async () => {
+  it('is rejected for another prefix or a mismatched key', async () => {
     const rig = setUp();
     const other = rig.replica({ prefix: 'other' });
     const lease = await other.locks.acquire('k', { renew: false });
@@ -237,7 +237,7 @@ describe('a handle', () => {
     await lease.release();
   });
 
-  it('[3] adopt rejects invalid options', async () => {
+  it('adopt rejects invalid options', async () => {
     const { locks } = setUp();
     const lease = await locks.acquire('k');
     await expect(locks.adopt(lease.handle(), { renew: 'no' } as never)).rejects.toThrow(

@@ -8,7 +8,7 @@ const KEYS = 50;
 const POLL_MS = 300;
 
 describe('heartbeats', () => {
-  it('[15] take one call per poll for all waiters and keys of a process', async () => {
+  it('take one call per poll for all waiters and keys of a process', async () => {
     const rig = new Rig();
     const [holder, waiter] = [rig.replica(), rig.replica()];
     const leases = [];
@@ -27,7 +27,7 @@ describe('heartbeats', () => {
     expect(waiting.every(({ settled }) => settled)).toBe(true);
   });
 
-  it('[15] slow down with many waiters if the backend allows it', async () => {
+  it('slow down with many waiters if the backend allows it', async () => {
     const MANY = 3_000;
     const rig = new Rig();
     const seldom = (inner: LockBackend): LockBackend =>
@@ -94,7 +94,7 @@ describe('heartbeats', () => {
     for (const { value } of waiting) await value?.release();
   });
 
-  it.each(FAULTS)('[14] fall back to individual retries on failure (%s)', async (fault) => {
+  it.each(FAULTS)('fall back to individual retries on failure (%s)', async (fault) => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
@@ -151,7 +151,7 @@ describe('heartbeats', () => {
     expect(waiting.settled).toBe(true);
   });
 
-  it('[37] do not keep dead waiters queued: the next acquires within a second', async () => {
+  it('do not keep dead waiters queued: the next acquires within a second', async () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const dead = rig.replica({ plan: ({ method, n }) => (n > 2 && method !== 'stop' ? 'hang' : undefined) });

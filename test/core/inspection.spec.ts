@@ -14,7 +14,7 @@ async function all(list: AsyncIterable<LockSnapshot>): Promise<LockSnapshot[]> {
 }
 
 describe('inspect, list and forceRelease', () => {
-  it('[32] inspect returns owner, mode, expiry, fence, holders and waiters', async () => {
+  it('inspect returns owner, mode, expiry, fence, holders and waiters', async () => {
     const rig = setUp({ identity: 'web-1' });
     const other = rig.replica({ identity: 'web-2' });
     const one = await rig.locks.acquire('k', { permits: 3, take: 2, ttl: '10s', renew: false });
@@ -41,7 +41,7 @@ describe('inspect, list and forceRelease', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[32] a key is named as the caller named it, however unusual', async () => {
+  it('a key is named as the caller named it, however unusual', async () => {
     const rig = setUp();
     const key = `größe {${'x'.repeat(300)}}`;
     const lease = await rig.locks.acquire(key);
@@ -51,7 +51,7 @@ describe('inspect, list and forceRelease', () => {
     await lease.release();
   });
 
-  it("[5, 32] list returns only this service's held keys under a prefix", async () => {
+  it("list returns only this service's held keys under a prefix", async () => {
     const rig = setUp({ prefix: 'one' });
     const other = rig.replica({ prefix: 'two' });
     const leases = [
@@ -71,7 +71,7 @@ describe('inspect, list and forceRelease', () => {
     expect(await all(rig.locks.list())).toEqual([]);
   });
 
-  it("[32] forceRelease frees, wakes the waiters, and the holder's signal fires", async () => {
+  it("forceRelease frees, wakes the waiters, and the holder's signal fires", async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k', { ttl: '1h' });
@@ -88,7 +88,7 @@ describe('inspect, list and forceRelease', () => {
     expect(await rig.locks.forceRelease('k')).toBe(false);
   });
 
-  it('[32] forceRelease also evicts readers and permit holders', async () => {
+  it('forceRelease also evicts readers and permit holders', async () => {
     const rig = setUp();
     const readers = [];
     for (let n = 0; n < 3; n++) readers.push(await rig.locks.acquire('k', { mode: 'shared' }));
@@ -99,7 +99,7 @@ describe('inspect, list and forceRelease', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[4, 32] every listed key can be inspected and released', async () => {
+  it('every listed key can be inspected and released', async () => {
     const { locks } = setUp();
     for (const key of HOSTILE_KEYS) await locks.acquire(key);
     const listed = await all(locks.list());
@@ -111,7 +111,7 @@ describe('inspect, list and forceRelease', () => {
     expect(await all(locks.list())).toEqual([]);
   });
 
-  it('[4] a key that resembles a shortened one is a separate lock and can be released', async () => {
+  it('a key that resembles a shortened one is a separate lock and can be released', async () => {
     const { locks } = setUp();
     const key = `blob~${'0f'.repeat(32)}`;
     await locks.acquire(key);
@@ -119,7 +119,7 @@ describe('inspect, list and forceRelease', () => {
     expect([await locks.forceRelease(key), await locks.forceRelease(key)]).toEqual([true, false]);
   });
 
-  it.each(FAULTS)('[24] report a failing server (%s) in time', async (fault) => {
+  it.each(FAULTS)('report a failing server (%s) in time', async (fault) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     rig.backend.plan = ({ method }) => (['inspect', 'evict', 'list'].includes(method) ? fault : undefined);
@@ -160,7 +160,7 @@ describe('inspect, list and forceRelease', () => {
         }),
       }),
     ],
-  ])('[24] a backend whose list %s counts as unavailable', async (_, list) => {
+  ])('a backend whose list %s counts as unavailable', async (_, list) => {
     const rig = new Rig();
     const locks = new Locks(changed(memory({ server: rig.server }), { list: list as LockBackend['list'] }), {
       clock: rig.clock,
@@ -171,7 +171,7 @@ describe('inspect, list and forceRelease', () => {
     await locks.stop();
   });
 
-  it("[32] ending the iteration early closes the backend's iterator and ignores its errors", async () => {
+  it("ending the iteration early closes the backend's iterator and ignores its errors", async () => {
     for (const end of [
       () => 42,
       () => {
@@ -200,7 +200,7 @@ describe('inspect, list and forceRelease', () => {
     }
   });
 
-  it('[32] the holder notices a forceRelease whose response is lost', async () => {
+  it('the holder notices a forceRelease whose response is lost', async () => {
     const rig = setUp({ plan: { method: 'evict', call: 1, fault: 'after' } });
     const lease = await rig.locks.acquire('k', { ttl: '1h' });
     const { signal } = lease;
@@ -210,7 +210,7 @@ describe('inspect, list and forceRelease', () => {
     expect(count(rig.backend, 'renew')).toBe(1);
   });
 
-  it('[32] a holder without renewal notices a forceRelease without server notifications', async () => {
+  it('a holder without renewal notices a forceRelease without server notifications', async () => {
     const rig = setUp({
       plan: { method: 'evict', call: 1, fault: 'after' },
       between: (inner) =>

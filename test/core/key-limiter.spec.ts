@@ -85,7 +85,7 @@ describe('a key with many concurrent requests', () => {
     expect(await locks.inspect('hot')).toBeNull();
   });
 
-  it('[22] fails its backlog after the call timeout if only that key gets no response', async () => {
+  it('fails its backlog after the call timeout if only that key gets no response', async () => {
     const { rig, server, locks, crowd } = await setUp();
     server.isHotKeyStuck = true;
     const attempts = crowd({ ...READ, wait: 0 });

@@ -19,7 +19,7 @@ function abortTime(rig: Rig, lease: Lease): { atMs: number | undefined; reason: 
 }
 
 describe('a lease', () => {
-  it('[17] without renewal, aborts its signal before another caller gets the key', async () => {
+  it('without renewal, aborts its signal before another caller gets the key', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const startMs = rig.clock.now();
@@ -38,7 +38,7 @@ describe('a lease', () => {
     await next.value?.release();
   });
 
-  it('[17] is renewed for as long as it is held', async () => {
+  it('is renewed for as long as it is held', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const other = rig.replica();
@@ -51,7 +51,7 @@ describe('a lease', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it.each(FAULTS)('[20] one failed renewal (%s) and then a good one is not a loss', async (fault) => {
+  it.each(FAULTS)('one failed renewal (%s) and then a good one is not a loss', async (fault) => {
     const rig = setUp({ plan: { method: 'renew', call: 1, fault } });
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const loss = abortTime(rig, lease);
@@ -62,7 +62,7 @@ describe('a lease', () => {
   });
 
   it.each(['deleted', 'taken over'])(
-    '[21] detects within one renewal that its key was %s on the server',
+    'detects within one renewal that its key was %s on the server',
     async (how) => {
       const rig = setUp({
         between: (inner) =>
@@ -87,7 +87,7 @@ describe('a lease', () => {
     },
   );
 
-  it('[21] is renewed immediately, not lost, when the backend requests revalidation', async () => {
+  it('is renewed immediately, not lost, when the backend requests revalidation', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const loss = abortTime(rig, lease);
@@ -114,7 +114,7 @@ describe('a lease', () => {
     return Object.assign(rig, { doubt: () => doubt() });
   }
 
-  it('[17, 21] without renewal, is revalidated without being extended', async () => {
+  it('without renewal, is revalidated without being extended', async () => {
     const rig = withRevalidation();
     const { locks, clock } = rig;
     const lease = await locks.acquire('k', { renew: false, ttl: '10s' });
@@ -136,7 +136,7 @@ describe('a lease', () => {
     expect(await locks.inspect('k')).toBeNull();
   });
 
-  it('[22, 24] without renewal, survives a failed or malformed ownership check', async () => {
+  it('without renewal, survives a failed or malformed ownership check', async () => {
     const answers: (() => unknown)[] = [
       () => Promise.reject(new BackendError('down', 'denied')),
       () => new Promise(() => {}),
@@ -171,7 +171,7 @@ describe('a lease', () => {
     empty.server.evict('interlock:k');
   });
 
-  it('[22] retries a failed ownership check and detects the eviction', async () => {
+  it('retries a failed ownership check and detects the eviction', async () => {
     let isDown = true;
     const rig = withRevalidation(async (key) => {
       if (isDown) throw new BackendError('down', 'denied');
@@ -187,7 +187,7 @@ describe('a lease', () => {
     expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
   });
 
-  it('[27] without renewal, can be extended after revalidation and keeps its TTL in a handle', async () => {
+  it('without renewal, can be extended after revalidation and keeps its TTL in a handle', async () => {
     const rig = withRevalidation();
     const { locks, clock } = rig;
     const lease = await locks.acquire('k', { renew: false, ttl: '10s' });
@@ -205,7 +205,7 @@ describe('a lease', () => {
     expect(await adopter.release()).toBe(true);
   });
 
-  it('[31] revalidation by the issuer of a handle does not affect the adopter', async () => {
+  it('revalidation by the issuer of a handle does not affect the adopter', async () => {
     const rig = withRevalidation();
     const lease = await rig.locks.acquire('k', { renew: false, ttl: '10s' });
     const adopter = await rig.replica().locks.adopt(lease.handle());
@@ -218,7 +218,7 @@ describe('a lease', () => {
   });
 
   it.each(['at once', 'a moment later'])(
-    '[18] a backend that requests revalidation on every renewal, %s, causes no hot loop',
+    'a backend that requests revalidation on every renewal, %s, causes no hot loop',
     async (when) => {
       let renewals = 0;
       let doubt = (): void => undefined;
@@ -251,7 +251,7 @@ describe('a lease', () => {
     },
   );
 
-  it.each(FAULTS)('[22] is lost at the local deadline if every renewal fails (%s)', async (fault) => {
+  it.each(FAULTS)('is lost at the local deadline if every renewal fails (%s)', async (fault) => {
     const rig = setUp({ plan: ({ method }) => (method === 'renew' ? fault : undefined) });
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     const loss = abortTime(rig, lease);
@@ -262,7 +262,7 @@ describe('a lease', () => {
     expect(() => lease.assertHeld()).toThrow(LockLostError);
   });
 
-  it('[22] keeps the key unavailable for lockDelay after a local expiry', async () => {
+  it('keeps the key unavailable for lockDelay after a local expiry', async () => {
     const rig = setUp({
       lockDelay: '2s',
       plan: ({ method, nOfMethod }) => (method === 'renew' && nOfMethod > 1 ? 'hang' : undefined),
@@ -280,7 +280,7 @@ describe('a lease', () => {
     expect(await lease.release()).toBe(false);
   });
 
-  it('[22] the deadline counts from the last renewal that was confirmed, from before it was sent', async () => {
+  it('the deadline counts from the last renewal that was confirmed, from before it was sent', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -302,7 +302,7 @@ describe('a lease', () => {
     expect(loss.atMs! - startMs).toBe(1_000 + 3_000 - 32);
   });
 
-  it('[22] an unresponsive server delays the release by at most one call timeout', async () => {
+  it('an unresponsive server delays the release by at most one call timeout', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '30s' });
     rig.backend.plan = () => 'hang';
@@ -315,7 +315,7 @@ describe('a lease', () => {
     });
   });
 
-  it('[23] the signal is already aborted if first read after the loss', async () => {
+  it('the signal is already aborted if first read after the loss', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const both = await rig.locks.acquire(['a', 'b'], { ttl: '1s', renew: false });
@@ -344,7 +344,7 @@ describe('a lease', () => {
     });
   });
 
-  it('[23] a release aborts no signal', async () => {
+  it('a release aborts no signal', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const both = await rig.locks.acquire(['a', 'b']);
@@ -356,7 +356,7 @@ describe('a lease', () => {
     expect([lease.signal.aborted, both.signal.aborted]).toEqual([false, false]);
   });
 
-  it('[23, 43] is lost with any of its keys and reports which', async () => {
+  it('is lost with any of its keys and reports which', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(['a', 'b', 'c']);
     const loss = abortTime(rig, lease);
@@ -370,7 +370,7 @@ describe('a lease', () => {
     expect(await rig.locks.inspect('a')).toBeNull();
   });
 
-  it('[25] an event loop that was blocked for longer than the ttl: assertHeld throws before any further work', async () => {
+  it('an event loop that was blocked for longer than the ttl: assertHeld throws before any further work', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const loss = abortTime(rig, lease);
@@ -388,7 +388,7 @@ describe('a lease', () => {
     );
   });
 
-  it('[22, 25] does not blame the event loop for an unresponsive server', async () => {
+  it('does not blame the event loop for an unresponsive server', async () => {
     const rig = setUp({ plan: { method: 'renew', call: 1, onward: true, fault: 'hang' } });
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     await rig.clock.advance(1_000);
@@ -401,7 +401,7 @@ describe('a lease', () => {
     ['held', (lease: Lease) => lease.held, false],
     ['expiresInMs', (lease: Lease) => lease.expiresInMs, 0],
     ['signal', (lease: Lease) => lease.signal.aborted, true],
-  ])('[25] detects expiry after a blocked event loop on reading %s', async (_, ask, answer) => {
+  ])('detects expiry after a blocked event loop on reading %s', async (_, ask, answer) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const both = await rig.locks.acquire(['a', 'b'], { ttl: '1s' });
@@ -410,7 +410,7 @@ describe('a lease', () => {
     expect(ask(both)).toBe(answer);
   });
 
-  it('[25] is renewed immediately after a block shorter than the TTL', async () => {
+  it('is renewed immediately after a block shorter than the TTL', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     rig.clock.skip(900);
@@ -419,7 +419,7 @@ describe('a lease', () => {
     await lease.release();
   });
 
-  it('[27] extend sets the remaining time and the TTL of later renewals', async () => {
+  it('extend sets the remaining time and the TTL of later renewals', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     await rig.clock.advance(200);
@@ -435,7 +435,7 @@ describe('a lease', () => {
     await lease.release();
   });
 
-  it('[27] extend lengthens or shortens a lease without renewal', async () => {
+  it('extend lengthens or shortens a lease without renewal', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     await rig.clock.advance(900);
@@ -452,7 +452,7 @@ describe('a lease', () => {
     expect(shorter.held).toBe(false);
   });
 
-  it('[3, 27] extend rejects an invalid TTL and a released or lost lease', async () => {
+  it('extend rejects an invalid TTL and a released or lost lease', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const { calls } = rig.backend;
@@ -478,7 +478,7 @@ describe('a lease', () => {
     await expect(evicted.extend('1s')).rejects.toMatchObject({ name: 'LockLostError', reason: 'gone' });
   });
 
-  it.each(FAULTS)('[27] extend rejects if unconfirmed (%s), and the lease continues', async (fault) => {
+  it.each(FAULTS)('extend rejects if unconfirmed (%s), and the lease continues', async (fault) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     rig.backend.plan = { method: 'renew', call: count(rig.backend, 'renew') + 1, fault };
@@ -497,7 +497,7 @@ describe('a lease', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it.each(FAULTS)('[26, 27] an unconfirmed shorter TTL (%s) applies locally', async (fault) => {
+  it.each(FAULTS)('an unconfirmed shorter TTL (%s) applies locally', async (fault) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1h', renew: false });
     rig.backend.plan = { method: 'renew', call: 1, fault };
@@ -507,7 +507,7 @@ describe('a lease', () => {
     expect(lease.held).toBe(false);
   });
 
-  it('[29] a stale owner can neither release nor extend after a take-over; the new owner can', async () => {
+  it('a stale owner can neither release nor extend after a take-over; the new owner can', async () => {
     const rig = setUp();
     const stale = await rig.locks.acquire('k', { ttl: '1s' });
     rig.clock.skip(1_500);
@@ -520,7 +520,7 @@ describe('a lease', () => {
     expect(await owner.release()).toBe(true);
   });
 
-  it('[30] release returns false after expiry', async () => {
+  it('release returns false after expiry', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     rig.clock.skip(1_500);
@@ -532,7 +532,7 @@ describe('a lease', () => {
   });
 
   it.each(['after', 'hang-after'] as const)(
-    '[30] release returns true even if its response is lost (%s)',
+    'release returns true even if its response is lost (%s)',
     async (fault) => {
       const rig = setUp({ plan: { method: 'release', call: 1, fault }, callTimeout: 500 });
       const lease = await rig.locks.acquire('k');
@@ -547,7 +547,7 @@ describe('a lease', () => {
   it.each([
     ['that was ours', 0, true],
     ['that had run out', 1_000, false],
-  ])('[30] a backend that forgets what it released: a lease %s', async (_, blockedMs, wasHeld) => {
+  ])('a backend that forgets what it released: a lease %s', async (_, blockedMs, wasHeld) => {
     const answers: ('lost' | 'gone')[] = ['lost', 'gone'];
     const rig = setUp({
       between: (inner) =>
@@ -586,7 +586,7 @@ describe('a lease', () => {
     expect(released.settled).toBe(true);
   });
 
-  it('[26] relies only on the original TTL while its first claim may still arrive', async () => {
+  it('relies only on the original TTL while its first claim may still arrive', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'hang' } });
     const waiting = rig.watch(rig.locks.acquire('k', { ttl: '1s' }));
     await rig.clock.advance(1_100);
@@ -611,7 +611,7 @@ describe('a lease', () => {
 });
 
 describe('minHold', () => {
-  it('[54] keeps the key busy, counted from acquisition, after an early release', async () => {
+  it('keeps the key busy, counted from acquisition, after an early release', async () => {
     const rig = setUp();
     const startMs = rig.clock.now();
     await rig.locks.using('k', { minHold: '2s', ttl: '5s' }, () => rig.clock.advance(300));
@@ -623,7 +623,7 @@ describe('minHold', () => {
     await next.value?.release();
   });
 
-  it('[54] keeps the key busy even if the lease ends earlier', async () => {
+  it('keeps the key busy even if the lease ends earlier', async () => {
     const rig = setUp();
     const other = rig.replica();
     const lease = await rig.locks.acquire('k', { ttl: '10s', minHold: '8s', renew: false });
@@ -643,7 +643,7 @@ describe('minHold', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[33] keeps it busy over a shutdown too', async () => {
+  it('keeps it busy over a shutdown too', async () => {
     const rig = setUp();
     const other = rig.replica();
     await rig.locks.acquire('k', { minHold: '2s', ttl: '5s' });

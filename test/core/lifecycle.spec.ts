@@ -41,7 +41,7 @@ describe('startup', () => {
   });
 
   it.each(FAULTS)(
-    '[56] failure (%s) locks nothing, runs nothing and throws a descriptive error',
+    'failure (%s) locks nothing, runs nothing and throws a descriptive error',
     async (fault) => {
       const rig = setUp({
         plan: { method: 'start', call: 1, fault, onward: true },
@@ -115,7 +115,7 @@ describe('startup', () => {
 });
 
 describe('shutdown', () => {
-  it('[24, 33] immediately notifies 100 holders and 100 waiters and releases all locks', async () => {
+  it('immediately notifies 100 holders and 100 waiters and releases all locks', async () => {
     const rig = setUp();
     const other = rig.replica();
     const leases = [];
@@ -158,7 +158,7 @@ describe('shutdown', () => {
     await elsewhere.release();
   });
 
-  it('[33] frees the keys for waiters in other services', async () => {
+  it('frees the keys for waiters in other services', async () => {
     const rig = setUp();
     const other = rig.replica();
     await rig.locks.acquire('k');
@@ -170,7 +170,7 @@ describe('shutdown', () => {
     await waiting.value?.release();
   });
 
-  it('[56] rejects all later calls without running them', async () => {
+  it('rejects all later calls without running them', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     await rig.locks.stop();
@@ -292,7 +292,7 @@ describe('shutdown', () => {
     expect(await rig.failure(0, rig.locks.acquire('k'))).toMatchObject({ name: 'LockUnavailableError' });
   });
 
-  it('[33] immediately rejects callers that wait for a hanging start', async () => {
+  it('immediately rejects callers that wait for a hanging start', async () => {
     const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
     const waiting = rig.watch(rig.locks.acquire('k', { wait: Infinity }));
     await rig.clock.settle();
@@ -305,7 +305,7 @@ describe('shutdown', () => {
     expect(rig.clock.pendingTimers).toBe(0);
   });
 
-  it.each(FAULTS)('[24, 33] is bounded, whatever the server does (%s)', async (fault) => {
+  it.each(FAULTS)('is bounded, whatever the server does (%s)', async (fault) => {
     const rig = setUp({ shutdownTimeout: '2s', callTimeout: 500 });
     const other = rig.replica();
     for (let n = 0; n < 50; n++) await rig.locks.acquire(`k${n}`, { ttl: '10s' });
@@ -324,7 +324,7 @@ describe('shutdown', () => {
     await elsewhere.release();
   });
 
-  it.each(FAULTS)('[24] settles a release and a renewal that are in flight (%s)', async (fault) => {
+  it.each(FAULTS)('settles a release and a renewal that are in flight (%s)', async (fault) => {
     const rig = setUp({ shutdownTimeout: 0, callTimeout: '1m' });
     const released = await rig.locks.acquire('released', { ttl: '1h' });
     const renewed = await rig.locks.acquire('renewed', { ttl: '1h' });
@@ -339,7 +339,7 @@ describe('shutdown', () => {
     await rig.clock.advance(3_600_000);
   });
 
-  it('[33] waits for a release that was called before it and is not confirmed yet', async () => {
+  it('waits for a release that was called before it and is not confirmed yet', async () => {
     const rig = setUp({ plan: { method: 'release', call: 1, fault: 'before' } });
     const other = rig.replica();
     const lease = await rig.locks.acquire('k', { ttl: '1h' });
@@ -351,7 +351,7 @@ describe('shutdown', () => {
     expect(await other.locks.inspect('k')).toBeNull();
   });
 
-  it('[19, 33] waits for a release that waits for a renewal', async () => {
+  it('waits for a release that waits for a renewal', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -371,7 +371,7 @@ describe('shutdown', () => {
     expect(await other.locks.inspect('k')).toBeNull();
   });
 
-  it('[19, 33] awaits a renewal in flight before releasing', async () => {
+  it('awaits a renewal in flight before releasing', async () => {
     let inFlight = 0;
     const atRelease: number[] = [];
     const rig = setUp({
@@ -399,7 +399,7 @@ describe('shutdown', () => {
     expect({ stopped: stopped.settled, atRelease }).toEqual({ stopped: true, atRelease: [0] });
   });
 
-  it('[33] cleans up a lease whose first claim may still be in flight', async () => {
+  it('cleans up a lease whose first claim may still be in flight', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'hang' } });
     const other = rig.replica();
     const waiting = rig.watch(rig.locks.acquire('k', { ttl: '1h' }));
@@ -411,7 +411,7 @@ describe('shutdown', () => {
     expect(await other.locks.inspect('k')).toBeNull();
   });
 
-  it('[33] at any step of an acquisition leaves no state and no hanging caller', async () => {
+  it('at any step of an acquisition leaves no state and no hanging caller', async () => {
     for (let steps = 0; steps < 30; steps++) {
       const rig = setUp();
       const other = rig.replica();
@@ -432,7 +432,7 @@ describe('shutdown', () => {
     }
   });
 
-  it('[33] releases each lock once, even if a loss listener releases other locks', async () => {
+  it('releases each lock once, even if a loss listener releases other locks', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('a');
     const second = await rig.locks.acquire('b');

@@ -303,7 +303,7 @@ async function runScenario(
 
 describe('the n-th call fails', () => {
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
-    it(`[9, 24, 26, 56] ${name}: for every n, in every way, nothing leaks, hangs or is held twice`, async () => {
+    it(`${name}: for every n, in every way, nothing leaks, hangs or is held twice`, async () => {
       const undisturbed = await runScenario(scenario, []);
       expect([...undisturbed.witness.violations, ...undisturbed.problems]).toEqual([]);
       expect(undisturbed.witness.seen).toBeGreaterThan(0);

@@ -109,7 +109,7 @@ const WRONG_SETTINGS: [unknown, string][] = [
 
 describe('the options of a call', () => {
   it.each(WRONG_OPTIONS)(
-    '[3] rejects %j with a descriptive error and sends nothing',
+    'rejects %j with a descriptive error and sends nothing',
     async (options, message) => {
       const { locks, backend } = setUp();
       const wrong = options as GuardOptions;
@@ -121,7 +121,7 @@ describe('the options of a call', () => {
     },
   );
 
-  it('[3] tryAcquire rejects the wait option', async () => {
+  it('tryAcquire rejects the wait option', async () => {
     const { locks, backend } = setUp();
     await expect(locks.tryAcquire('k', { wait: 5 } as LockOptions)).rejects.toThrow(
       new LockConfigurationError('tryAcquire never waits, so it has no option wait; use acquire.'),
@@ -132,7 +132,7 @@ describe('the options of a call', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3] rejects a body that is not a function before locking', async () => {
+  it('rejects a body that is not a function before locking', async () => {
     const { locks, backend } = setUp();
     await expect(locks.using('k', {}, undefined as unknown as () => void)).rejects.toThrow(
       new LockConfigurationError('using has nothing to run; pass a function as its last argument.'),
@@ -143,7 +143,7 @@ describe('the options of a call', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3] rejects an unsupported mode and lists the supported ones', async () => {
+  it('rejects an unsupported mode and lists the supported ones', async () => {
     const { locks, backend } = setUp({
       between: (inner) =>
         changed(inner, {
@@ -190,11 +190,11 @@ describe('the options of a call', () => {
 });
 
 describe('the settings of a service', () => {
-  it.each(WRONG_SETTINGS)('[3] rejects %j with a descriptive error', (settings, message) => {
+  it.each(WRONG_SETTINGS)('rejects %j with a descriptive error', (settings, message) => {
     expect(() => new Locks(memory(), settings as LockSettings)).toThrow(new LockConfigurationError(message));
   });
 
-  it('[32] the identity is part of every owner ID', async () => {
+  it('the identity is part of every owner ID', async () => {
     const { locks } = setUp({ identity: 'shop-3:web@eu' });
     const lease = await locks.acquire('k');
     const snapshot = await locks.inspect('k');
@@ -202,7 +202,7 @@ describe('the settings of a service', () => {
     await lease.release();
   });
 
-  it('[32] the identity defaults to the sanitized host name and process ID', async () => {
+  it('the identity defaults to the sanitized host name and process ID', async () => {
     const backend = faulty(memory());
     const locks = new Locks(backend);
     await (await locks.acquire('k')).release();

@@ -5,7 +5,7 @@ import type { LockOptions } from '../../lib/core/input/options.js';
 import { count, got, setUp } from '../support/apps/rig.js';
 
 describe('reentrancy', () => {
-  it('[34] a nested acquisition of a held key shares it, and the last release frees it', async () => {
+  it('a nested acquisition of a held key shares it, and the last release frees it', async () => {
     const rig = setUp();
     const other = rig.replica();
     await rig.locks.using('k', { wait: 0 }, async (outer) => {
@@ -23,7 +23,7 @@ describe('reentrancy', () => {
     expect(count(rig.backend, 'release')).toBe(1);
   });
 
-  it('[27, 35] a nested extend does not shorten the outer lease', async () => {
+  it('a nested extend does not shorten the outer lease', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '1h', renew: false }, async (outer) => {
       await rig.locks.using('k', async (inner) => {
@@ -37,7 +37,7 @@ describe('reentrancy', () => {
     });
   });
 
-  it('[34] n acquisitions need n releases, in any order', async () => {
+  it('n acquisitions need n releases, in any order', async () => {
     const rig = setUp();
     await rig.locks.using('k', async (outer) => {
       const leases = [
@@ -59,7 +59,7 @@ describe('reentrancy', () => {
     expect(count(rig.backend, 'release')).toBe(1);
   });
 
-  it('[34] two concurrent requests of one process do not share', async () => {
+  it('two concurrent requests of one process do not share', async () => {
     const rig = setUp();
     let inside = 0;
     let most = 0;
@@ -73,7 +73,7 @@ describe('reentrancy', () => {
     expect(most).toBe(1);
   });
 
-  it('[34] acquire opens no scope, so a second acquisition contends', async () => {
+  it('acquire opens no scope, so a second acquisition contends', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     expect(await rig.locks.tryAcquire('k')).toBeNull();
@@ -81,7 +81,7 @@ describe('reentrancy', () => {
     await lease.release();
   });
 
-  it('[35] issues no fencing token and neither shortens nor renews the lease', async () => {
+  it('issues no fencing token and neither shortens nor renews the lease', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '10s', renew: false }, async (outer) => {
       await rig.clock.advance(1_000);
@@ -96,7 +96,7 @@ describe('reentrancy', () => {
     expect(count(rig.backend, 'renew')).toBe(0);
   });
 
-  it('[35, 54] a nested minHold keeps the key busy after the outer lease ends', async () => {
+  it('a nested minHold keeps the key busy after the outer lease ends', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '10s', minHold: '1s' }, async () => {
       await rig.clock.advance(1_000);
@@ -110,7 +110,7 @@ describe('reentrancy', () => {
     await next.release();
   });
 
-  it('[35] a context that escaped into a timer after the release is no owner', async () => {
+  it('a context that escaped into a timer after the release is no owner', async () => {
     const rig = setUp();
     const other = rig.replica();
     const seen: unknown[] = [];
@@ -127,7 +127,7 @@ describe('reentrancy', () => {
     await lease.release();
   });
 
-  it('[35] a parallel branch of the same context shares, and keeps the key until it is done too', async () => {
+  it('a parallel branch of the same context shares, and keeps the key until it is done too', async () => {
     const rig = setUp();
     const branches: Promise<unknown>[] = [];
     const startMs = rig.clock.now();
@@ -148,7 +148,7 @@ describe('reentrancy', () => {
     await other.value?.release();
   });
 
-  it('[35] a branch that acquires after the outer scope has ended contends', async () => {
+  it('a branch that acquires after the outer scope has ended contends', async () => {
     const rig = setUp();
     let late: Promise<unknown> | undefined;
     await rig.locks.using('k', async () => {
@@ -158,7 +158,7 @@ describe('reentrancy', () => {
     expect(fence).toBe(2n);
   });
 
-  it('[35] an open inner scope keeps sharing after the outer one has ended', async () => {
+  it('an open inner scope keeps sharing after the outer one has ended', async () => {
     const rig = setUp();
     let branch: Promise<bigint> | undefined;
     await rig.locks.using('k', async () => {
@@ -217,7 +217,7 @@ describe('reentrancy', () => {
     ['permits → shared', { permits: 3 }, { mode: 'shared' }],
     ['few permits → more', { permits: 3, take: 1 }, { permits: 3, take: 2 }],
     ['permits of another number', { permits: 3 }, { permits: 4 }],
-  ])('[40] rejects %s immediately instead of deadlocking', async (_, outer, inner) => {
+  ])('rejects %s immediately instead of deadlocking', async (_, outer, inner) => {
     const rig = setUp();
     const held = outer.permits === undefined ? 'shared' : 'permits';
     const wanted = inner.permits === undefined ? (inner.mode ?? 'exclusive') : 'permits';
@@ -240,7 +240,7 @@ describe('reentrancy', () => {
     ['exclusive → permits', {}, { permits: 3, take: 2 }],
     ['shared → shared', { mode: 'shared' }, { mode: 'shared' }],
     ['permits → fewer of them', { permits: 3, take: 2 }, { permits: 3, take: 1 }],
-  ])('[40] %s is allowed, and does not weaken the lock', async (_, outer, inner) => {
+  ])('%s is allowed, and does not weaken the lock', async (_, outer, inner) => {
     const rig = setUp();
     const before = { value: '' };
     await rig.locks.using('k', outer, async () => {
@@ -263,7 +263,7 @@ describe('reentrancy', () => {
     });
   });
 
-  it('[43] a multi-key acquisition shares held keys and acquires the rest', async () => {
+  it('a multi-key acquisition shares held keys and acquires the rest', async () => {
     const rig = setUp();
     await rig.locks.using(['a', 'c'], async (outer) => {
       await rig.locks.using(['a', 'b', 'c'], { wait: 0 }, async (inner) => {
@@ -276,7 +276,7 @@ describe('reentrancy', () => {
     });
   });
 
-  it('[43] a failed acquisition releases only its own locks and shares', async () => {
+  it('a failed acquisition releases only its own locks and shares', async () => {
     const rig = setUp();
     const other = await rig.replica().locks.acquire('c');
     await rig.locks.using('b', async (outer) => {

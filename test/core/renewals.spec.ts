@@ -50,7 +50,7 @@ function watched(latencyMs: number): Rig & Replica & { renewals: Renewals } {
 }
 
 describe('renewals', () => {
-  it('[18, 28] of 1,000 leases take at most 10 calls per interval and are all on time', async () => {
+  it('of 1,000 leases take at most 10 calls per interval and are all on time', async () => {
     const rig = setUp();
     for (let n = 0; n < 1_000; n++) {
       await rig.locks.acquire(`k${n}`, { ttl: '30s' });
@@ -68,7 +68,7 @@ describe('renewals', () => {
     expect(rig.events.filter(({ type }) => type === 'lost')).toEqual([]);
   });
 
-  it('[18] never overlap, however slow the server is', async () => {
+  it('never overlap, however slow the server is', async () => {
     const made = watched(200);
     const { renewals } = made;
     const leases = [];
@@ -83,7 +83,7 @@ describe('renewals', () => {
     await made.within(1_000, Promise.all(leases.map((lease) => lease.release())));
   });
 
-  it.each([20, 21, 50, 100])('[18] cause no hot loop with a TTL of %i ms', async (ttl) => {
+  it.each([20, 21, 50, 100])('cause no hot loop with a TTL of %i ms', async (ttl) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl });
     await rig.clock.advance(1_000);
@@ -93,7 +93,7 @@ describe('renewals', () => {
     await lease.release();
   });
 
-  it('[18] cause no hot loop while the server fails', async () => {
+  it('cause no hot loop while the server fails', async () => {
     const rig = setUp();
     rig.backend.plan = ({ method }) => (method === 'renew' ? 'before' : undefined);
     const lease = await rig.locks.acquire('k', { ttl: 20 });
@@ -105,7 +105,7 @@ describe('renewals', () => {
     expect(count(rig.backend, 'renew')).toBeLessThanOrEqual(10);
   });
 
-  it('[19] none after the release', async () => {
+  it('none after the release', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     await rig.clock.advance(5_000);
@@ -115,7 +115,7 @@ describe('renewals', () => {
     expect(rig.backend.calls).toHaveLength(before);
   });
 
-  it('[19] none after a release by the loss listener of another lease in the same tick', async () => {
+  it('none after a release by the loss listener of another lease in the same tick', async () => {
     const rig = setUp();
     const renewed = await rig.locks.acquire('renewed', { ttl: '3s' });
     const ending = await rig.locks.acquire('ending', { ttl: '1s', renew: false });
@@ -141,7 +141,7 @@ describe('renewals', () => {
     await locks.stop();
   });
 
-  it('[19] none after an acquisition that failed, timed out or was aborted', async () => {
+  it('none after an acquisition that failed, timed out or was aborted', async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k', { ttl: '1h' });
@@ -159,7 +159,7 @@ describe('renewals', () => {
     await lease.release();
   });
 
-  it('[19] a release awaits the renewal in flight, so that it cannot revive the key', async () => {
+  it('a release awaits the renewal in flight, so that it cannot revive the key', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '3s' });
@@ -174,7 +174,7 @@ describe('renewals', () => {
     expect(await made.locks.inspect('k')).toBeNull();
   });
 
-  it('[22] on an unresponsive server do not delay those on another', async () => {
+  it('on an unresponsive server do not delay those on another', async () => {
     const made = setUp({
       between: (inner) =>
         changed(inner, {
@@ -192,7 +192,7 @@ describe('renewals', () => {
     await made.within(1, lease.release());
   });
 
-  it('[22] a release awaits a hanging renewal for at most one call timeout', async () => {
+  it('a release awaits a hanging renewal for at most one call timeout', async () => {
     const rig = setUp({ plan: { method: 'renew', call: 1, fault: 'hang' }, callTimeout: 500 });
     const lease = await rig.locks.acquire('k', { ttl: '30s' });
     await rig.clock.advance(10_000);
@@ -203,7 +203,7 @@ describe('renewals', () => {
     expect(released.atMs - startMs).toBeLessThanOrEqual(500);
   });
 
-  it('[27] concurrent extensions are serialized, and the later one wins', async () => {
+  it('concurrent extensions are serialized, and the later one wins', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '3s' });
@@ -219,7 +219,7 @@ describe('renewals', () => {
     await made.within(500, lease.release());
   });
 
-  it('[19, 27] an extension during a release, and a release during an extension, do not revive the key', async () => {
+  it('an extension during a release, and a release during an extension, do not revive the key', async () => {
     const made = watched(100);
     const { renewals } = made;
     const one = await made.locks.acquire('one', { ttl: '3s' });
@@ -244,7 +244,7 @@ describe('renewals', () => {
     expect(renewals.overlaps).toBe(0);
   });
 
-  it('[21] a revalidation requested during a renewal runs after it', async () => {
+  it('a revalidation requested during a renewal runs after it', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '30s' });
@@ -256,7 +256,7 @@ describe('renewals', () => {
     expect(signal.reason).toMatchObject({ reason: 'gone' });
   });
 
-  it('[22] a response after the timeout still counts from when its request was sent', async () => {
+  it('a response after the timeout still counts from when its request was sent', async () => {
     // Longer than the call timeout for this TTL.
     const made = watched(300);
     const lease = await made.locks.acquire('k', { ttl: '1s' });
@@ -267,7 +267,7 @@ describe('renewals', () => {
     await made.clock.advance(300);
   });
 
-  it('[26, 27] a late response does not lengthen a lease that was since shortened', async () => {
+  it('a late response does not lengthen a lease that was since shortened', async () => {
     const made = watched(600);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '2s' });
@@ -281,7 +281,7 @@ describe('renewals', () => {
     expect(shortened.error).toBeDefined();
   });
 
-  it('[26, 27] a timed-out renewal may still arrive, so only its shorter TTL is relied on', async () => {
+  it('a timed-out renewal may still arrive, so only its shorter TTL is relied on', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     rig.backend.plan = ({ method }) => (method === 'renew' ? 'hang' : undefined);
@@ -300,7 +300,7 @@ describe('renewals', () => {
     await lease.release();
   });
 
-  it('[24] treat a malformed response as an unknown outcome', async () => {
+  it('treat a malformed response as an unknown outcome', async () => {
     for (const rubbish of [undefined, null, [], 'renewed', {}, ['maybe'], [undefined]]) {
       let calls = 0;
       const rig = setUp({
@@ -317,7 +317,7 @@ describe('renewals', () => {
     }
   });
 
-  it('[20] one lease that is gone does not end the others of its batch', async () => {
+  it('one lease that is gone does not end the others of its batch', async () => {
     const rig = setUp();
     const leases = [];
     for (let n = 0; n < 50; n++) leases.push(await rig.locks.acquire(`k${n}`, { ttl: '3s' }));

@@ -126,7 +126,7 @@ describe('many concurrent calls', () => {
     await rig.clock.advance(2_000);
   });
 
-  it('[22] fail in time on an unresponsive server, and only sent ones are cleaned up', async () => {
+  it('fail in time on an unresponsive server, and only sent ones are cleaned up', async () => {
     const rig = setUp({
       between: (inner) => changed(inner, { traits: { ...inner.traits, maxConcurrency: CAPACITY } }),
       callTimeout: 500,
@@ -188,7 +188,7 @@ describe('many concurrent calls', () => {
     );
   });
 
-  it('[33] are rejected at shutdown, which releases held locks', async () => {
+  it('are rejected at shutdown, which releases held locks', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();

@@ -4,7 +4,7 @@ import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, DEADLINE_GRACE_MS, setUp } from '../support/apps/rig.js';
 
 describe('several keys', () => {
-  it('[43] are acquired together, without duplicates, each with a fence of its own', async () => {
+  it('are acquired together, without duplicates, each with a fence of its own', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(['b', 'a', 'b', 'c', 'a']);
     expect(lease.keys).toEqual(['a', 'b', 'c']);
@@ -32,7 +32,7 @@ describe('several keys', () => {
     expect([error, count(backend, 'claim')]).toEqual([expect.any(LockUnavailableError), 2]);
   });
 
-  it('[43] {a, b} against {b, a} never deadlocks', async () => {
+  it('{a, b} against {b, a} never deadlocks', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica()];
     const sets = [
@@ -57,7 +57,7 @@ describe('several keys', () => {
     await rig.within(5_000, Promise.all(work));
   });
 
-  it('[43] all or nothing: a busy one rolls the others back, in reverse', async () => {
+  it('all or nothing: a busy one rolls the others back, in reverse', async () => {
     const rig = setUp();
     const other = await rig.replica().locks.acquire('c');
     expect(await rig.locks.tryAcquire(['c', 'b', 'a'])).toBeNull();
@@ -78,7 +78,7 @@ describe('several keys', () => {
     await other.release();
   });
 
-  it.each(FAULTS)('[43] an unavailable one (%s) rolls the others back too', async (fault) => {
+  it.each(FAULTS)('an unavailable one (%s) rolls the others back too', async (fault) => {
     const rig = setUp({
       plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
     });
@@ -89,7 +89,7 @@ describe('several keys', () => {
     expect(count(rig.backend, 'claim')).toBe(2);
   });
 
-  it('[9, 43] share one wait timeout', async () => {
+  it('share one wait timeout', async () => {
     const rig = setUp();
     const other = rig.replica();
     const a = await other.locks.acquire('a');
@@ -106,46 +106,40 @@ describe('several keys', () => {
     await b.release();
   });
 
-  it.each(FAULTS)(
-    '[9, 43] a server failure (%s) after the wait is exhausted adds no delay',
-    async (fault) => {
-      const rig = setUp({
-        plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
-      });
-      const a = await rig.replica().locks.acquire('a');
-      const startMs = rig.clock.now();
-      const refused = rig.watch(rig.locks.acquire(['a', 'b'], { wait: 500 }));
-      await rig.clock.advance(500 - 1);
-      await a.release();
-      await rig.clock.advance(2_000);
-      expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(500 + DEADLINE_GRACE_MS);
-    },
-  );
+  it.each(FAULTS)('a server failure (%s) after the wait is exhausted adds no delay', async (fault) => {
+    const rig = setUp({
+      plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
+    });
+    const a = await rig.replica().locks.acquire('a');
+    const startMs = rig.clock.now();
+    const refused = rig.watch(rig.locks.acquire(['a', 'b'], { wait: 500 }));
+    await rig.clock.advance(500 - 1);
+    await a.release();
+    await rig.clock.advance(2_000);
+    expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
+    expect(refused.atMs - startMs).toBeLessThanOrEqual(500 + DEADLINE_GRACE_MS);
+  });
 
-  it.each(FAULTS)(
-    '[9, 43] a server failure (%s) after a last-moment response adds no delay',
-    async (fault) => {
-      const rig = setUp({
-        between: (inner) =>
-          changed(inner, {
-            claim: async (claim) => {
-              if (claim.key === 'interlock:a') await rig.sleep(600);
-              return inner.claim(claim);
-            },
-          }),
-        plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
-      });
-      const startMs = rig.clock.now();
-      const refused = rig.watch(rig.locks.acquire(['a', 'b'], { wait: 500 }));
-      await rig.clock.advance(5_000);
-      expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
-      // Each of the two calls has a grace period.
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(600 + DEADLINE_GRACE_MS);
-    },
-  );
+  it.each(FAULTS)('a server failure (%s) after a last-moment response adds no delay', async (fault) => {
+    const rig = setUp({
+      between: (inner) =>
+        changed(inner, {
+          claim: async (claim) => {
+            if (claim.key === 'interlock:a') await rig.sleep(600);
+            return inner.claim(claim);
+          },
+        }),
+      plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
+    });
+    const startMs = rig.clock.now();
+    const refused = rig.watch(rig.locks.acquire(['a', 'b'], { wait: 500 }));
+    await rig.clock.advance(5_000);
+    expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
+    // Each of the two calls has a grace period.
+    expect(refused.atMs - startMs).toBeLessThanOrEqual(600 + DEADLINE_GRACE_MS);
+  });
 
-  it('[56, 43] fail if one is lost before the last is acquired', async () => {
+  it('fail if one is lost before the last is acquired', async () => {
     const rig = setUp();
     const other = rig.replica();
     const b = await other.locks.acquire('b');
@@ -166,7 +160,7 @@ describe('several keys', () => {
     expect(await other.locks.inspect('b')).toBeNull();
   });
 
-  it('[25, 56, 43] fail if one expired while the event loop was blocked', async () => {
+  it('fail if one expired while the event loop was blocked', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -183,7 +177,7 @@ describe('several keys', () => {
     expect(rig.locks.gauges.held).toBe(0);
   });
 
-  it('[10, 43] an abort releases the keys acquired so far', async () => {
+  it('an abort releases the keys acquired so far', async () => {
     const rig = setUp();
     const b = await rig.replica().locks.acquire('b');
     const abort = new AbortController();
@@ -209,7 +203,7 @@ describe('several keys', () => {
     await waiting.value?.release();
   });
 
-  it.each(FAULTS)('[24] a failing rollback (%s) barely delays the error and is cleaned up', async (fault) => {
+  it.each(FAULTS)('a failing rollback (%s) barely delays the error and is cleaned up', async (fault) => {
     const rig = setUp();
     const c = await rig.replica().locks.acquire('c');
     await rig.locks.start();
@@ -239,7 +233,7 @@ describe('several keys', () => {
     expect(await rig.locks.inspect('c')).toBeNull();
   });
 
-  it('[22] releasing many on an unresponsive server takes no longer than releasing one', async () => {
+  it('releasing many on an unresponsive server takes no longer than releasing one', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(['a', 'b', 'c', 'd', 'e'], { ttl: '1h' });
     rig.backend.plan = ({ method }) => (method === 'release' ? 'hang' : undefined);

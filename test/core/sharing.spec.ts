@@ -5,7 +5,7 @@ import { changed, count, got, setUp } from '../support/apps/rig.js';
 const SHARED = { mode: 'shared' } as const;
 
 describe('shared and exclusive', () => {
-  it('[39] admits many readers or one writer', async () => {
+  it('admits many readers or one writer', async () => {
     const rig = setUp();
     const other = rig.replica();
     const readers = [];
@@ -20,7 +20,7 @@ describe('shared and exclusive', () => {
   });
 
   it.each(['the same service', 'another service'])(
-    '[39] a waiting writer holds back new readers of %s',
+    'a waiting writer holds back new readers of %s',
     async (where) => {
       const rig = setUp();
       const late = where === 'the same service' ? rig : rig.replica();
@@ -41,7 +41,7 @@ describe('shared and exclusive', () => {
     },
   );
 
-  it('[39] readers and writers alternate without starvation', async () => {
+  it('readers and writers alternate without starvation', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica()];
     let readers = 0;
@@ -74,7 +74,7 @@ describe('shared and exclusive', () => {
     expect(done.reads).toBeGreaterThan(80);
   });
 
-  it('[39] readers send their claims concurrently', async () => {
+  it('readers send their claims concurrently', async () => {
     const rig = setUp();
     const answers: (() => void)[] = [];
     const slow = rig.replica({
@@ -98,7 +98,7 @@ describe('shared and exclusive', () => {
     for (const { value } of reading) await value?.release();
   });
 
-  it('[15, 39] once a reader waits, all local readers share one entry on the server', async () => {
+  it('once a reader waits, all local readers share one entry on the server', async () => {
     const rig = setUp();
     const writer = await rig.replica().locks.acquire('k');
     const readers = [rig.watch(rig.locks.acquire('k', SHARED))];
@@ -112,7 +112,7 @@ describe('shared and exclusive', () => {
     for (const { value } of readers) await value?.release();
   });
 
-  it("[41] a writer's release wakes all waiting readers, of all services", async () => {
+  it("a writer's release wakes all waiting readers, of all services", async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica()];
     const writer = await rig.locks.acquire('k');
@@ -128,7 +128,7 @@ describe('shared and exclusive', () => {
     for (const { value } of readers) await value?.release();
   });
 
-  it('[41] one dead reader neither frees nor prolongs the others', async () => {
+  it('one dead reader neither frees nor prolongs the others', async () => {
     const rig = setUp();
     const dead = rig.replica({ plan: ({ method }) => (method === 'renew' ? 'hang' : undefined) });
     await dead.locks.acquire('k', { ...SHARED, ttl: '2s' });
@@ -147,7 +147,7 @@ describe('shared and exclusive', () => {
 });
 
 describe('permits', () => {
-  it('[42] never exceed the maximum, over services and weights', async () => {
+  it('never exceed the maximum, over services and weights', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica()];
     let taken = 0;
@@ -164,7 +164,7 @@ describe('permits', () => {
     expect([taken, most]).toEqual([0, 5]);
   });
 
-  it('[42] a weighted request is all or nothing', async () => {
+  it('a weighted request is all or nothing', async () => {
     const rig = setUp();
     const two = await got(rig.locks.tryAcquire('k', { permits: 3, take: 2 }));
     expect(await rig.locks.tryAcquire('k', { permits: 3, take: 2 })).toBeNull();
@@ -175,7 +175,7 @@ describe('permits', () => {
     await one.release();
   });
 
-  it('[42] a weighted request is not starved by small ones', async () => {
+  it('a weighted request is not starved by small ones', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica()];
     const endMs = rig.clock.now() + 3_000;
@@ -193,7 +193,7 @@ describe('permits', () => {
     await rig.within(5_000, Promise.all(small));
   });
 
-  it("[42] dead holders' permits return at expiry", async () => {
+  it("dead holders' permits return at expiry", async () => {
     const rig = setUp();
     const dead = rig.replica({ plan: ({ method }) => (method === 'renew' ? 'hang' : undefined) });
     for (let n = 0; n < 3; n++) await dead.locks.acquire('k', { permits: 3, ttl: '2s' });

@@ -35,7 +35,7 @@ async function round(locks: Locks, nth: number): Promise<void> {
   await next;
 }
 
-it('[10, 19] granted, busy, awaited and aborted acquisitions leak no memory', async () => {
+it('granted, busy, awaited and aborted acquisitions leak no memory', async () => {
   const clock = new ManualClock();
   const locks = new Locks(memory({ server: new MemoryServer({ clock }) }), { clock });
   for (let nth = 0; nth < ROUNDS; nth++) await round(locks, nth);

@@ -15,7 +15,7 @@ async function settled<T>(time: VirtualTime, promise: Promise<T>): Promise<T> {
   return promise;
 }
 
-it('[17, 22] a lease that was acquired after a suspension does not wait for a timer from before it', async () => {
+it('a lease that was acquired after a suspension does not wait for a timer from before it', async () => {
   const time = new VirtualTime();
   const host = new Host('laptop', time, new Random(1), 1, 0);
   const locks = new Locks(memory(), { clock: host });

@@ -10,7 +10,7 @@ function raise(thrown: unknown): never {
 }
 
 describe('using', () => {
-  it("[7] returns the body's value unchanged and releases the key", async () => {
+  it("returns the body's value unchanged and releases the key", async () => {
     const { locks } = setUp();
     const value = { seat: 12 };
     expect(await locks.using('k', async () => value)).toBe(value);
@@ -25,7 +25,7 @@ describe('using', () => {
     ['a lock error of its own', new LockTimeoutError('other', { key: 'other', waitedMs: 3 })],
     ['a text', 'no error at all'],
     ['undefined', undefined],
-  ])("[7, 58] rethrows the body's error, the same object: %s", async (_, thrown) => {
+  ])("rethrows the body's error, the same object: %s", async (_, thrown) => {
     const rig = setUp();
     const rejecting = async (): Promise<never> => raise(thrown);
     expect(await rig.failure(0, rig.locks.using('k', rejecting))).toBe(thrown);
@@ -38,7 +38,7 @@ describe('using', () => {
     expect(rig.locks.gauges.held).toBe(0);
   });
 
-  it.each(FAULTS)('[7] a release that fails (%s) masks neither the value nor the error', async (fault) => {
+  it.each(FAULTS)('a release that fails (%s) masks neither the value nor the error', async (fault) => {
     const rig = setUp({ plan: (call) => (call.method === 'release' ? fault : undefined) });
     const value = {};
     const thrown = new Error('sold out');
@@ -56,7 +56,7 @@ describe('using', () => {
     expect(failed).toMatchObject([{ key: 'a' }, { key: 'b' }]);
   });
 
-  it.each(FAULTS)('[7] a loss that is noticed late (%s) leaves the value as it is', async (fault) => {
+  it.each(FAULTS)('a loss that is noticed late (%s) leaves the value as it is', async (fault) => {
     const rig = setUp({ plan: (call) => (call.method === 'renew' ? fault : undefined) });
     const value = {};
     const result = rig.locks.using('k', { ttl: 300 }, async (lease) => {
@@ -67,7 +67,7 @@ describe('using', () => {
     expect(await result).toBe(value);
   });
 
-  it("[7] with onLost: 'throw', a loss is an error, unless the body has one of its own", async () => {
+  it("with onLost: 'throw', a loss is an error, unless the body has one of its own", async () => {
     const rig = setUp();
     const evicted = async (): Promise<string> => {
       await rig.locks.forceRelease('k');
@@ -87,13 +87,13 @@ describe('using', () => {
     expect(await rig.locks.using('k', options, () => 'held to the end')).toBe('held to the end');
   });
 
-  it("[7, 25] with onLost: 'throw', a body that blocked the event loop past the ttl is an error", async () => {
+  it("with onLost: 'throw', a body that blocked the event loop past the ttl is an error", async () => {
     const rig = setUp();
     const blocked = rig.locks.using('k', { onLost: 'throw', ttl: 500 }, () => rig.clock.skip(600));
     expect(await rig.failure(0, blocked)).toMatchObject({ name: 'LockLostError', reason: 'silent' });
   });
 
-  it("[7, 21] with onLost: 'throw', a loss discovered on release is an error", async () => {
+  it("with onLost: 'throw', a loss discovered on release is an error", async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -117,7 +117,7 @@ describe('using', () => {
     await adopted.release();
   });
 
-  it('[56] never runs the body without the lock', async () => {
+  it('never runs the body without the lock', async () => {
     const rig = setUp();
     const held = await rig.locks.acquire('k');
     let runs = 0;
@@ -129,7 +129,7 @@ describe('using', () => {
     expect(runs).toBe(0);
   });
 
-  it('[25, 56] does not run the body if the lease expired while another body blocked the event loop', async () => {
+  it('does not run the body if the lease expired while another body blocked the event loop', async () => {
     const rig = setUp();
     let runs = 0;
     const blocking = rig.locks.using('a', { ttl: '1s' }, () => rig.clock.skip(1_500));
@@ -146,7 +146,7 @@ describe('using', () => {
     expect(runs).toBe(0);
   });
 
-  it('[8] await using releases once; further releases return the same result', async () => {
+  it('await using releases once; further releases return the same result', async () => {
     const rig = setUp();
     let leaked;
     {
@@ -161,7 +161,7 @@ describe('using', () => {
     expect(count(rig.backend, 'release')).toBe(1);
   });
 
-  it('[8] disposal never throws and reports failures as events', async () => {
+  it('disposal never throws and reports failures as events', async () => {
     const rig = setUp({ plan: (call) => (call.method === 'release' ? 'before' : undefined) });
     const lease = await rig.locks.acquire('k');
     await rig.within(1_250, lease[Symbol.asyncDispose]());
@@ -193,7 +193,7 @@ describe('using', () => {
     expect(await fixed()).toBe(2);
   });
 
-  it('[3] wrap rejects without running if its key function throws or returns an invalid key', async () => {
+  it('wrap rejects without running if its key function throws or returns an invalid key', async () => {
     const rig = setUp();
     let runs = 0;
     const broken = rig.locks.wrap(

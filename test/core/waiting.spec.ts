@@ -25,7 +25,7 @@ function waitQueuesOf(locks: Locks): ReadonlyMap<string, unknown> {
 }
 
 describe('waiting', () => {
-  it.each([1, 10, 70, 1_000, 12_345])('[9] times out after a wait of %i ms', async (wait) => {
+  it.each([1, 10, 70, 1_000, 12_345])('times out after a wait of %i ms', async (wait) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const startMs = rig.clock.now();
@@ -41,7 +41,7 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[9] the timeout error gives the duration, the holder and a remedy', async () => {
+  it('the timeout error gives the duration, the holder and a remedy', async () => {
     const rig = setUp({ identity: 'web-1' });
     const lease = await rig.locks.acquire('k');
     const refused = rig.watch(rig.locks.acquire('k', { wait: '2s' }));
@@ -62,7 +62,7 @@ describe('waiting', () => {
     await lease.release();
   });
 
-  it('[9] an unlimited wait ends when the key is released', async () => {
+  it('an unlimited wait ends when the key is released', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '24h' });
     const waiting = rig.watch(rig.replica().locks.acquire('k', { wait: Infinity }));
@@ -75,7 +75,7 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it('[10] an already aborted signal sends nothing and leaves no state', async () => {
+  it('an already aborted signal sends nothing and leaves no state', async () => {
     const rig = setUp();
     await rig.locks.start();
     const calls = rig.backend.calls.length;
@@ -121,7 +121,7 @@ describe('waiting', () => {
   });
 
   it.each(['the head of the line', 'behind the head'])(
-    '[10] an abort while waiting, %s, is prompt and leaves no state',
+    'an abort while waiting, %s, is prompt and leaves no state',
     async (where) => {
       const rig = setUp();
       const holder = rig.replica();
@@ -149,7 +149,7 @@ describe('waiting', () => {
     },
   );
 
-  it('[10] no listener stays on a signal after a grant, a timeout or a failure', async () => {
+  it('no listener stays on a signal after a grant, a timeout or a failure', async () => {
     const rig = setUp();
     const { signal } = new AbortController();
     const lease = await rig.locks.acquire('k', { signal });
@@ -162,7 +162,7 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[10] an abort during startup is prompt', async () => {
+  it('an abort during startup is prompt', async () => {
     const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
     const abort = new AbortController();
     const waiting = rig.watch(rig.locks.acquire('k', { signal: abort.signal }));
@@ -175,26 +175,21 @@ describe('waiting', () => {
     await rig.clock.advance(20_000);
   });
 
-  it.each([0, 30, 300])(
-    '[9] a service that does not start costs no more than the wait: %i ms',
-    async (wait) => {
-      const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
-      const startMs = rig.clock.now();
-      const waiting = rig.watch(rig.locks.acquire('k', { wait }));
-      await rig.clock.advance(2_000);
-      expect(waiting.atMs - startMs).toBeLessThanOrEqual((wait || 1_000) + DEADLINE_GRACE_MS);
-      expect(waiting.error).toMatchObject({
-        name: 'LockUnavailableError',
-        key: 'k',
-        message: expect.stringMatching(
-          /^Could not lock "k": the lock service has not started within \d+ ms\./,
-        ),
-      });
-      await rig.clock.advance(20_000);
-    },
-  );
+  it.each([0, 30, 300])('a service that does not start costs no more than the wait: %i ms', async (wait) => {
+    const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
+    const startMs = rig.clock.now();
+    const waiting = rig.watch(rig.locks.acquire('k', { wait }));
+    await rig.clock.advance(2_000);
+    expect(waiting.atMs - startMs).toBeLessThanOrEqual((wait || 1_000) + DEADLINE_GRACE_MS);
+    expect(waiting.error).toMatchObject({
+      name: 'LockUnavailableError',
+      key: 'k',
+      message: expect.stringMatching(/^Could not lock "k": the lock service has not started within \d+ ms\./),
+    });
+    await rig.clock.advance(20_000);
+  });
 
-  it('[9] startup time counts towards the wait', async () => {
+  it('startup time counts towards the wait', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -213,7 +208,7 @@ describe('waiting', () => {
     await lease.release();
   });
 
-  it('[10, 24] one signal may end many waits, without a warning and without a call for each', async () => {
+  it('one signal may end many waits, without a warning and without a call for each', async () => {
     const rig = setUp();
     const lease = await rig.replica().locks.acquire('k');
     const abort = new AbortController();
@@ -231,7 +226,7 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[12] a release between the busy response and the subscription is not missed', async () => {
+  it('a release between the busy response and the subscription is not missed', async () => {
     const held: Lease[] = [];
     const rig = setUp({
       between: (inner) =>
@@ -253,7 +248,7 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it('[12] a release notified while a stale response is in flight is not missed', async () => {
+  it('a release notified while a stale response is in flight is not missed', async () => {
     let retries = 0;
     let hint: (() => void) | undefined;
     const rig = setUp({
@@ -296,7 +291,7 @@ describe('waiting', () => {
     ['timeout', 'another service'],
     ['abort', 'same service'],
     ['abort', 'another service'],
-  ])("[13] one waiter's %s does not stop notifications for others: %s", async (how, where) => {
+  ])("one waiter's %s does not stop notifications for others: %s", async (how, where) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const abort = new AbortController();
@@ -321,7 +316,7 @@ describe('waiting', () => {
     for (const other of others) if (other !== first) await other.value?.release();
   });
 
-  it('[14] without notifications, waiters acquire within one poll', async () => {
+  it('without notifications, waiters acquire within one poll', async () => {
     const rig = setUp();
     const waiter = rig.replica({ between: withoutNotifications });
     const lease = await rig.locks.acquire('k');
@@ -372,7 +367,7 @@ describe('waiting', () => {
     expect(waiter.locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  it('[15] 10,000 local waiters cost one server entry and O(1) calls per handoff', async () => {
+  it('10,000 local waiters cost one server entry and O(1) calls per handoff', async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k', { ttl: '1h' });
@@ -401,7 +396,7 @@ describe('waiting', () => {
     expect(waiting.every(({ settled }) => settled)).toBe(true);
   });
 
-  it('[15] 10,000 waiters that time out together do not each contact the server', async () => {
+  it('10,000 waiters that time out together do not each contact the server', async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k');
@@ -416,7 +411,7 @@ describe('waiting', () => {
     await lease.release();
   });
 
-  it('[15] a handoff within a service is one release and one pipelined claim', async () => {
+  it('a handoff within a service is one release and one pipelined claim', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('k');
     const [next, last] = [rig.watch(rig.locks.acquire('k')), rig.watch(rig.locks.acquire('k'))];
@@ -431,7 +426,7 @@ describe('waiting', () => {
     await last.value?.release();
   });
 
-  it('[36] first come, first served inside a service, over 1,000 hand-offs', async () => {
+  it('first come, first served inside a service, over 1,000 hand-offs', async () => {
     const rig = setUp();
     const order: number[] = [];
     const work = Array.from({ length: 1_000 }, (_, n) =>
@@ -444,7 +439,7 @@ describe('waiting', () => {
     expect(order).toEqual(Array.from({ length: 1_000 }, (_, n) => n));
   });
 
-  it('[36] no service is overtaken more than once by each other service', async () => {
+  it('no service is overtaken more than once by each other service', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica(), rig.replica()];
     const order: number[] = [];
@@ -461,7 +456,7 @@ describe('waiting', () => {
     order.forEach((n, index) => expect(Math.abs(n - index)).toBeLessThanOrEqual(4));
   });
 
-  it('[37] a dead queue head is skipped within a second of its last heartbeat', async () => {
+  it('a dead queue head is skipped within a second of its last heartbeat', async () => {
     const rig = setUp();
     const dead = rig.replica();
     const lease = await rig.locks.acquire('k');
@@ -483,7 +478,7 @@ describe('waiting', () => {
     await ghost.value?.release();
   });
 
-  it('[38] reacquiring immediately starves no waiter', async () => {
+  it('reacquiring immediately starves no waiter', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica()];
     const turns = [0, 0, 0];
@@ -518,7 +513,7 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it.each(FAULTS)('[9] a persistent server failure (%s) rejects in time with the cause', async (fault) => {
+  it.each(FAULTS)('a persistent server failure (%s) rejects in time with the cause', async (fault) => {
     const rig = setUp();
     await rig.locks.start();
     rig.backend.plan = () => fault;
@@ -534,7 +529,7 @@ describe('waiting', () => {
     expect(rig.locks.pendingCleanups).toBe(0);
   });
 
-  it('[24] a malformed claim response is an unknown outcome', async () => {
+  it('a malformed claim response is an unknown outcome', async () => {
     const halfAPlace = {
       busy: {},
       retry: () => Promise.reject(new Error('never asked')),
@@ -570,7 +565,7 @@ describe('waiting', () => {
     ],
     ['brings no grant', () => 'yours'],
     ['brings one without a fence', () => ({ claim: { ttlMs: 1 }, sentAtMs: 0 })],
-  ])('[24] retries on the server if a direct handoff %s', async (_, takeOver) => {
+  ])('retries on the server if a direct handoff %s', async (_, takeOver) => {
     const rig = setUp();
     const inner = memory({ server: rig.server });
     const backend = changed(inner, {
@@ -599,7 +594,7 @@ describe('waiting', () => {
         throw new TypeError('no door');
       },
     ],
-  ])('[10] a waiter that gives up leaves a queue entry that %s, even if abandon fails', async (_, told) => {
+  ])('a waiter that gives up leaves a queue entry that %s, even if abandon fails', async (_, told) => {
     const rig = setUp();
     const inner = memory({ server: rig.server });
     let left = 0;
@@ -640,7 +635,7 @@ describe('waiting', () => {
       },
     ],
     ['rejects', () => Promise.reject(new TypeError('no ears'))],
-  ])('[24] a queue entry whose onHint %s', (_, onHint) => {
+  ])('a queue entry whose onHint %s', (_, onHint) => {
     it('is polled, not too often, and gets the key when it is free', async () => {
       const rig = setUp();
       const { locks, backend } = rig.replica({ between: (inner) => withOnHint(inner, onHint) });
@@ -671,7 +666,7 @@ describe('waiting', () => {
   });
 
   it.each(['when it is given the callback', 'while it is asked'])(
-    '[18] a queue entry that always notifies %s is retried without starving the event loop',
+    'a queue entry that always notifies %s is retried without starving the event loop',
     async (when) => {
       let attempts = 0;
       let hint = (): void => undefined;
@@ -698,7 +693,7 @@ describe('waiting', () => {
     },
   );
 
-  it('[18] a non-numeric expiry causes no hot loop', async () => {
+  it('a non-numeric expiry causes no hot loop', async () => {
     let attempts = 0;
     const place: PendingClaim = {
       busy: { expiresInMs: NaN },

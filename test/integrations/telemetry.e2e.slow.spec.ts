@@ -214,7 +214,7 @@ describe('the metrics', () => {
     for (const lease of leases) await lease.release();
   });
 
-  it('[59] include gauges of holders, waiters and pending cleanups that return to 0', async () => {
+  it('include gauges of holders, waiters and pending cleanups that return to 0', async () => {
     instrument();
     const a = await locks.acquire(['seat:1', 'seat:2'], { pattern });
     const b = await locks.acquire('report', { pattern: 'report', mode: 'shared' });
@@ -243,7 +243,7 @@ describe('the metrics', () => {
     expect(await points('interlock.owed')).toEqual([[{}, 0]]);
   });
 
-  it('[59] include gauges that return to 0 for every lock outcome', async () => {
+  it('include gauges that return to 0 for every lock outcome', async () => {
     instrument();
     const faults = ['before', 'after', 'hang', 'hang-after', 'rubbish', 'throw'] as const;
     for (const method of ['claim', 'release', 'renew', 'abandon'] as const) {

@@ -28,7 +28,7 @@ function ticksAround(pattern: string, timeZone: string, change: string, hours: n
 describe.each(CHANGES)('in %s', (timeZone, forward, back) => {
   const dayOf = new Intl.DateTimeFormat('sv', { timeZone });
 
-  it.each([forward, back])('[54] a daily job has one tick per day around %s', (change) => {
+  it.each([forward, back])('a daily job has one tick per day around %s', (change) => {
     for (const hour of [23, 0, 1, 2, 3, 4])
       for (const pattern of [`0 ${hour} * * *`, `45 ${hour} * * *`]) {
         const days = ticksAround(pattern, timeZone, change, 60).map((ms) => Date.parse(dayOf.format(ms)));
@@ -37,12 +37,12 @@ describe.each(CHANGES)('in %s', (timeZone, forward, back) => {
       }
   });
 
-  it.each([forward, back])('[54] a frequent job keeps its period around %s', (change) => {
+  it.each([forward, back])('a frequent job keeps its period around %s', (change) => {
     const ticks = ticksAround('5/10 * * * *', timeZone, change, 4);
     expect(ticks).toEqual(Array.from({ length: 48 }, (_, nth) => ticks[0]! + nth * 10 * MINUTE_MS));
   });
 
-  it.each([forward, back])('[54] ticks do not depend on when an instance asks, around %s', (change) => {
+  it.each([forward, back])('ticks do not depend on when an instance asks, around %s', (change) => {
     for (const pattern of [
       '30 2 * * *',
       '0 3 * * *',

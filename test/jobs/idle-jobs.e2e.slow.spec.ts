@@ -40,7 +40,7 @@ describe('an instance that schedules no jobs', () => {
   it.each<[string, ModuleMetadata['imports']]>([
     ['without ScheduleModule', []],
     ['with intervals switched off', [ScheduleModule.forRoot({ intervals: false })]],
-  ])('[51, 54] leaves leadership and shards to one that does: %s', async (_, imports = []) => {
+  ])('leaves leadership and shards to one that does: %s', async (_, imports = []) => {
     const api = await apps.start({ imports, providers: [Jobs] });
     const worker = await apps.start({ imports: [ScheduleModule.forRoot()], providers: [Jobs] });
     await apps.clock.advance(2_000);
@@ -50,7 +50,7 @@ describe('an instance that schedules no jobs', () => {
     expect(api.leaders.isLeader('unscheduled')).toBe(true);
   });
 
-  it('[54] participates after the first manual call', async () => {
+  it('participates after the first manual call', async () => {
     const { app, clock } = await apps.start({ providers: [Jobs] });
     expect(() => app.get(ShardService).owned('outbox')).toThrow(
       /^This process has not joined the shard group "outbox"/,

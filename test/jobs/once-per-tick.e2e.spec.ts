@@ -144,7 +144,7 @@ const reasons = ({ events }: LeaderApp): unknown[] =>
   events.flatMap((event) => (event.type === 'skipped' ? [event.why] : []));
 
 describe('a job that runs once per tick', () => {
-  it('[54] runs on one instance for each tick, with clocks that are 10 s apart, above and below @Cron', async () => {
+  it('runs on one instance for each tick, with clocks that are 10 s apart, above and below @Cron', async () => {
     const clock = noon();
     const ahead = await replica();
     const behind = await replica();
@@ -165,7 +165,7 @@ describe('a job that runs once per tick', () => {
     expect(reasons(behind)).toEqual(Array(10).fill('it has been run by replica-1'));
   });
 
-  it('[54] runs on a factory-created instance', async () => {
+  it('runs on a factory-created instance', async () => {
     noon();
     const providers = [{ provide: 'jobs', useFactory: () => new Jobs() }];
     const one = await apps.start({ imports: [ScheduleModule.forRoot()], providers });
@@ -177,7 +177,7 @@ describe('a job that runs once per tick', () => {
 
   // @nestjs/schedule 4 has no `threshold`, and never fires during registration
   if (NEST_MAJOR > 10)
-    it('[54] runs a tick that fires during registration', async () => {
+    it('runs a tick that fires during registration', async () => {
       class First {
         @Cron('* * * * * *', { threshold: 60_000 })
         @OncePerTick()
@@ -201,7 +201,7 @@ describe('a job that runs once per tick', () => {
       jest.restoreAllMocks();
     });
 
-  it('[54] is skipped if its timer is late by more than half the retention time', async () => {
+  it('is skipped if its timer is late by more than half the retention time', async () => {
     const clock = noon();
     const one = await replica();
     clock.nowMs = NOON_MS + 59_000;
@@ -221,7 +221,7 @@ describe('a job that runs once per tick', () => {
     expect([runs.length, reasons(one)]).toEqual([1, ['no tick was due within the last 60000 ms']]);
   });
 
-  it('[54] is skipped and releases its claim if granted too late', async () => {
+  it('is skipped and releases its claim if granted too late', async () => {
     const clock = noon();
     const one = await replica();
     clock.nowMs = NOON_MS + 59_000;
@@ -235,7 +235,7 @@ describe('a job that runs once per tick', () => {
     expect(await one.locks.inspect('tick:Jobs.below:2026-06-01T12:00:00Z')).toBeNull();
   });
 
-  it('[54] is skipped for a tick whose instance died, and runs at the next', async () => {
+  it('is skipped for a tick whose instance died, and runs at the next', async () => {
     const clock = noon();
     const dying = await replica();
     const other = await replica();
@@ -250,7 +250,7 @@ describe('a job that runs once per tick', () => {
     dying.backend.plan = [];
   });
 
-  it('[54] is taken over with onCrash: retry, and only then', async () => {
+  it('is taken over with onCrash: retry, and only then', async () => {
     const clock = noon();
     const first = await replica();
     const second = await replica();
@@ -280,7 +280,7 @@ describe('a job that runs once per tick', () => {
   });
 
   it.each(['long', 'long and locked'])(
-    '[54] is signalled after atMost and renewed until then: %s',
+    'is signalled after atMost and renewed until then: %s',
     async (name) => {
       noon();
       const one = await replica();
@@ -292,7 +292,7 @@ describe('a job that runs once per tick', () => {
     },
   );
 
-  it('[54] is claimed after a one-second outage', async () => {
+  it('is claimed after a one-second outage', async () => {
     noon();
     const one = await replica();
     one.backend.plan = () => 'before';
@@ -319,7 +319,7 @@ describe('a job that runs once per tick', () => {
   it.each([
     ['for the 20 s in which its run could begin', 280_000, 16_000, 20_000],
     ['for the 3 s in which its run could begin', 297_000, 1_500, 3_000],
-  ])('[54] retries claims with per-instance jitter, %s', async (_, lateMs, atLeastMs, atMostMs) => {
+  ])('retries claims with per-instance jitter, %s', async (_, lateMs, atLeastMs, atMostMs) => {
     const wallClock = noon();
     wallClock.nowMs += lateMs;
     const one = await replica();
@@ -341,7 +341,7 @@ describe('a job that runs once per tick', () => {
     expect(Math.max(...repeats)).toBeLessThanOrEqual(atMostMs);
   });
 
-  it('[54] adds one shutdown listener for any number of retried claims', async () => {
+  it('adds one shutdown listener for any number of retried claims', async () => {
     noon();
     const one = await replica();
     one.backend.plan = () => 'before';
@@ -427,7 +427,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['nightly']);
   });
 
-  it('[54] with @Locked waits for the previous run and loses no tick', async () => {
+  it('with @Locked waits for the previous run and loses no tick', async () => {
     const clock = noon();
     const one = await replica();
     const other = await replica();
@@ -443,7 +443,7 @@ describe('a job that runs once per tick', () => {
     expect([reasons(one), reasons(other)]).toEqual([['it has been run by replica-2'], []]);
   });
 
-  it('[54] skips ticks while ten runs are waiting, and warns once', async () => {
+  it('skips ticks while ten runs are waiting, and warns once', async () => {
     const clock = noon();
     class Slow {
       @Cron(EVERY_MINUTE, { name: 'usual' })
@@ -480,7 +480,7 @@ describe('a job that runs once per tick', () => {
     expect(runs.filter((run) => run === 'patient')).toHaveLength(30);
   });
 
-  it('[54] stops waiting for an earlier run at its own time limit', async () => {
+  it('stops waiting for an earlier run at its own time limit', async () => {
     noon();
     const one = await replica();
     const lease = await one.locks.acquire('long');
@@ -493,7 +493,7 @@ describe('a job that runs once per tick', () => {
     expect([runs, one.locks.gauges.waiting]).toEqual([[], 0]);
   });
 
-  it('[55] stops waiting for an earlier run when the application is closing', async () => {
+  it('stops waiting for an earlier run when the application is closing', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -505,7 +505,7 @@ describe('a job that runs once per tick', () => {
     await lease.release();
   });
 
-  it('[55] with onCrash: retry runs elsewhere if its instance shuts down before it starts', async () => {
+  it('with onCrash: retry runs elsewhere if its instance shuts down before it starts', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -518,7 +518,7 @@ describe('a job that runs once per tick', () => {
     expect([runs, reasons(one)]).toEqual([['retried alone'], ['the application is closing']]);
   });
 
-  it('[55] with onCrash: retry reruns elsewhere if it outlasts shutdown', async () => {
+  it('with onCrash: retry reruns elsewhere if it outlasts shutdown', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -531,7 +531,7 @@ describe('a job that runs once per tick', () => {
     gate.open();
   });
 
-  it('[55] by default does not rerun elsewhere if it outlasts shutdown', async () => {
+  it('by default does not rerun elsewhere if it outlasts shutdown', async () => {
     noon();
     const one = await replica();
     const behind = await replica();
@@ -544,29 +544,26 @@ describe('a job that runs once per tick', () => {
     expect([runs, reasons(behind)]).toEqual([['alone'], ['it has been run by replica-1']]);
   });
 
-  it.each(['above', 'alone'])(
-    '[55] runs if shutdown began while its claim was in flight: %s',
-    async (name) => {
-      noon();
-      const one = await replica();
-      const other = await replica();
-      const answers = heldBack(one);
-      await tick(one, name);
-      await tick(other, name);
-      expect([runs, reasons(other)]).toEqual([[], ['it has been run by replica-1']]);
-      let closed = false;
-      const closing = one.app.close().then(() => (closed = true));
-      await turns(10);
-      answers.open();
-      await turns(10);
-      expect([runs, closed]).toEqual([[name], name === 'above']);
-      gate.open();
-      await closing;
-      expect(reasons(one)).toEqual([]);
-    },
-  );
+  it.each(['above', 'alone'])('runs if shutdown began while its claim was in flight: %s', async (name) => {
+    noon();
+    const one = await replica();
+    const other = await replica();
+    const answers = heldBack(one);
+    await tick(one, name);
+    await tick(other, name);
+    expect([runs, reasons(other)]).toEqual([[], ['it has been run by replica-1']]);
+    let closed = false;
+    const closing = one.app.close().then(() => (closed = true));
+    await turns(10);
+    answers.open();
+    await turns(10);
+    expect([runs, closed]).toEqual([[name], name === 'above']);
+    gate.open();
+    await closing;
+    expect(reasons(one)).toEqual([]);
+  });
 
-  it('[55] runs if shutdown began while an inner lock request was in flight', async () => {
+  it('runs if shutdown began while an inner lock request was in flight', async () => {
     noon();
     const one = await replica();
     const answers = heldBack(one, 'alone');
@@ -579,7 +576,7 @@ describe('a job that runs once per tick', () => {
     expect([runs, reasons(one)]).toEqual([['alone'], []]);
   });
 
-  it('[55] runs if shutdown began before a claim with unknown outcome was resolved', async () => {
+  it('runs if shutdown began before a claim with unknown outcome was resolved', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -595,7 +592,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['above']);
   });
 
-  it('[55] is left to other instances if shutdown began before the claim', async () => {
+  it('is left to other instances if shutdown began before the claim', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -608,7 +605,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['above']);
   });
 
-  it('[55] does not start if its claim is granted after the shutdown timeout', async () => {
+  it('does not start if its claim is granted after the shutdown timeout', async () => {
     noon();
     const one = await replica();
     const answers = heldBack(one);
@@ -621,7 +618,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual([]);
   });
 
-  it('[55] does not start during shutdown, and is awaited if running', async () => {
+  it('does not start during shutdown, and is awaited if running', async () => {
     noon();
     const one = await replica();
     await tick(one, 'alone');
@@ -662,7 +659,7 @@ describe('a job whose guard is in a base class', () => {
     }
   }
 
-  it('[54] uses the @Cron of its override, runs once per subclass, and waits for its lock', async () => {
+  it('uses the @Cron of its override, runs once per subclass, and waits for its lock', async () => {
     noon();
     const providers = [Reports, Invoices];
     const one = await apps.start({ imports: [ScheduleModule.forRoot()], providers });
@@ -674,7 +671,7 @@ describe('a job whose guard is in a base class', () => {
     expect(runs).toEqual(['Reports', 'Invoices']);
   });
 
-  it('[54] runs as a part of its override, which may run once per tick itself', async () => {
+  it('runs as a part of its override, which may run once per tick itself', async () => {
     const clock = noon();
     @Injectable()
     class Letters extends Nightly {
@@ -693,7 +690,7 @@ describe('a job whose guard is in a base class', () => {
     expect(runs).toEqual(['Letters', 'Letters']);
   });
 
-  it('[54] is named after the inheriting class, unless that is a mixin', async () => {
+  it('is named after the inheriting class, unless that is a mixin', async () => {
     noon();
     class Sync {
       @Cron(EVERY_MINUTE)
@@ -750,7 +747,7 @@ describe('a job whose class has another name in each bundle', () => {
   const INVOICES = 'invoices under tick:invoices:2026-06-01T12:00:00Z';
   const LETTERS = 'letters under tick:letters:2026-06-01T12:00:00Z';
 
-  it('[54] is named after its schedule, so two releases run each tick once', async () => {
+  it('is named after its schedule, so two releases run each tick once', async () => {
     noon();
     const older = await start(...bundle('invoices', 'letters'));
     const newer = await start(...bundle('letters', 'invoices'));
@@ -758,7 +755,7 @@ describe('a job whose class has another name in each bundle', () => {
     expect(runs).toEqual([INVOICES, LETTERS]);
   });
 
-  it('[54] shares ticks with instances of the first release, which use the class name', async () => {
+  it('shares ticks with instances of the first release, which use the class name', async () => {
     const clock = noon();
     const released = await start(Released);
     const today = await start(...bundle('invoices', 'letters'));
@@ -816,7 +813,7 @@ describe('two classes with the same name', () => {
 });
 
 describe('a class that is provided twice', () => {
-  it('[55] runs each tick once, with a second instance or an alias', async () => {
+  it('runs each tick once, with a second instance or an alias', async () => {
     const clock = noon();
     @Injectable()
     class Unnamed {

@@ -39,7 +39,7 @@ const leading = (members: readonly Member[]): string[] =>
   members.filter(({ leaders }) => leaders.isLeader()).map(({ name }) => name);
 
 describe('an election', () => {
-  it('[51] has one winner, which keeps its term while it lives', async () => {
+  it('has one winner, which keeps its term while it lives', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 3);
     expect(leading(members)).toEqual(['replica-1']);
@@ -62,7 +62,7 @@ describe('an election', () => {
     expect(seen).toContainEqual(['deposed', undefined]);
   });
 
-  it('[51] is won by the next as soon as the leader resigns, with a higher term', async () => {
+  it('is won by the next as soon as the leader resigns, with a higher term', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 3);
     const terms: bigint[] = [];
@@ -90,7 +90,7 @@ describe('an election', () => {
     ]);
   });
 
-  it('[51, 52] is won within ttl + retry after an unresponsive leader has stepped down: 20 rounds', async () => {
+  it('is won within ttl + retry after an unresponsive leader has stepped down: 20 rounds', async () => {
     const fixture = new ElectionFixture();
     const members = [await fixture.member(FAST), await fixture.member(FAST)];
     const histories = members.map((member) => recordEvents(member));
@@ -130,7 +130,7 @@ describe('an election', () => {
     expect(member.leaders.isLeader()).toBe(true);
   });
 
-  it('[51] ends for a leader whose event loop was blocked, before any timer or signal fires', async () => {
+  it('ends for a leader whose event loop was blocked, before any timer or signal fires', async () => {
     const fixture = new ElectionFixture();
     const [member] = (await candidates(fixture, 1)) as [Member];
     const leadership = member.leaders.assertLeader();
@@ -141,7 +141,7 @@ describe('an election', () => {
     expect(leadership.signal.reason).toBeInstanceOf(NotLeaderError);
   });
 
-  it('[20] survives single renewals that fail', async () => {
+  it('survives single renewals that fail', async () => {
     const fixture = new ElectionFixture();
     const [member] = (await candidates(fixture, 1)) as [Member];
     const term = member.leaders.term();
@@ -151,7 +151,7 @@ describe('an election', () => {
     expect(member.leaders.term()).toBe(term);
   });
 
-  it('[52] continues through an outage without a hot loop', async () => {
+  it('continues through an outage without a hot loop', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 2);
     for (const { backend } of members) backend.plan = () => 'before';
@@ -165,7 +165,7 @@ describe('an election', () => {
     await fixture.until(() => leading(members).length === 1, 3_000);
   });
 
-  it('[21] detects eviction of the leader lock', async () => {
+  it('detects eviction of the leader lock', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 2);
     const [first, second] = members as [Member, Member];
@@ -232,7 +232,7 @@ describe('an election with many candidates', () => {
     for (const calls of idle) expect(calls).toEqual(Array(30).fill('inspect'));
   });
 
-  it('[51] hands off immediately on each resignation and refills the queue', async () => {
+  it('hands off immediately on each resignation and refills the queue', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 8, {});
     await fixture.clock.advance(20_000);
@@ -246,7 +246,7 @@ describe('an election with many candidates', () => {
     }
   });
 
-  it('[51] is won within ttl + retry if all queued candidates die with the leader', async () => {
+  it('is won within ttl + retry if all queued candidates die with the leader', async () => {
     const fixture = new ElectionFixture();
     const members = await candidates(fixture, 8, {});
     await fixture.clock.advance(20_000);
@@ -306,7 +306,7 @@ describe('an election with many candidates', () => {
       expect(calls.length - 2 * retries).toBeLessThanOrEqual(25);
     });
 
-    it('[51] hands off immediately, whenever the leader resigns', async () => {
+    it('hands off immediately, whenever the leader resigns', async () => {
       const [fixture, members] = await idle(3);
       for (let round = 0; round < 12; round++) {
         await members.find(({ leaders }) => leaders.isLeader())?.leaders.resign();
@@ -320,7 +320,7 @@ describe('an election with many candidates', () => {
       ['15s', 17_000],
       ['1500ms', 1_700],
     ] as const)(
-      '[51] is won within ttl + retry if the first standby dies with the leader (%s)',
+      'is won within ttl + retry if the first standby dies with the leader (%s)',
       async (ttl, ms) => {
         const [fixture, members] = await idle(3, { ttl });
         for (const member of members.slice(0, 2)) fixture.cutOff(member);
@@ -345,7 +345,7 @@ describe('an election with many candidates', () => {
 });
 
 describe('election listeners', () => {
-  it('[52] are isolated, with the election, from one that throws', async () => {
+  it('are isolated, with the election, from one that throws', async () => {
     const fixture = new ElectionFixture();
     const member = await fixture.member(FAST);
     const lines = recordEvents(member);
@@ -367,7 +367,7 @@ describe('election listeners', () => {
     expect(lines).toHaveLength(3);
   });
 
-  it('[52] delay the release after a term, up to a timeout', async () => {
+  it('delay the release after a term, up to a timeout', async () => {
     const fixture = new ElectionFixture();
     const first = await fixture.member(FAST);
     const gate = new Gate();
@@ -430,7 +430,7 @@ describe('election listeners', () => {
     expect(second.leaders.isLeader()).toBe(true);
   });
 
-  it('[52] are notified once per term end, whatever its cause', async () => {
+  it('are notified once per term end, whatever its cause', async () => {
     const fixture = new ElectionFixture();
     const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
     const lines = recordEvents(first);
@@ -444,7 +444,7 @@ describe('election listeners', () => {
 });
 
 describe('the observed leader', () => {
-  it('[53] reaches late subscribers on candidates, observers and the leader', async () => {
+  it('reaches late subscribers on candidates, observers and the leader', async () => {
     const fixture = new ElectionFixture();
     const first = await fixture.member({ ...FAST, address: 'http://10.0.0.1:3000' });
     first.leaders.isLeader();
@@ -476,7 +476,7 @@ describe('the observed leader', () => {
     expect(await first.leaders.whoLeads('nobody')).toBeNull();
   });
 
-  it("[53] is null while lockDelay blocks a dead leader's key", async () => {
+  it("is null while lockDelay blocks a dead leader's key", async () => {
     const fixture = new ElectionFixture();
     const first = await fixture.member(FAST, 'first', '10s');
     const observer = await fixture.member({ candidate: false }, 'observer', '10s');
@@ -491,7 +491,7 @@ describe('the observed leader', () => {
     expect(await observer.leaders.whoLeads()).toMatchObject({ identity: 'first' });
   });
 
-  it('[53] is emitted within one retry of each change', async () => {
+  it('is emitted within one retry of each change', async () => {
     const fixture = new ElectionFixture();
     const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
     const observer = await fixture.member({ ...FAST, candidate: false });
@@ -512,7 +512,7 @@ describe('the observed leader', () => {
     expect(seen).toEqual(['replica-1', 'replica-2', 'replica-1']);
   });
 
-  it('[24] survives a throwing listener, and completes at shutdown, also for later subscribers', async () => {
+  it('survives a throwing listener, and completes at shutdown, also for later subscribers', async () => {
     const fixture = new ElectionFixture();
     const [first] = (await candidates(fixture, 1)) as [Member];
     const seen: unknown[] = [];

@@ -207,7 +207,7 @@ const skips = ({ events }: LeaderApp): unknown[] =>
   events.flatMap((event) => (event.type === 'skipped' ? [`${event.site}: ${event.why}`] : []));
 
 describe('a leader-only method', () => {
-  it('[51] runs on one instance, above and below its schedule, in the scope of the term', async () => {
+  it('runs on one instance, above and below its schedule, in the scope of the term', async () => {
     const leader = await replica();
     const follower = await replica();
     for (const one of [leader, follower]) {
@@ -304,7 +304,7 @@ describe('a leader-only method', () => {
   it.each([
     ['a resignation', 'NotLeaderError', ({ leaders }: LeaderApp) => leaders.resign('reports')],
     ['a loss', 'LockLostError', ({ locks }: LeaderApp) => locks.forceRelease('leader:reports')],
-  ])('[51] is signalled under an inner lock when the leadership ends by %s', async (_by, name, end) => {
+  ])('is signalled under an inner lock when the leadership ends by %s', async (_by, name, end) => {
     const leader = await replica();
     const run = leader.app.get(Jobs).import();
     await turns();
@@ -315,7 +315,7 @@ describe('a leader-only method', () => {
     await ended;
   });
 
-  it('[51] is signalled through a manually acquired lease when the leadership ends', async () => {
+  it('is signalled through a manually acquired lease when the leadership ends', async () => {
     const leader = await replica();
     const run = leader.app.get(Jobs).lockInside();
     await turns();
@@ -326,7 +326,7 @@ describe('a leader-only method', () => {
     await ended;
   });
 
-  it('[51] does not start if the leadership ends while it waits for an inner lock', async () => {
+  it('does not start if the leadership ends while it waits for an inner lock', async () => {
     const leader = await replica();
     const other = await leader.locks.acquire('import');
     const run = failureOf(leader.app.get(Jobs).import());
@@ -350,7 +350,7 @@ describe('a leader-only method', () => {
     expect(getEventListeners(signal, 'abort')).toHaveLength(before);
   });
 
-  it('[34] is signalled outside the scope of the caller that ends the term', async () => {
+  it('is signalled outside the scope of the caller that ends the term', async () => {
     const { leaders, locks } = await replica();
     let tried: Promise<unknown> | undefined;
     leaders.assertLeader('reports').signal.addEventListener('abort', () => {
@@ -362,7 +362,7 @@ describe('a leader-only method', () => {
     });
   });
 
-  it('[51] can resign, and the next candidate takes over immediately', async () => {
+  it('can resign, and the next candidate takes over immediately', async () => {
     const leader = await replica();
     const follower = await replica();
     expect(await leader.app.get(Jobs).giveUp()).toBe(true);
@@ -384,7 +384,7 @@ describe('a leader-only method', () => {
     await closing;
   });
 
-  it('[56] never runs without a leader service', async () => {
+  it('never runs without a leader service', async () => {
     const jobs = new Jobs({} as LeaderService, {} as LockService);
     await expect(async () => jobs.byHand('me')).rejects.toThrow(
       /^Jobs\.byHand is guarded by a lock, but no lock service was injected into this instance/,
@@ -393,7 +393,7 @@ describe('a leader-only method', () => {
 });
 
 describe('election listeners', () => {
-  it('[52] are called once per start and end of a term, before the lock is handed off', async () => {
+  it('are called once per start and end of a term, before the lock is handed off', async () => {
     const leader = await replica();
     const first = leader.leaders.term('reports');
     expect(reported).toEqual([`elected reports ${first} false true`]);
@@ -409,7 +409,7 @@ describe('election listeners', () => {
     expect(reported.slice(3)).toEqual([`deposed reports ${second} true`]);
   });
 
-  it('[52] in a lazily loaded module are notified of the current term immediately', async () => {
+  it('in a lazily loaded module are notified of the current term immediately', async () => {
     @Injectable()
     class Late {
       @OnElected('reports')
@@ -442,7 +442,7 @@ describe('election listeners', () => {
 });
 
 describe('an application that is closed twice', () => {
-  it('[52, 55] waits for the listeners in both calls before releasing locks', async () => {
+  it('waits for the listeners in both calls before releasing locks', async () => {
     @Injectable()
     class Slow {
       @OnDeposed('slow')
@@ -505,7 +505,7 @@ describe('a leader-only handler', () => {
 });
 
 describe('the inventory', () => {
-  it('[55] lists the guards, and warns of methods that can never run', async () => {
+  it('lists the guards, and warns of methods that can never run', async () => {
     @Injectable({ scope: Scope.REQUEST })
     class PerRequest {
       @Cron(NEVER_BY_ITSELF)

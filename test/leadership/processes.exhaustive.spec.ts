@@ -70,7 +70,7 @@ function expectOneAtATime(ends: ReadonlyMap<string, number>): void {
 
 describe('replicas as processes on one Redis', () => {
   it(
-    '[51, 52] have one leader at a time across kills, resignations and partitions',
+    'have one leader at a time across kills, resignations and partitions',
     async () => {
       for (const name of ['a', 'b', 'c']) await start(name);
       const ends = new Map<string, number>();
@@ -129,7 +129,7 @@ describe('replicas as processes on one Redis', () => {
   );
 
   it(
-    '[54] run each tick once, with clocks that are up to 10 s apart',
+    'run each tick once, with clocks that are up to 10 s apart',
     async () => {
       const skews = [-5_000, -1_700, 2_300, 5_000];
       await Promise.all(skews.map((skewMs, index) => start(`skewed-${index}`, skewMs)));
@@ -152,7 +152,7 @@ describe('replicas as processes on one Redis', () => {
   );
 
   it(
-    '[54] never run a tick twice, though one after another is killed',
+    'never run a tick twice, though one after another is killed',
     async () => {
       for (let index = 0; index < 3; index++) await start(`mortal-${index}`, index * 2_000 - 2_000);
       for (let round = 0; round < ROUNDS; round++) {

@@ -43,7 +43,7 @@ describe('the settings of an election', () => {
     [{ lease: 5 } as never, /There is no leadership setting "lease"/],
     [{ groups: { a: { address: 'x' } as never } }, /There is no setting "address" of a group/],
     [{ candidate: 'yes' as never }, /candidate of leadership is "yes"; expected true or false/],
-  ])('[53] %j are rejected at startup', (settings, message) => {
+  ])('%j are rejected at startup', (settings, message) => {
     expect(() => plan(settings)).toThrow(LockConfigurationError);
     expect(() => plan(settings)).toThrow(message);
     expect(() => LockModule.forRoot({ identity: 'me', leadership: settings })).toThrow(message);

@@ -43,7 +43,7 @@ async function ask(url: string, body?: unknown): Promise<{ status: number; text:
   return { status: response.status, text: await response.text() };
 }
 
-describe('[57] a locked method is registered and guarded, whichever decorator is on top', () => {
+describe('a locked method is registered and guarded, whichever decorator is on top', () => {
   it('as a cron job', async () => {
     const rooms = { above: new ConcurrencyProbe(), below: new ConcurrencyProbe() };
     @Injectable()
@@ -143,7 +143,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
     expect(keys).toEqual(['seat:7', 'seat:7', 'seat:7', 'seat:12:7', 'seat:12:7']);
   });
 
-  it('[7] as an HTTP handler, whose errors keep their status', async () => {
+  it('as an HTTP handler, whose errors keep their status', async () => {
     @Controller()
     class Seats {
       @Locked('k', { wait: 0 })
@@ -321,7 +321,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
   });
 });
 
-describe('[57] a locked method is transparent', () => {
+describe('a locked method is transparent', () => {
   const Marked = (): MethodDecorator =>
     applyDecorators(SetMetadata('a', 1), SetMetadata(Symbol.for('b'), 'two'), (_target, _key, descriptor) => {
       Object.assign(descriptor.value as object, { plain: 'property' });

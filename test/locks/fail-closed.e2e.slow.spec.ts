@@ -55,7 +55,7 @@ async function refusals(seats: Seats): Promise<unknown[]> {
 }
 
 describe('a locked method', () => {
-  it('[56] never runs the body for new Service(), and says why', async () => {
+  it('never runs the body for new Service(), and says why', async () => {
     const [sell, list, bill] = await refusals(new Seats());
     expect(sell).toBeInstanceOf(LockConfigurationError);
     expect(list).toBeInstanceOf(LockConfigurationError);
@@ -66,7 +66,7 @@ describe('a locked method', () => {
     expect((bill as Error).message).toContain("LockModule.forRoot({ name: 'billing' })");
   });
 
-  it('[56] never runs the body without a module', async () => {
+  it('never runs the body without a module', async () => {
     const module = await Test.createTestingModule({ providers: [Seats] }).compile();
     const app = module.createNestApplication({ logger: false });
     await app.init();
@@ -76,7 +76,7 @@ describe('a locked method', () => {
     await app.close();
   });
 
-  it('[56] never runs the body with a module of another name', async () => {
+  it('never runs the body with a module of another name', async () => {
     const { app } = await guardedApp({ providers: [Seats] }, { name: 'billing' });
     const seats = app.get(Seats);
     expect(await failureOf(seats.sell('1'))).toBeInstanceOf(LockConfigurationError);
@@ -84,7 +84,7 @@ describe('a locked method', () => {
     expect(await seats.bill()).toBe('bill');
   });
 
-  it('[56] never runs the body of a factory-created instance before startup injects its locks', async () => {
+  it('never runs the body of a factory-created instance before startup injects its locks', async () => {
     const early: Promise<unknown>[] = [];
     const make = (): Seats => {
       const seats = new Seats();
@@ -99,14 +99,14 @@ describe('a locked method', () => {
     expect(events).toMatchObject([{ type: 'acquired', key: 'seat:2' }, { type: 'released' }]);
   });
 
-  it('[56] never runs the body of an instance from a request-scoped factory, and says why', async () => {
+  it('never runs the body of an instance from a request-scoped factory, and says why', async () => {
     const perRequest = { provide: Seats, scope: Scope.REQUEST, useFactory: () => new Seats() };
     const { app } = await guardedApp({ providers: [perRequest] });
     const [sell] = await refusals(await app.resolve(Seats));
     expect((sell as Error).message).toContain('or by a request-scoped factory');
   });
 
-  it('[56] never runs the body of a factory-created instance whose module cannot access the locks', async () => {
+  it('never runs the body of a factory-created instance whose module cannot access the locks', async () => {
     @Module({ imports: [LockModule.forRoot({ global: false })] })
     class Elsewhere {}
     const module = await Test.createTestingModule({
@@ -118,7 +118,7 @@ describe('a locked method', () => {
     await module.close();
   });
 
-  it('[56] never runs the body without its instance', async () => {
+  it('never runs the body without its instance', async () => {
     const { app } = await guardedApp({ providers: [Seats] });
     const { sell } = app.get(Seats);
     runs.length = 0;
@@ -132,7 +132,7 @@ describe('a locked method', () => {
     expect(await sell.call(app.get(Seats), '1')).toBe('sell 1');
   });
 
-  it('[56] never runs the body with a provider that is not a LockService', async () => {
+  it('never runs the body with a provider that is not a LockService', async () => {
     const module = await Test.createTestingModule({
       providers: [Seats, { provide: lockServiceToken(), useValue: { using: () => 'unlocked' } }],
     }).compile();
@@ -143,7 +143,7 @@ describe('a locked method', () => {
     await module.close();
   });
 
-  it('[56] never runs the body that its own constructor calls', async () => {
+  it('never runs the body that its own constructor calls', async () => {
     let early: Promise<unknown> | undefined;
     @Injectable()
     class Eager extends Seats {
@@ -161,7 +161,7 @@ describe('a locked method', () => {
     expect(await app.get(Eager).sell('2')).toBe('sell 2');
   });
 
-  it('[56] waits for the backend when it is called before init: by a constructor, or an onModuleInit', async () => {
+  it('waits for the backend when it is called before init: by a constructor, or an onModuleInit', async () => {
     const order: string[] = [];
     const results: Promise<unknown>[] = [];
 
@@ -218,7 +218,7 @@ describe('a locked method', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[56] never runs the body when the backend fails to start, which also fails startup', async () => {
+  it('never runs the body when the backend fails to start, which also fails startup', async () => {
     const results: Promise<unknown>[] = [];
     @Injectable()
     class Early {
@@ -244,7 +244,7 @@ describe('a locked method', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[56] never runs the body after any kind of claim failure', async () => {
+  it('never runs the body after any kind of claim failure', async () => {
     const { app, backend, clock, events } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     runs.length = 0;
@@ -264,7 +264,7 @@ describe('a locked method', () => {
     expect(await seats.sell('1')).toBe('sell 1');
   });
 
-  it('[56] never runs the body after the application has closed', async () => {
+  it('never runs the body after the application has closed', async () => {
     const { app } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     await app.close();

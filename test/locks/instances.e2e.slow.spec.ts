@@ -14,7 +14,7 @@ import {
 const acquired = ({ events }: GuardedApp): string[] =>
   events.flatMap((event) => (event.type === 'acquired' ? [event.key] : []));
 
-describe('[57] a locked method works in', () => {
+describe('a locked method works in', () => {
   it('request-scoped providers and controllers', async () => {
     const probe = new ConcurrencyProbe();
     @Injectable({ scope: Scope.REQUEST })
@@ -323,7 +323,7 @@ describe('locked methods that call each other', () => {
     }
   }
 
-  it('[34, 35] reenter with the same fencing token and release after the last exit', async () => {
+  it('reenter with the same fencing token and release after the last exit', async () => {
     tokens.length = 0;
     const { app, locks, events } = await guardedApp({ providers: [Seats] });
     await app.get(Seats).outer('1');
@@ -334,7 +334,7 @@ describe('locked methods that call each other', () => {
     expect(currentLease()).toBeUndefined();
   });
 
-  it('[34] do not share a lock between concurrent calls', async () => {
+  it('do not share a lock between concurrent calls', async () => {
     const { app, events } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     tokens.length = 0;
@@ -344,13 +344,13 @@ describe('locked methods that call each other', () => {
     expect(events.filter(({ type }) => type === 'acquired')).toHaveLength(3);
   });
 
-  it('[40] reject an upgrade from shared to exclusive immediately', async () => {
+  it('reject an upgrade from shared to exclusive immediately', async () => {
     const { app } = await guardedApp({ providers: [Seats] });
     const failure = await failureOf(app.get(Seats).upgrading('1'));
     expect(failure).toMatchObject({ name: 'LockError' });
   });
 
-  it('[35] do not reenter from a context that outlived its lock', async () => {
+  it('do not reenter from a context that outlived its lock', async () => {
     const { app, other } = await guardedApp({ providers: [Seats] });
     const { later } = await app.get(Seats).escaping('1');
     const lease = await other.acquire('seat:1');
@@ -358,7 +358,7 @@ describe('locked methods that call each other', () => {
     await lease.release();
   });
 
-  it('[59] leave the gauges at zero after contention', async () => {
+  it('leave the gauges at zero after contention', async () => {
     const { app, locks } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     const calls = Array.from({ length: 300 }, (_, index) => {

@@ -196,7 +196,7 @@ describe('the key of a locked method', () => {
     expect(probe.visits).toEqual([]);
   });
 
-  it("[4] differs for ('a:b','c') and ('a','b:c')", async () => {
+  it("differs for ('a:b','c') and ('a','b:c')", async () => {
     const { orders: service, locks } = await orders();
     probe.peak = 0;
     await Promise.all([service.byPosition('a:b', 'c'), service.byPosition('a', 'b:c')]);
@@ -204,7 +204,7 @@ describe('the key of a locked method', () => {
     expect(locks.gauges.held).toBe(0);
   });
 
-  it('[4] equals the manually built key, also for a path', async () => {
+  it('equals the manually built key, also for a path', async () => {
     const { orders: service, locks, other } = await orders();
     const id = 's3://bucket/../2026-06-01T12:00:00Z/50%.csv';
     const lease = await other.acquire(`order:${id}`);
@@ -215,7 +215,7 @@ describe('the key of a locked method', () => {
     expect(await result).toBe(id);
   });
 
-  it('[4] is equal only for equal values, including adversarial ones', async () => {
+  it('is equal only for equal values, including adversarial ones', async () => {
     const { orders: service } = await orders();
     const values = [
       '__proto__',

@@ -244,7 +244,7 @@ describe('a locked scheduled method', () => {
   it.each([
     ['above', 'above'],
     ['override', 'nightly'],
-  ])('[54] runs on one of two instances that tick at the same time: %s', async (name, visit) => {
+  ])('runs on one of two instances that tick at the same time: %s', async (name, visit) => {
     const one = await jobs();
     const { server } = one;
     const second = await guardedApp(

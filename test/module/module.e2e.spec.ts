@@ -55,7 +55,7 @@ describe('forRoot', () => {
     expect(app.get(lockServiceToken())).toBe(app.get(LockService));
   });
 
-  test('[57] isolates two applications of one module class by default', async () => {
+  test('isolates two applications of one module class by default', async () => {
     @Module({ imports: [LockModule.forRoot()], providers: [Seats] })
     class AppModule {}
     const [first, second] = [await boot([AppModule]), await boot([AppModule])];
@@ -66,7 +66,7 @@ describe('forRoot', () => {
     expect(await second.get(Seats).sell()).toBe('sold');
   });
 
-  test('[57] two applications with one backend exclude each other', async () => {
+  test('two applications with one backend exclude each other', async () => {
     @Module({ imports: [LockModule.forRoot({ backend: memory() })] })
     class AppModule {}
     const [first, second] = [await boot([AppModule]), await boot([AppModule])];
@@ -355,7 +355,7 @@ describe('global', () => {
     });
   });
 
-  test('[56] false: a guarded method in a module that does not import it refuses to run', async () => {
+  test('false: a guarded method in a module that does not import it refuses to run', async () => {
     let ran = 0;
     @Injectable()
     class Jobs {
@@ -463,7 +463,7 @@ describe('a backend that does not start', () => {
     });
   });
 
-  test('[56] runs no guarded method, even if called before startup', async () => {
+  test('runs no guarded method, even if called before startup', async () => {
     const app = await Test.createTestingModule({
       imports: [LockModule.forRoot({ backend: faulty(memory(), () => 'before') })],
       providers: [Seats],

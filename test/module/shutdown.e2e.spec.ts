@@ -124,7 +124,7 @@ async function leftIn(backend: LockModuleOptions['backend']): Promise<string[]> 
 }
 
 describe('during shutdown', () => {
-  test('[55] a running job is awaited, with its lock', async () => {
+  test('a running job is awaited, with its lock', async () => {
     const { app, tick, backend } = await boot();
     void tick('import');
     await until(() => ran.length === 1);
@@ -141,7 +141,7 @@ describe('during shutdown', () => {
     expect(await leftIn(backend)).toEqual([]);
   });
 
-  test('[55] a running job is awaited for at most shutdownTimeout, then signalled that its lock is lost', async () => {
+  test('a running job is awaited for at most shutdownTimeout, then signalled that its lock is lost', async () => {
     const clock = new ManualClock();
     const { app, tick, backend, locks } = await boot({ clock, shutdownTimeout: '3s' });
     void tick('import');
@@ -168,7 +168,7 @@ describe('during shutdown', () => {
     expect(backend.calls.at(-1)?.method).toBe('stop');
   });
 
-  test('[55] no job starts, and an event gives the reason', async () => {
+  test('no job starts, and an event gives the reason', async () => {
     const { app, jobs, tick, events } = await boot();
     void tick('import');
     await until(() => ran.length === 1);
@@ -183,7 +183,7 @@ describe('during shutdown', () => {
     expect(ran).toEqual(['import', 'import ended']);
   });
 
-  test('[55] a waiting job is skipped immediately and does not keep a late grant', async () => {
+  test('a waiting job is skipped immediately and does not keep a late grant', async () => {
     const { app, tick, locks, events } = await boot();
     const busy = await locks.acquire('patient');
     void tick('patient');
@@ -226,7 +226,7 @@ describe('during shutdown', () => {
     expect(seen).toEqual([true]);
   });
 
-  test('[24][33] 100 waiters are rejected, 100 holders are signalled, and nothing remains', async () => {
+  test('100 waiters are rejected, 100 holders are signalled, and nothing remains', async () => {
     const { app, backend, locks, jobs } = await boot();
     const held = await Promise.all(Array.from({ length: 99 }, (_, n) => locks.acquire(`key-${n}`)));
     held.push(await locks.acquire('handler'));
@@ -256,7 +256,7 @@ describe('during shutdown', () => {
     expect(await leftIn(backend)).toEqual([]);
   });
 
-  test('[33] the backend is stopped once, and last', async () => {
+  test('the backend is stopped once, and last', async () => {
     const { app, backend, locks } = await boot();
     await locks.acquire('a');
     await app.close();
@@ -267,7 +267,7 @@ describe('during shutdown', () => {
     expect(methods).toContain('release');
   });
 
-  test('[33] an unresponsive server does not block closing', async () => {
+  test('an unresponsive server does not block closing', async () => {
     const clock = new ManualClock();
     const { app, backend, locks } = await boot({ clock, callTimeout: '1s', shutdownTimeout: '2s' });
     const held = await locks.acquire('a');
@@ -367,7 +367,7 @@ describe('before their dependencies close', () => {
       [LockModule.forRoot({ global: false }), LockModule.forRoot({ name: 'billing', global: false })],
     ],
     ['test modules', [LockTestingModule.passThrough(), LockTestingModule.passThrough({ name: 'billing' })]],
-  ])('[55] jobs end, then leaderships: %s', async (_, imports) => {
+  ])('jobs end, then leaderships: %s', async (_, imports) => {
     const app = await start(imports);
     const closing = app.close();
     await turns();
@@ -376,7 +376,7 @@ describe('before their dependencies close', () => {
     expect({ seen, closed }).toEqual({ seen: inTime, closed: true });
   });
 
-  test('[55] jobs end even if an application hook throws', async () => {
+  test('jobs end even if an application hook throws', async () => {
     jest.spyOn(Logger, 'error').mockImplementation(() => undefined);
     const broken = {
       onModuleDestroy: jest.fn(async () => undefined).mockRejectedValueOnce(new Error('broken')),
@@ -391,7 +391,7 @@ describe('before their dependencies close', () => {
     await app.close();
   });
 
-  test('[57] jobs of another application in the process continue', async () => {
+  test('jobs of another application in the process continue', async () => {
     const imports = [LockModule.forRoot(), LockModule.forRoot({ name: 'billing' })];
     const other = await start(imports);
     const empty = await Test.createTestingModule({ imports }).compile();
@@ -459,11 +459,11 @@ describe('a worker that runs until onApplicationShutdown', () => {
   test.each([
     ['before', [QueueModule, LockModule.forRoot()]],
     ['behind', [LockModule.forRoot(), QueueModule]],
-  ])('[55] keeps its locks when imported %s the lock module', async (_, imports) => {
+  ])('keeps its locks when imported %s the lock module', async (_, imports) => {
     expect(await close(...imports)).toEqual([...jobs, 'the locks']);
   });
 
-  test('[33] releases the locks before their client closes, except on Nest 10, which closes dependencies first', async () => {
+  test('releases the locks before their client closes, except on Nest 10, which closes dependencies first', async () => {
     const inOrder = (...others: string[]) =>
       NEST_MAJOR === 10 ? ['the client', ...others] : [...others, 'the client'];
     expect(await close(ClientModule, lockModule)).toEqual(inOrder('the locks'));
@@ -471,7 +471,7 @@ describe('a worker that runs until onApplicationShutdown', () => {
   });
 });
 
-test('[33] with enableShutdownHooks, a process signal releases every lock', async () => {
+test('with enableShutdownHooks, a process signal releases every lock', async () => {
   const backend = memory();
   const { app, locks } = await boot({ backend });
   const before = new Set(process.listeners('SIGUSR2'));

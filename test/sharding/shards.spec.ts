@@ -136,7 +136,7 @@ describe('sixteen shards', () => {
     expect([...seen]).toEqual([undefined]);
   });
 
-  it('[54] are spread over 1, 4, 3 and 1 replicas in time, with minimal moves and one owner each', async () => {
+  it('are spread over 1, 4, 3 and 1 replicas in time, with minimal moves and one owner each', async () => {
     const troupe = new ElectionFixture();
     const first = await replica(troupe);
     const all = [first];

@@ -144,7 +144,7 @@ describe.each(variants(DATABASES, -1))('signals on $name', ({ line, start, backe
     }
   });
 
-  it('[22] reach a waiter that was partitioned when they were sent', async () => {
+  it('reach a waiter that was partitioned when they were sent', async () => {
     const [one, two] = await several(2);
     const waiting = one!.signals.wait('x.*', { timeout: '20s' });
     await settled(one!.signals);

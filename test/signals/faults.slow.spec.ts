@@ -82,7 +82,7 @@ describe('signals on Redis with different TTLs', () => {
 });
 
 describe('signals under Redis faults', () => {
-  it('[22] a partitioned waiter receives the signal after reconnecting', async () => {
+  it('a partitioned waiter receives the signal after reconnecting', async () => {
     const [one, two] = await several(2);
     const all = one.signals.wait('x.*', { timeout: '10s' });
     await one.signals.tryWait('nothing', { timeout: 0 });

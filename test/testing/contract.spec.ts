@@ -8,9 +8,6 @@ import {
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 
-/** The requirements that depend on the backend alone. */
-const LINES = [1, 2, 4, 5, 6, 10, 11, 12, 13, 15, 16, 17, 19, 21, 26, 27, 28, 29, 30, 31, 32, 34, 36, 37, 38, 39, 41, 42, 47]; // oxfmt-ignore
-
 function options(runner: CollectingRunner): ContractOptions {
   const clock = new ManualClock();
   const server = new MemoryServer({ clock });
@@ -22,16 +19,6 @@ describe('the list of cases', () => {
   it('has each id and each name once', () => {
     expect(new Set(contractCases.map(({ id }) => id)).size).toBe(contractCases.length);
     expect(new Set(contractCases.map(({ name }) => name)).size).toBe(contractCases.length);
-  });
-
-  it.each(LINES)('covers behaviour %i', (line) => {
-    expect(contractCases.some(({ lines }) => lines.includes(line))).toBe(true);
-  });
-
-  it('begins each name with the numbers of the behaviours that it covers', () => {
-    for (const { name, lines } of contractCases) {
-      expect(name.startsWith(lines.length > 0 ? `[${lines.join(', ')}] ` : '[seam] ')).toBe(true);
-    }
   });
 });
 
@@ -51,7 +38,7 @@ describe('describeLockBackend', () => {
     describeLockBackend('memory', options(runner));
     const results = await runner.run((name) => !name.includes('100 contenders'));
     const failed = results.filter(({ error }) => error !== undefined);
-    expect(failed.map(({ name }) => name)).toEqual(['[seam] ran every case that the traits do not rule out']);
+    expect(failed.map(({ name }) => name)).toEqual(['ran every case that the traits do not rule out']);
     expect(String(failed[0]?.error)).toContain('hundred-contenders');
   });
 

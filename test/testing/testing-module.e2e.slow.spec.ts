@@ -84,7 +84,7 @@ async function drive(...args: Parameters<typeof LockTestingModule.driven>) {
 }
 
 describe('passThrough', () => {
-  test('[56] runs the body of @Locked with a lease that is held and has a fence', async () => {
+  test('runs the body of @Locked with a lease that is held and has a fence', async () => {
     const orders = (await boot(LockTestingModule.passThrough())).get(Orders);
     const lease = await orders.during('1', async () => currentLease());
     expect(lease).toMatchObject({ key: 'order:1' });
@@ -325,7 +325,7 @@ describe('driven', () => {
     await expect(driver.free('slots')).rejects.toThrow('"slots" is not occupied');
   });
 
-  test('[21] lose() signals the holder before it returns', async () => {
+  test('lose() signals the holder before it returns', async () => {
     const { driver, locks } = await drive();
     const lease = await locks.acquire('order:7');
     await driver.lose('order:7');
@@ -334,7 +334,7 @@ describe('driven', () => {
     expect(lease.signal.reason).toMatchObject({ reason: 'gone', key: 'order:7' });
   });
 
-  test('[22] a lease expires at its ttl while the server is unresponsive', async () => {
+  test('a lease expires at its ttl while the server is unresponsive', async () => {
     const { driver, locks } = await drive({ ttl: '30s' });
     const lease = await locks.acquire('order:7');
     driver.goDown('silent');
@@ -344,7 +344,7 @@ describe('driven', () => {
     expect(lease.signal.reason).toMatchObject({ reason: 'silent' });
   });
 
-  test('[20] a lease outlasts an outage that is shorter than its ttl', async () => {
+  test('a lease outlasts an outage that is shorter than its ttl', async () => {
     const { driver, locks } = await drive();
     const lease = await locks.acquire('order:7');
     driver.goDown();
@@ -397,7 +397,7 @@ describe('driven', () => {
     expect(reported).toEqual(['node-down', 'node-up', 'node-down']);
   });
 
-  test('[33] the application closes with a stopped clock, a down server and held leases', async () => {
+  test('the application closes with a stopped clock, a down server and held leases', async () => {
     const { app, driver, locks } = await drive();
     const lease = await locks.acquire('a');
     await driver.occupy('b');
@@ -412,7 +412,7 @@ describe('driven', () => {
     expect(driver.clock.pendingTimers).toBe(0);
   });
 
-  test('[57] two applications of one module have a driver, a clock and locks of their own', async () => {
+  test('two applications of one module have a driver, a clock and locks of their own', async () => {
     const module = LockTestingModule.driven();
     const first = (await boot(module)).get(LockDriver);
     const second = (await boot(module)).get(LockDriver);
@@ -457,7 +457,7 @@ describe('driven', () => {
 });
 
 describe('provideLocks', () => {
-  test('[56] enables the guarded methods of an instance created with new', async () => {
+  test('enables the guarded methods of an instance created with new', async () => {
     const orders = new Orders();
     await expect(orders.settle('1')).rejects.toThrow('provideLocks()');
     expect(orders.settled).toEqual([]);
@@ -527,7 +527,7 @@ describe('an application closes without the test advancing the clock', () => {
   }
 
   test.each(['refusing', 'silent'] as const)(
-    '[33] though the server went down (%s) under a leader and its shards',
+    'though the server went down (%s) under a leader and its shards',
     async (outage) => {
       const app = await lead(LockTestingModule.driven());
       const driver = app.get(LockDriver);
@@ -545,7 +545,7 @@ describe('an application closes without the test advancing the clock', () => {
   test.each([
     ['driven', LockTestingModule.driven()],
     ['passThrough', LockTestingModule.passThrough()],
-  ])('[55] though a job never ends: %s', async (_, module) => {
+  ])('though a job never ends: %s', async (_, module) => {
     const app = await lead(module);
     void app.get(Jobs).hang();
     await until(() => app.get(Jobs).hangs);
@@ -553,7 +553,7 @@ describe('an application closes without the test advancing the clock', () => {
     expect(app.get(LockService).gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  test('[55] only after a job that takes real time has finished', async () => {
+  test('only after a job that takes real time has finished', async () => {
     const app = await lead(LockTestingModule.driven());
     let ended = false;
     const job = app.get(LeaderService).wrap(async () => {
@@ -587,7 +587,7 @@ test('a handler and an injected service get the locks of the test module too', a
   expect(await app.get(Seats).list()).toBe(true);
 });
 
-test('[56] an application starts with a mocked LockService, but guarded methods do not run', async () => {
+test('an application starts with a mocked LockService, but guarded methods do not run', async () => {
   @Injectable()
   class Jobs {
     constructor(readonly locks: LockService) {}

@@ -146,7 +146,7 @@ describe('a key template', () => {
     expect(configurationError(() => new KeyTemplate(text, 'Seats.sell'))).toBe(message);
   });
 
-  it('[4] never maps different values to one key, for any content and separator', () => {
+  it('never maps different values to one key, for any content and separator', () => {
     const pieces = [
       'a',
       'b',
@@ -195,7 +195,7 @@ describe('a key template', () => {
     }
   });
 
-  it('[4] leaves the last value unescaped, like string concatenation', () => {
+  it('leaves the last value unescaped, like string concatenation', () => {
     const values = [...HOSTILE_KEYS, 's3://bucket/a%20b', '2026-06-01T12:00:00Z', 'urn:isbn:1', 'YQ/+=='];
     for (const value of values) {
       expect(fill('file:<path>', { path: value }) === `file:${value}`).toBe(true);
@@ -203,7 +203,7 @@ describe('a key template', () => {
     }
   });
 
-  it('[4] escapes separators in all values but the last', () => {
+  it('escapes separators in all values but the last', () => {
     expect(fill('<a>:<b>', { a: 'a:b', b: 'c' })).toBe('a%3Ab:c');
     expect(fill('<a>:<b>', { a: 'a', b: 'b:c' })).toBe('a:b:c');
     expect(fill('<a>-<b>', { a: 'x-y', b: '50%' })).toBe('x%2Dy-50%');

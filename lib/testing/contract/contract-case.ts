@@ -12,7 +12,7 @@ export interface ContractCase {
   readonly theme: string;
   /** The full name of the test. */
   readonly name: string;
-  /** The numbers of the requirements that the case covers; empty for a rule of the backend interface only. */
+  /** @deprecated Always empty. Select cases by `id` or `theme`. */
   readonly lines: readonly number[];
   /** The lock modes that the case needs. It is ruled out for a backend that lacks any of them. */
   readonly modes: readonly LockMode[];
@@ -27,7 +27,6 @@ export interface RunnableCase extends ContractCase {
 
 interface Definition {
   readonly id: string;
-  readonly lines?: readonly number[];
   readonly title: string;
   /** Default: exclusive. */
   readonly modes?: readonly LockMode[];
@@ -67,19 +66,26 @@ export function casesRequiring(theme: string, needs: Partial<Definition>, all: D
 }
 
 function single(theme: string, definition: CaseDefinition): RunnableCase {
-  const { id, title, lines = [], modes = ['exclusive'] } = definition;
-  const name = `${label(lines)} ${title}`;
-  return { id, theme, name, lines, modes, ...applicability(definition, modes), run: definition.run };
+  const { id, title, modes = ['exclusive'] } = definition;
+  return {
+    id,
+    theme,
+    name: title,
+    lines: [],
+    modes,
+    ...applicability(definition, modes),
+    run: definition.run,
+  };
 }
 
 function inEachMode(theme: string, definition: ModalDefinition): RunnableCase[] {
-  const { id, title, lines = [] } = definition;
+  const { id, title } = definition;
   return (definition.modes ?? ALL_MODES).map((mode) => {
     // Testing a reader needs a writer as its rival.
     const modes: LockMode[] = mode === 'shared' ? ['shared', 'exclusive'] : [mode];
-    const name = `${label(lines)} ${title} (${mode})`;
+    const name = `${title} (${mode})`;
     const run = (fixture: ContractFixture): Promise<void> => definition.runIn(mode, fixture);
-    return { id: `${id}/${mode}`, theme, name, lines, modes, ...applicability(definition, modes), run };
+    return { id: `${id}/${mode}`, theme, name, lines: [], modes, ...applicability(definition, modes), run };
   });
 }
 
@@ -96,8 +102,4 @@ function applicability(
       (!reserve || traits.reserve === true) &&
       (!delayed || (traits.lockDelayMs ?? 0) > 0),
   };
-}
-
-function label(lines: readonly number[]): string {
-  return lines.length > 0 ? `[${lines.join(', ')}]` : '[seam]';
 }

@@ -91,8 +91,8 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
     }
     // A separate block, because Mocha runs a block's tests before its nested blocks.
     describe('completeness', () => {
-      it('[seam] ran every case that the traits do not rule out', () => checkComplete(ran, ruledOut));
-      it('[seam] leaves nothing on the server', () => checkEmpty(options));
+      it('ran every case that the traits do not rule out', () => checkComplete(ran, ruledOut));
+      it('leaves nothing on the server', () => checkEmpty(options));
     });
   });
   return { ran, ruledOut };

@@ -6,7 +6,7 @@ import { etcd } from 'nestjs-interlock/etcd';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { until } from '../../support/until.js';
 
-it('[54] three replicas on etcd run each tick of a job once', async () => {
+it('three replicas on etcd run each tick of a job once', async () => {
   await using server = await EtcdServer.start();
   const ticks: (string | undefined)[] = [];
   class Jobs {

@@ -142,7 +142,7 @@ describe('MariaDB pools', () => {
     expect(() => mysql(createPoolCluster() as never)).toThrow('mysql() received a PoolCluster');
   });
 
-  it('[49] of size one do not deadlock, because waiters and holders keep no connection', async () => {
+  it('of size one do not deadlock, because waiters and holders keep no connection', async () => {
     const mine = pool(1);
     const locks = new Locks(mysql(mine), { prefix: 'p' });
     await locks.start();
@@ -155,7 +155,7 @@ describe('MariaDB pools', () => {
     await locks.stop();
   });
 
-  it('[49] stay open with unchanged session settings if user-supplied', async () => {
+  it('stay open with unchanged session settings if user-supplied', async () => {
     const mine = pool(1);
     await mine.query(`SET SESSION innodb_lock_wait_timeout = 7, SESSION group_concat_max_len = 999`);
     const { backend } = await trial.connect(mysql(mine));
@@ -256,7 +256,7 @@ describe('MariaDB pools', () => {
     await Promise.all(services.map((locks) => locks.stop()));
   });
 
-  it('[49] work without autocommit if user-supplied', async () => {
+  it('work without autocommit if user-supplied', async () => {
     const mine = pool(1);
     await mine.query('SET SESSION autocommit = 0');
     const { backend } = await trial.connect(mysql(mine));
@@ -267,7 +267,7 @@ describe('MariaDB pools', () => {
     }
   });
 
-  it('[49] read current data and leave no transaction open without autocommit', async () => {
+  it('read current data and leave no transaction open without autocommit', async () => {
     const mine = pool(1);
     await mine.query('SET SESSION autocommit = 0');
     const { backend } = await trial.connect(mysql(mine));
@@ -286,7 +286,7 @@ describe('MariaDB pools', () => {
     expect(await isOpen()).toBe(0);
   });
 
-  it('[49] keep using the initial database after a session switches to another', async () => {
+  it('keep using the initial database after a session switches to another', async () => {
     const mine = pool(1);
     const { backend } = await trial.connect(mysql(mine));
     await trial.server.query('CREATE DATABASE elsewhere');
@@ -298,7 +298,7 @@ describe('MariaDB pools', () => {
     await trial.server.query('DROP DATABASE elsewhere');
   });
 
-  it('[49] discard a connection whose server has become read-only', async () => {
+  it('discard a connection whose server has become read-only', async () => {
     await trial.connect();
     await trial.server.query(`CREATE USER rita IDENTIFIED BY 'right'`);
     await trial.server.query('GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON locks.* TO rita');
@@ -323,7 +323,7 @@ describe('MariaDB pools', () => {
     expect(await connection()).not.toBe(before);
   });
 
-  it('[49] reject the request and keep the connection when mysql2 cannot send a statement', async () => {
+  it('reject the request and keep the connection when mysql2 cannot send a statement', async () => {
     const mine = pool(1);
     const gate = new ConnectionGate<CoreConnection>(systemClock, {
       checkOut: ({ onConnection }) =>
@@ -351,7 +351,7 @@ describe('MariaDB pools', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of our connections');
   });
 
-  it('[49] discard broken connections', async () => {
+  it('discard broken connections', async () => {
     const { backend } = await trial.connect(mysql(pool()));
     const grant = await granted(backend, trial.claim());
     expect(await trial.server.terminate()).toBeGreaterThan(0);
@@ -368,7 +368,7 @@ describe('MariaDB pools', () => {
     );
   });
 
-  it('[49] keep a lease whose row is locked, and renew the others', async () => {
+  it('keep a lease whose row is locked, and renew the others', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const other = await granted(backend, trial.claim({ key: 'trial:other', ttlMs: 8_000 }));

@@ -28,7 +28,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     return Number(row?.['n']);
   };
 
-  it('[48] can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
+  it('can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
@@ -42,7 +42,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
   it.each([
     { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v10('', 100)" },
     { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
-  ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
+  ])('refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
     const { backend } = await trial.connect();
     const { backend: another } = await trial.connect();
     await another.release(await granted(another, trial.claim()));
@@ -76,7 +76,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     },
   );
 
-  it('[11] return to the fast path when their tombstones expire', async () => {
+  it('return to the fast path when their tombstones expire', async () => {
     const { backend } = await trial.connect();
     const crowded = async (): Promise<unknown> =>
       (await trial.server.query('SELECT crowded FROM interlock_lock'))[0]?.['crowded'];
@@ -88,7 +88,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     expect(await crowded()).toBe(0);
   });
 
-  it('[49] work with the maximum group_concat_max_len and preserve it', async () => {
+  it('work with the maximum group_concat_max_len and preserve it', async () => {
     const pool = createPool({ uri: trial.server.url, connectionLimit: 1 });
     const longest = async (): Promise<unknown> =>
       (await pool.query('SELECT CAST(@@SESSION.group_concat_max_len AS CHAR) AS longest'))[0];
@@ -104,7 +104,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     await pool.end();
   });
 
-  it('[37] expire a dead first waiter after the server clock is set back', async () => {
+  it('expire a dead first waiter after the server clock is set back', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -116,7 +116,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     checkTiming(() => expect(performance.now() - startMs).toBeLessThan(15_000));
   });
 
-  it('[48] are swept after an idle hour unless held or awaited, and raise the floor', async () => {
+  it('are swept after an idle hour unless held or awaited, and raise the floor', async () => {
     const { backend } = await trial.connect();
     let newest = 0n;
     for (let n = 0; n < 50; n++) {
@@ -142,7 +142,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     expect(BigInt(String(floor?.['fence']))).toBeGreaterThanOrEqual(newest - 2n * HOUR_US);
   });
 
-  it('[48] keep working after all tables are emptied, and a sweep restores the floor', async () => {
+  it('keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     for (const table of ['lock', 'floor']) await trial.server.query(`DELETE FROM interlock_${table}`);
@@ -157,7 +157,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     ]);
   });
 
-  it('[2] guard a reader under READ COMMITTED without blocking adjacent keys', async () => {
+  it('guard a reader under READ COMMITTED without blocking adjacent keys', async () => {
     const pool = createPool({ uri: trial.server.url });
     const locks = new Locks(mysql(trial.server.url));
     await locks.start();
@@ -175,7 +175,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
   });
 
   it.each([{ mode: 'shared' }, { permits: 3 }] as const)(
-    '[41] admit and release shared holders while one is in a guarded transaction and one has expired: %j',
+    'admit and release shared holders while one is in a guarded transaction and one has expired: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
       const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
@@ -207,7 +207,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
   );
 
   it.each(['shared', 'permits'] as const)(
-    '[47] block the next holder until a guarded transaction ends, even after the lease expires: %s',
+    'block the next holder until a guarded transaction ends, even after the lease expires: %s',
     async (mode) => {
       const { backend } = await trial.connect();
       const connection = await createConnection({ uri: trial.server.url });
@@ -223,7 +223,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     },
   );
 
-  it('[47] guard writes through mysql2 and Knex, and keep the lock until the transaction ends', async () => {
+  it('guard writes through mysql2 and Knex, and keep the lock until the transaction ends', async () => {
     const pool = createPool({ uri: trial.server.url });
     const builder = knex({ client: 'mysql2', connection: trial.server.url });
     const locks = new Locks(mysql(trial.server.url), { prefix: 'shop' });
@@ -265,7 +265,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
   });
 
   it.each([{}, { mode: 'shared' }, { permits: 3 }] as const)(
-    '[1] report the lock as held without waiting for a guarded transaction: %j',
+    'report the lock as held without waiting for a guarded transaction: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
       const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];

@@ -21,7 +21,7 @@ describe('MariaDB with innodb_snapshot_isolation', () => {
     await trial.close();
   });
 
-  it('[11] lets an abandon wait for a row that is being updated', async () => {
+  it('lets an abandon wait for a row that is being updated', async () => {
     const connection = await pool.getConnection();
     await connection.query('BEGIN');
     await connection.query('UPDATE interlock_lock SET fence = fence + 1');
@@ -30,7 +30,7 @@ describe('MariaDB with innodb_snapshot_isolation', () => {
     connection.release();
   });
 
-  it('[1] grants a new key to exactly one of many concurrent claims, without errors', async () => {
+  it('grants a new key to exactly one of many concurrent claims, without errors', async () => {
     const attempt = async (key: string, owner: string): Promise<string> => {
       const call = `CALL interlock_claim_v10(?, ?, 'e', 1, 1, 20000, 0, 0, '')`;
       const [sets] = await pool.query<RowDataPacket[][]>(call, [key, owner]);
@@ -43,7 +43,7 @@ describe('MariaDB with innodb_snapshot_isolation', () => {
     }
   });
 
-  it('[47] refuses the guard of a lease that was renewed after a REPEATABLE READ transaction had begun to read', async () => {
+  it('refuses the guard of a lease that was renewed after a REPEATABLE READ transaction had begun to read', async () => {
     const locks = new Locks(mysql(trial.server.url));
     await locks.start();
     const lease = await locks.acquire('k');

@@ -140,7 +140,7 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
     );
   });
 
-  it('[48] creates the tables once when eight processes start concurrently', async () => {
+  it('creates the tables once when eight processes start concurrently', async () => {
     const backends = Array.from({ length: 8 }, () => mysql(trial.server.url, { name: 'herd' }));
     const [first, ...others] = await Promise.all(backends.map((backend) => trial.connect(backend)));
     await granted(first!.backend, trial.claim());
@@ -218,7 +218,7 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
       expect(errors[0]).toContain('it is in offline mode');
     });
 
-  it('[3] rejects invalid settings before connecting', () => {
+  it('rejects invalid settings before connecting', () => {
     expect(() => mysql({ schema: 'a`; DROP' })).toThrow(LockConfigurationError);
     expect(() => mysql({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
     expect(() => migration({ schema: '' })).toThrow('schema is ""');

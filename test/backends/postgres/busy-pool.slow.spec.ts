@@ -42,7 +42,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
   const thereAre = (count: number): Promise<void> =>
     until(async () => (await trial.connections()) === count, `${count} connections`);
 
-  it('[49] are neither lost nor released late', async () => {
+  it('are neither lost nor released late', async () => {
     const mine = pool({ max: 5 });
     const locks = new Locks(postgres(mine), { prefix: 'busy', ttl: '6s', callTimeout: '3s' });
     const troubles: LockEvent[] = [];
@@ -63,7 +63,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     await locks.stop();
   });
 
-  it('[49] open at most two spare connections and close them at shutdown', async () => {
+  it('open at most two spare connections and close them at shutdown', async () => {
     const mine = pool();
     const { backend, reports } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -80,7 +80,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     expect(reports).toEqual([]);
   });
 
-  it('[49] close all sockets at shutdown while the server is paused', async () => {
+  it('close all sockets at shutdown while the server is paused', async () => {
     // The process also has sockets from earlier test files.
     const sockets: Socket[] = [];
     const stream = (): Socket => {
@@ -102,7 +102,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     await claim;
   });
 
-  it('[49] close idle spare connections', async () => {
+  it('close idle spare connections', async () => {
     const mine = pool();
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -120,7 +120,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     await thereAre(mine.totalCount + LISTENING);
   });
 
-  it('[49] run the connect listeners of the pool on spare connections', async () => {
+  it('run the connect listeners of the pool on spare connections', async () => {
     const mine = pool();
     mine.on('connect', (client) => void client.query(`SET application_name = 'shop'`));
     const { backend } = await trial.connect(postgres(mine));
@@ -132,7 +132,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     expect(row?.['n']).toBe(3);
   });
 
-  it('[49] use the client class and hidden password of the pool', async () => {
+  it('use the client class and hidden password of the pool', async () => {
     const passwords: unknown[] = [];
     class Client extends pg.Client {
       constructor(options?: pg.ClientConfig) {
@@ -148,7 +148,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     expect(passwords).toEqual(['secret']);
   });
 
-  it('[49] wait for the pool when the server refuses more connections', async () => {
+  it('wait for the pool when the server refuses more connections', async () => {
     const mine = pool({ connectionString: trial.server.urlOf('few'), max: 1 });
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -159,7 +159,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     await busy(backend, trial.claim());
   });
 
-  it('[49] report the exhausted pool if it cannot be cloned', async () => {
+  it('report the exhausted pool if it cannot be cloned', async () => {
     const mine = pool();
     const silent = new Proxy(mine, {
       get: (target, name) => (name === 'Client' ? undefined : valueOf(target, name)),

@@ -71,7 +71,7 @@ describe('PostgreSQL with a synchronous standby that has become unreachable', ()
     }
   });
 
-  it('[46] has exactly the confirmed grants after the failover', async () => {
+  it('has exactly the confirmed grants after the failover', async () => {
     await fixture.server.stop();
     await standby.restart();
     await standby.query('SELECT pg_promote()');

@@ -10,7 +10,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { beforeExpiry } from '../../support/before-expiry.js';
 import { until } from '../../support/until.js';
 
-describe('[47] a write with fenceGuard on PostgreSQL', () => {
+describe('a write with fenceGuard on PostgreSQL', () => {
   let server: PostgresServer;
   let pool: pg.Pool;
   let builder: Knex;
@@ -83,7 +83,7 @@ describe('[47] a write with fenceGuard on PostgreSQL', () => {
   });
 
   it.each([{}, { mode: 'shared' }, { permits: 3 }] as const)(
-    '[1] does not block tryAcquire during its transaction: %j',
+    'does not block tryAcquire during its transaction: %j',
     async (options) => {
       const lease = await locks.acquire('order:6');
       await pay(6, 'true');
@@ -98,7 +98,7 @@ describe('[47] a write with fenceGuard on PostgreSQL', () => {
   );
 
   it.each([{ mode: 'shared' }, { permits: 3 }] as const)(
-    '[41] does not block other shared holders, even if one has expired: %j',
+    'does not block other shared holders, even if one has expired: %j',
     async (options) => {
       const lease = await locks.acquire('order:8', options);
       let other = await locks.acquire('order:8', options);

@@ -21,7 +21,7 @@ async function wakesAtOnce(trial: PostgresFixture, url: string, settings = {}): 
   expect(reports).toEqual([]);
 }
 
-describe('[49] behind a session pooler', () => {
+describe('behind a session pooler', () => {
   it('waiters are notified', async () => {
     const trial = await PostgresFixture.open();
     const bouncer = await Pgbouncer.start(trial.server, 20, 'session');
@@ -35,7 +35,7 @@ describe('[49] behind a session pooler', () => {
   });
 });
 
-describe('[49] behind a transaction pooler', () => {
+describe('behind a transaction pooler', () => {
   let trial: PostgresFixture;
   let bouncer: Pgbouncer;
   beforeAll(async () => {

@@ -70,7 +70,7 @@ describe('PostgreSQL pools', () => {
     expect(reports).toEqual([]);
   });
 
-  it('[49] of size one do not deadlock, because waiters and holders keep no connection', async () => {
+  it('of size one do not deadlock, because waiters and holders keep no connection', async () => {
     const mine = pool({ max: 1 });
     const locks = new Locks(postgres(mine), { prefix: 'p' });
     await locks.start();
@@ -85,7 +85,7 @@ describe('PostgreSQL pools', () => {
     await locks.stop();
   });
 
-  it('[49] stay open with unchanged listeners and session settings if user-supplied', async () => {
+  it('stay open with unchanged listeners and session settings if user-supplied', async () => {
     const mine = pool({ max: 1 });
     const settings = `SELECT current_setting('lock_timeout') AS lock, current_setting('statement_timeout') AS statement, current_setting('synchronous_commit') AS commit`;
     await mine.query(`SET lock_timeout = '123ms'; SET statement_timeout = '4s'`);
@@ -111,7 +111,7 @@ describe('PostgreSQL pools', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of our connections');
   });
 
-  it('[49] discard broken connections and trigger revalidation', async () => {
+  it('discard broken connections and trigger revalidation', async () => {
     const mine = pool();
     const { backend, doubts, reports } = await trial.connect(postgres(mine));
     const grant = await granted(backend, trial.claim());
@@ -127,7 +127,7 @@ describe('PostgreSQL pools', () => {
     expect(mine.idleCount).toBe(mine.totalCount);
   });
 
-  it('[49] keep a lease whose row is locked, and renew the others', async () => {
+  it('keep a lease whose row is locked, and renew the others', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const other = await granted(backend, trial.claim({ key: 'trial:other' }));
@@ -142,7 +142,7 @@ describe('PostgreSQL pools', () => {
     expect(await backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('[28, 49] do not let a renewal batch wait long for one locked row', async () => {
+  it('do not let a renewal batch wait long for one locked row', async () => {
     // Regardless of the user's lock_timeout.
     const { backend } = await trial.connect(postgres(trial.server.url, { lock_timeout: 60_000 }));
     const grants = [await granted(backend, trial.claim()), await granted(backend, trial.claim({ key: 'b' }))];
@@ -158,27 +158,24 @@ describe('PostgreSQL pools', () => {
   it.each([
     { what: 'open', left: 'SELECT 1' },
     { what: 'failed', left: 'SELECT 1 / 0' },
-  ])(
-    '[49] grant nothing on a connection with a leftover $what transaction, and close it',
-    async ({ left }) => {
-      const mine = pool({ max: 1 });
-      const { backend } = await trial.connect(postgres(mine));
-      const { backend: another } = await trial.connect();
-      const client = await mine.connect();
-      await client.query('BEGIN');
-      await client.query(left).catch(() => undefined);
-      client.release();
-      const { message, certainty } = await failureOf(backend.claim(trial.claim()));
-      expect(certainty).toBe('denied');
-      expect(message).toContain('a pooled connection had a transaction open and was closed');
-      const grant = await granted(backend, trial.claim());
-      await mine.query('ROLLBACK');
-      await busy(another, trial.claim());
-      expect(await backend.release(grant)).toBe('released');
-    },
-  );
+  ])('grant nothing on a connection with a leftover $what transaction, and close it', async ({ left }) => {
+    const mine = pool({ max: 1 });
+    const { backend } = await trial.connect(postgres(mine));
+    const { backend: another } = await trial.connect();
+    const client = await mine.connect();
+    await client.query('BEGIN');
+    await client.query(left).catch(() => undefined);
+    client.release();
+    const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+    expect(certainty).toBe('denied');
+    expect(message).toContain('a pooled connection had a transaction open and was closed');
+    const grant = await granted(backend, trial.claim());
+    await mine.query('ROLLBACK');
+    await busy(another, trial.claim());
+    expect(await backend.release(grant)).toBe('released');
+  });
 
-  it('[49] discard a connection whose server has become read-only', async () => {
+  it('discard a connection whose server has become read-only', async () => {
     const mine = pool({ max: 1 });
     const { backend } = await trial.connect(postgres(mine));
     await mine.query('SET default_transaction_read_only = on');
@@ -224,7 +221,7 @@ describe('PostgreSQL pools', () => {
     { what: 'a URL', target: () => postgres(trial.server.url) },
     { what: 'options without a limit', target: () => postgres(trial.server.url, { lock_timeout: 0 }) },
     { what: 'a pool', target: () => postgres(pool()) },
-  ])('[49] configured with $what deny every operation on a locked row in time', async ({ target }) => {
+  ])('configured with $what deny every operation on a locked row in time', async ({ target }) => {
     const { backend } = await trial.connect(target());
     const grant = await granted(backend, trial.claim());
     const client = await pool().connect();

@@ -30,7 +30,7 @@ describe('lock rows on PostgreSQL', () => {
   const shift = (byUs: bigint): Promise<unknown> =>
     trial.server.query(`UPDATE interlock_lock SET fence = fence + $1`, [String(byUs)]);
 
-  it('[48] can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
+  it('can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
@@ -46,7 +46,7 @@ describe('lock rows on PostgreSQL', () => {
   it.each([
     { what: 'were looked at by the sweep', harm: "SELECT interlock_sweep_v8('', 100)" },
     { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
-  ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
+  ])('refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
     const { backend } = await trial.connect();
     const { backend: another } = await trial.connect();
     await another.release(await granted(another, trial.claim()));
@@ -59,7 +59,7 @@ describe('lock rows on PostgreSQL', () => {
     expect(await backend.inspect('trial:key')).toBeNull();
   });
 
-  it('[11] refuse a claim that has to wait for its own abandonment', async () => {
+  it('refuse a claim that has to wait for its own abandonment', async () => {
     const { backend } = await trial.connect();
     await backend.release(await granted(backend, trial.claim()));
     const late = trial.claim();
@@ -102,7 +102,7 @@ describe('lock rows on PostgreSQL', () => {
     await client.end();
   });
 
-  it('[37] expire a dead first waiter after the server clock is set back', async () => {
+  it('expire a dead first waiter after the server clock is set back', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -114,7 +114,7 @@ describe('lock rows on PostgreSQL', () => {
     checkTiming(() => expect(performance.now() - startMs).toBeLessThan(15_000));
   });
 
-  it('[37] skip an expired first waiter on release and notify the next', async () => {
+  it('skip an expired first waiter on release and notify the next', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const dead = trial.claim({ queue: true });
@@ -126,7 +126,7 @@ describe('lock rows on PostgreSQL', () => {
     await until(() => listener.hints === 1, 'the hint');
   });
 
-  it('[48] are swept after an idle hour unless held or awaited', async () => {
+  it('are swept after an idle hour unless held or awaited', async () => {
     const { backend } = await trial.connect();
     for (let n = 0; n < 50; n++)
       await backend.release(await granted(backend, trial.claim({ key: `trial:${n}` })));
@@ -145,7 +145,7 @@ describe('lock rows on PostgreSQL', () => {
     expect(left.map(({ key }) => key)).toEqual(['trial:busy', 'trial:held', 'trial:read', 'trial:waited']);
   });
 
-  it('[47, 48] keep fencing tokens increasing after a sweep, even if the clock is set back', async () => {
+  it('keep fencing tokens increasing after a sweep, even if the clock is set back', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await backend.release(first);
@@ -158,7 +158,7 @@ describe('lock rows on PostgreSQL', () => {
     await trial.server.query('UPDATE interlock_floor SET fence = 0');
   });
 
-  it('[48] keep working after all tables are emptied, and a sweep restores the floor', async () => {
+  it('keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await trial.server.query('TRUNCATE interlock_lock, interlock_holder, interlock_waiter, interlock_floor');
@@ -173,7 +173,7 @@ describe('lock rows on PostgreSQL', () => {
     ]);
   });
 
-  it('[48] raise the floor to the highest swept fencing token', async () => {
+  it('raise the floor to the highest swept fencing token', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     await backend.release(grant);
@@ -184,7 +184,7 @@ describe('lock rows on PostgreSQL', () => {
     expect(await count('lock')).toBe(0);
   });
 
-  it('[15] cost few page reads per retry and heartbeat with many awaited keys', async () => {
+  it('cost few page reads per retry and heartbeat with many awaited keys', async () => {
     const count = 1_000;
     await trial.server.query(
       `INSERT INTO interlock_lock (key, fence, owner, lease_until, closed_until, crowded)
@@ -228,7 +228,7 @@ describe('lock rows on PostgreSQL', () => {
       await Promise.all(pools.map((pool) => pool.end()));
     });
 
-    it('[28] cost one statement per thousand renewals', async () => {
+    it('cost one statement per thousand renewals', async () => {
       const { backend } = await trial.connect(postgres(pools[0]!));
       const grants: Grant[] = [];
       // In groups, to avoid long waits for a connection.
@@ -244,7 +244,7 @@ describe('lock rows on PostgreSQL', () => {
       expect(renewals).toBe(1);
     });
 
-    it('[15] cost three statements per contended acquisition', async () => {
+    it('cost three statements per contended acquisition', async () => {
       const services = pools.map((pool) => new Locks(postgres(pool)));
       for (const locks of services) await locks.start();
       statements = 0;

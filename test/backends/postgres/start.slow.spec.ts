@@ -227,7 +227,7 @@ describe('startup on PostgreSQL', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
   });
 
-  it('[48] creates the tables once when twelve processes start concurrently', async () => {
+  it('creates the tables once when twelve processes start concurrently', async () => {
     const backends = Array.from({ length: 12 }, () => postgres(trial.server.url, { name: 'herd', max: 2 }));
     const clients = await Promise.all(backends.map((backend) => trial.connect(backend)));
     const [first, ...others] = clients;
@@ -342,7 +342,7 @@ describe('startup on PostgreSQL', () => {
     }
   });
 
-  it('[3] rejects invalid settings before connecting', () => {
+  it('rejects invalid settings before connecting', () => {
     expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
     expect(() => postgres(new pg.Client() as never)).toThrow(
       'postgres() received a single Client, but locks need a pool',

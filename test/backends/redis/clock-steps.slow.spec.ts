@@ -56,7 +56,7 @@ describe('Redis server clock steps', () => {
   });
 
   it.each(modes.flatMap((claimOptions) => steps.map((step) => ({ ...claimOptions, ...step }))))(
-    '[38] expires a dead holder within its TTL ($mode, $step)',
+    'expires a dead holder within its TTL ($mode, $step)',
     async ({ byMs, step: _step, ...claimOptions }) => {
       const next = fixture.claim({ mode: 'exclusive', queue: true });
       await beforeExpiry(TTL_MS, async () => {
@@ -70,7 +70,7 @@ describe('Redis server clock steps', () => {
     },
   );
 
-  it.each(modes)('[21] back: a renewing holder keeps its lock ($mode)', async (claimOptions) => {
+  it.each(modes)('back: a renewing holder keeps its lock ($mode)', async (claimOptions) => {
     const ttlMs = 3 * TTL_MS;
     const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs }));
     await shim.shift(-HOUR_MS);
@@ -84,14 +84,14 @@ describe('Redis server clock steps', () => {
     await granted(backend, fixture.claim());
   });
 
-  it.each(modes)('[21] forward: the holder learns that its lock is gone ($mode)', async (claimOptions) => {
+  it.each(modes)('forward: the holder learns that its lock is gone ($mode)', async (claimOptions) => {
     const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: TTL_MS }));
     await shim.shift(HOUR_MS);
     expect(await backend.renew([grant])).toEqual(['gone']);
     expect(await backend.release(grant)).toBe('gone');
   });
 
-  it('[47] keeps fencing tokens increasing across steps, releases, modes and evictions', async () => {
+  it('keeps fencing tokens increasing across steps, releases, modes and evictions', async () => {
     let last = 0n;
     const rises = async (claimOptions: object): Promise<Grant> => {
       const grant = await granted(backend, fixture.claim(claimOptions));
@@ -107,7 +107,7 @@ describe('Redis server clock steps', () => {
     }
   });
 
-  it.each(steps)('[37] skips a dead queue head after its heartbeat timeout ($step)', async ({ byMs }) => {
+  it.each(steps)('skips a dead queue head after its heartbeat timeout ($step)', async ({ byMs }) => {
     const { backend: dead } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     await busy(dead, fixture.claim({ queue: true }));
@@ -121,7 +121,7 @@ describe('Redis server clock steps', () => {
     checkTiming(() => expect(performance.now() - startMs).toBeLessThan(1_000 + SLACK_MS));
   });
 
-  it('[36] back: preserves queue order', async () => {
+  it('back: preserves queue order', async () => {
     const holder = await granted(backend, fixture.claim());
     const claims = [0, 1, 2].map(() => fixture.claim({ queue: true }));
     const places = [];
@@ -138,7 +138,7 @@ describe('Redis server clock steps', () => {
     expect(await places[0]!.retry()).toHaveProperty('fence');
   });
 
-  it('[36] forward: waiters rejoin the queue within one poll', async () => {
+  it('forward: waiters rejoin the queue within one poll', async () => {
     await granted(backend, fixture.claim({ ttlMs: 2 * HOUR_MS }));
     const claim = fixture.claim({ queue: true });
     const place = await busy(backend, claim);

@@ -18,7 +18,7 @@ export function testMoves(
   topology: () => RedisClusterTopology,
   connect: () => Promise<Client>,
 ): void {
-  it('[45] follows a migrated slot in every operation', async () => {
+  it('follows a migrated slot in every operation', async () => {
     const { backend } = await connect();
     for (const claimOptions of modes) {
       const slot = await topology().slotOf('{trial:key}');
@@ -47,7 +47,7 @@ export function testMoves(
     }
   });
 
-  it.each(modes)('[45] never reports a migrating $mode lock as lost or free', async (claimOptions) => {
+  it.each(modes)('never reports a migrating $mode lock as lost or free', async (claimOptions) => {
     const { backend } = await connect();
     const grant = await granted(backend, fixture.claim({ ...claimOptions, key: 'trial:moving' }));
     const slot = await topology().slotOf('{trial:moving}');
@@ -72,7 +72,7 @@ export function testMoves(
     await granted(backend, fixture.claim({ key: 'trial:moving' }));
   });
 
-  it('[45] loads the scripts on a promoted primary', async () => {
+  it('loads the scripts on a promoted primary', async () => {
     const { backend, doubts } = await connect();
     const grant = await granted(backend, fixture.claim());
     const place = await busy(backend, fixture.claim({ queue: true }));
@@ -88,7 +88,7 @@ export function testMoves(
     expect(next.fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[45] continues on the replica of a dead primary', async () => {
+  it('continues on the replica of a dead primary', async () => {
     const { backend, doubts } = await connect();
     const victim = await topology().primaryOf('{trial:key}');
     const replica = await topology().replicaOf(victim);
@@ -105,7 +105,7 @@ export function testMoves(
     expect((await next).fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[45] leaves a paused primary after a failover', async () => {
+  it('leaves a paused primary after a failover', async () => {
     const { backend } = await connect();
     const victim = await topology().primaryOf('{trial:key}');
     const replica = await topology().replicaOf(victim);
@@ -120,7 +120,7 @@ export function testMoves(
     await until(renewed, 'a renewal by the new primary');
   });
 
-  it('[14] receives notifications through other nodes when one stops delivering', async () => {
+  it('receives notifications through other nodes when one stops delivering', async () => {
     const { backend } = await connect();
     const holder = await granted(backend, fixture.claim());
     const listener = listenTo(await busy(backend, fixture.claim({ queue: true })));

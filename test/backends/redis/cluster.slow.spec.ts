@@ -59,7 +59,7 @@ describe('locks on a Redis cluster', () => {
     expect(outcomes.join()).toBe('released,released,granted,granted,busy');
   });
 
-  it('[22] does not block one primary while another is unresponsive', async () => {
+  it('does not block one primary while another is unresponsive', async () => {
     const [frozen, other] = (await topology.primaries()) as [RedisServer, RedisServer];
     const on = async (server: RedisServer): Promise<string> => {
       for (let n = 0; ; n++) {
@@ -85,7 +85,7 @@ describe('locks on a Redis cluster', () => {
     }
   });
 
-  it('[28] renews each slot independently', async () => {
+  it('renews each slot independently', async () => {
     const { backend } = await connect();
     const grants: Grant[] = [];
     for (let i = 0; i < 60; i++)
@@ -143,7 +143,7 @@ describe('locks on a Redis cluster', () => {
     );
   });
 
-  it('[15] uses one connection per primary (two with RESP2), regardless of the number of keys', async () => {
+  it('uses one connection per primary (two with RESP2), regardless of the number of keys', async () => {
     const { backend } = await connect();
     const before = await connections();
     for (let i = 0; i < 50; i++) {
@@ -171,7 +171,7 @@ describe('locks on a Redis cluster', () => {
     expect(await made()).toBe(before + topology.servers.length);
   });
 
-  it('[15] does not leak connections after reconnects', async () => {
+  it('does not leak connections after reconnects', async () => {
     const { backend } = await fixture.start(
       redis({ cluster: topology.nodes, redisOptions: { protocol: 2 } }),
     );
@@ -199,7 +199,7 @@ describe('locks on a Redis cluster', () => {
     await until(renewed, 'a subscription with each primary, and no other');
   });
 
-  it('[46] confirms grants on replicas with a client key prefix', async () => {
+  it('confirms grants on replicas with a client key prefix', async () => {
     for (const options of [{ keyPrefix: 'app:' }, { redisOptions: { keyPrefix: 'app:' } }]) {
       const { backend } = await fixture.start(redis({ cluster: topology.nodes, replicas: 1, ...options }));
       for (const claimOptions of modes) {
@@ -290,7 +290,7 @@ describe('locks on a Redis cluster', () => {
       expect(reports).toEqual([]);
     });
 
-    it('[30] assumes a resend only if a node has reconnected', async () => {
+    it('assumes a resend only if a node has reconnected', async () => {
       const mine = client({ clusterNodeRetryStrategy: () => 50, retryDelayOnFailover: 0 });
       const { backend } = await fixture.start(redis(mine));
       const grant = await granted(backend, fixture.claim());

@@ -14,7 +14,7 @@ describe('cluster failover', () => {
 
   testFailovers(
     'Cluster',
-    '[45] reports every loss in time, settles every waiter, and leaves nothing behind',
+    'reports every loss in time, settles every waiter, and leaves nothing behind',
     () => clusterTarget(topology),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {
@@ -29,7 +29,7 @@ describe('cluster failover', () => {
 
   testFailovers(
     'Cluster with replicas: 1',
-    '[46] loses no acknowledged lock with replicas: 1',
+    'loses no acknowledged lock with replicas: 1',
     () => clusterTarget(topology, { replicas: 1 }),
     failoverFaults(['losing', 'frozen'], ['losing']),
     ({ lost, doubles }) => {

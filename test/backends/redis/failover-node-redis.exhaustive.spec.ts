@@ -47,7 +47,7 @@ describe('failover with node-redis clients', () => {
 
     testFailovers(
       `Sentinel, node-redis, ${owner}`,
-      '[45] reports every loss in time, settles every waiter, and leaves nothing behind, with Sentinel',
+      'reports every loss in time, settles every waiter, and leaves nothing behind, with Sentinel',
       () => ({ ...sentinelTarget(sentinels), ...(isSupplied && { backend: bySentinels }) }),
       failoverFaults(['losing', 'frozen', 'clean']),
       (report, fault) => {
@@ -60,7 +60,7 @@ describe('failover with node-redis clients', () => {
 
     testFailovers(
       `Cluster, node-redis, ${owner}`,
-      '[45] reports every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
+      'reports every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
       () => ({ ...clusterTarget(cluster), ...(isSupplied && { backend: inCluster }) }),
       failoverFaults(['losing', 'frozen', 'clean']),
       (report, fault) => {

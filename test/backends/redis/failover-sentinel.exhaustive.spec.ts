@@ -14,7 +14,7 @@ describe('Sentinel failover', () => {
 
   testFailovers(
     'Sentinel',
-    '[45] reports every loss in time, settles every waiter, and leaves nothing behind',
+    'reports every loss in time, settles every waiter, and leaves nothing behind',
     () => sentinelTarget(topology),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {
@@ -27,7 +27,7 @@ describe('Sentinel failover', () => {
 
   testFailovers(
     'Sentinel with replicas: 1',
-    '[46] loses no acknowledged lock with replicas: 1',
+    'loses no acknowledged lock with replicas: 1',
     () => sentinelTarget(topology, { replicas: 1 }),
     failoverFaults(['losing', 'frozen'], ['losing']),
     (report) => {

@@ -30,7 +30,7 @@ describe('a faulty Redis server', () => {
   afterEach(() => fixture.clear());
   afterAll(() => fixture.close());
 
-  it('[45] reloads the script of any operation after SCRIPT FLUSH', async () => {
+  it('reloads the script of any operation after SCRIPT FLUSH', async () => {
     const { backend } = await fixture.connect();
     const forget = (): Promise<unknown> => fixture.admin.script('FLUSH');
     await forget();
@@ -106,7 +106,7 @@ describe('a faulty Redis server', () => {
   });
 
   describe('whose clock was set back by an hour', () => {
-    it('[38] lets an exclusive lock run for no more than its ttl', async () => {
+    it('lets an exclusive lock run for no more than its ttl', async () => {
       const { backend } = await fixture.connect();
       await granted(backend, fixture.claim({ ttlMs: 10_000 }));
       await fixture.admin.pexpire(NAME, HOUR_MS);
@@ -116,7 +116,7 @@ describe('a faulty Redis server', () => {
     });
 
     it.each([{ mode: 'shared' }, { mode: 'permits', of: 2 }] as const)(
-      '[38] lets a $mode lock run for no more than its ttl',
+      'lets a $mode lock run for no more than its ttl',
       (claimOptions) =>
         retryOnOverload(async () => {
           await fixture.clear();
@@ -142,7 +142,7 @@ describe('a faulty Redis server', () => {
         }),
     );
 
-    it('[37] still expires a dead queue head', async () => {
+    it('still expires a dead queue head', async () => {
       const [{ backend }, { backend: there }] = [await fixture.connect(), await fixture.connect()];
       const holder = await granted(backend, fixture.claim());
       await busy(there, fixture.claim({ queue: true }));
@@ -155,7 +155,7 @@ describe('a faulty Redis server', () => {
       checkTiming(() => expect(performance.now() - startMs).toBeLessThan(SLACK_MS));
     });
 
-    it('[47] still issues increasing fencing tokens', async () => {
+    it('still issues increasing fencing tokens', async () => {
       const { backend } = await fixture.connect();
       const ahead = BigInt(Date.now() + HOUR_MS) * 1_000n;
       await fixture.admin.set('{trial}:fence', String(ahead), 'PX', HOUR_MS);
@@ -190,7 +190,7 @@ describe('a faulty Redis server', () => {
     expect(await fixture.names()).toEqual([]);
   });
 
-  it("[29] ignores requests from a lock's former owner", async () => {
+  it("ignores requests from a lock's former owner", async () => {
     const { backend } = await fixture.connect();
     for (const claimOptions of [
       { mode: 'exclusive' },
@@ -210,7 +210,7 @@ describe('a faulty Redis server', () => {
     }
   });
 
-  it('[47] issues increasing fencing tokens after data loss and a restart', async () => {
+  it('issues increasing fencing tokens after data loss and a restart', async () => {
     const { backend } = await fixture.connect();
     let last = 0n;
     const next = async (): Promise<void> => {
@@ -258,7 +258,7 @@ describe('a faulty Redis server', () => {
     expect(await fixture.names()).toEqual([]);
   });
 
-  it('[10] replaces a connection whose handshake stalls', async () => {
+  it('replaces a connection whose handshake stalls', async () => {
     await using wire = await FaultProxy.to(fixture.server.port);
     const clock = new ManualClock();
     const backend = redis(wire.url);
@@ -275,7 +275,7 @@ describe('a faulty Redis server', () => {
     await backend.stop();
   });
 
-  it('[14] replaces a subscription with a stalled handshake after reconnecting', async () => {
+  it('replaces a subscription with a stalled handshake after reconnecting', async () => {
     await using wire = await FaultProxy.to(fixture.server.port);
     const { backend } = await fixture.connect(redis(wire.url, { protocol: 2, db: 3 }));
     await granted(backend, fixture.claim({ ttlMs: 50 }));
@@ -359,7 +359,7 @@ describe('a faulty Redis server', () => {
       }
     });
 
-    it('[37] removes a dead queue head whose heartbeat was evicted', async () => {
+    it('removes a dead queue head whose heartbeat was evicted', async () => {
       const { backend } = await fixture.connect();
       const claims = [fixture.claim({ queue: true }), fixture.claim({ queue: true })];
       const holder = await beforeExpiry(500, async () => {
@@ -377,7 +377,7 @@ describe('a faulty Redis server', () => {
     });
   });
 
-  it('[28] renews a thousand leases of all modes in four calls', async () => {
+  it('renews a thousand leases of all modes in four calls', async () => {
     const { backend } = await fixture.connect();
     const modes = ['exclusive', 'shared', 'permits'] as const;
     const claims = Array.from({ length: 1_000 }, (_, i) =>

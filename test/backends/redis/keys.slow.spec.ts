@@ -48,7 +48,7 @@ describe('the keys on a Redis server', () => {
     expect(await fixture.names()).toEqual([]);
   });
 
-  it('[41] last exactly as long as the longest lease of a group', async () => {
+  it('last exactly as long as the longest lease of a group', async () => {
     const { backend } = await fixture.connect();
     const long = await granted(backend, fixture.claim({ mode: 'shared', ttlMs: 90_000 }));
     await granted(backend, fixture.claim({ mode: 'shared', ttlMs: 1_000 }));
@@ -60,7 +60,7 @@ describe('the keys on a Redis server', () => {
       expect(await fixture.admin.pttl(name + part)).toBeGreaterThan(270_000);
   });
 
-  it('[45] of one lock carry its name as their hash tag, so that a cluster keeps them in one slot', async () => {
+  it('of one lock carry its name as their hash tag, so that a cluster keeps them in one slot', async () => {
     const { backend } = await fixture.connect();
     await granted(backend, fixture.claim({ mode: 'permits', of: 1 }));
     const waiter = fixture.claim({ queue: true });
@@ -99,7 +99,7 @@ describe('the keys on a Redis server', () => {
       return Number(/cmdstat_time:calls=(\d+)/.exec(stats)?.[1] ?? 0);
     };
 
-    it('[47] increment a clock-based token, and read the clock again after a pause', async () => {
+    it('increment a clock-based token, and read the clock again after a pause', async () => {
       const [first = 0n, ...others] = await fences(20);
       expect(others).toEqual(others.map((_, nth) => first + BigInt(nth + 1)));
       expect(await looksAtTheClock()).toBe(1);
@@ -109,7 +109,7 @@ describe('the keys on a Redis server', () => {
       expect(await looksAtTheClock()).toBe(2);
     });
 
-    it('[47] store exactly the token that the holder receives', async () => {
+    it('store exactly the token that the holder receives', async () => {
       const inAnHour = BigInt(Date.now() + 3_600_000) * 1_000n;
       const beforeZeros = (inAnHour / 10n ** 8n + 1n) * 10n ** 8n - 3n;
       await fixture.admin.set('{trial}:fence', String(beforeZeros), 'PX', 60_000);
@@ -122,7 +122,7 @@ describe('the keys on a Redis server', () => {
       expect(await looksAtTheClock()).toBe(1 + 4 + 1);
     });
 
-    it('[47] fall back to the clock if the last token is missing', async () => {
+    it('fall back to the clock if the last token is missing', async () => {
       const before = await fences(3);
       await fixture.admin.flushall();
       const after = await fences(3);
@@ -133,7 +133,7 @@ describe('the keys on a Redis server', () => {
     });
   });
 
-  it('[4] of locks whose names differ only in case or in special characters are distinct', async () => {
+  it('of locks whose names differ only in case or in special characters are distinct', async () => {
     const { backend } = await fixture.connect();
     const keys = [
       'trial:a',
@@ -150,7 +150,7 @@ describe('the keys on a Redis server', () => {
     expect(held.map((snapshot) => snapshot?.holders.length)).toEqual(keys.map(() => 1));
   });
 
-  it('[32] are listed by literal prefix, whether held or only awaited', async () => {
+  it('are listed by literal prefix, whether held or only awaited', async () => {
     const { backend } = await fixture.connect();
     await granted(backend, fixture.claim({ key: 'trial:a1' }));
     await granted(backend, fixture.claim({ key: 'trial:a2', mode: 'shared' }));
@@ -166,14 +166,14 @@ describe('the keys on a Redis server', () => {
       expect(await list(pattern)).toEqual([]);
   });
 
-  it('[32] are listed completely, and once each, when there are many', async () => {
+  it('are listed completely, and once each, when there are many', async () => {
     const { backend } = await fixture.connect();
     const keys = Array.from({ length: 1_500 }, (_, i) => `trial:${i}`);
     await Promise.all(keys.map((key) => granted(backend, fixture.claim({ key }))));
     expect(await listedKeys(backend, 'trial:')).toEqual(keys.sort());
   });
 
-  describe('[32] among 100,000 unrelated keys', () => {
+  describe('among 100,000 unrelated keys', () => {
     const CALL_TIMEOUT_MS = 1_000;
     const clients: Redis[] = [];
     beforeEach(async () => {
@@ -230,7 +230,7 @@ describe('the keys on a Redis server', () => {
     });
   });
 
-  it("[5] take the client's own key prefix, also when they are listed", async () => {
+  it("take the client's own key prefix, also when they are listed", async () => {
     const { backend } = await fixture.connect(redis(fixture.server.url, { keyPrefix: 'app[1]:' }));
     const grant = await granted(backend, fixture.claim({ mode: 'shared' }));
     expect(await fixture.names()).toEqual(['app[1]:{trial:key}:group', 'app[1]:{trial:key}:held']);
@@ -240,7 +240,7 @@ describe('the keys on a Redis server', () => {
     expect(await fixture.admin.keys('*')).toEqual(['app[1]:{trial}:fence']);
   });
 
-  it('[32] show holders, lingering and expired leases, and waiters in every mode', async () => {
+  it('show holders, lingering and expired leases, and waiters in every mode', async () => {
     const { backend } = await fixture.connect(redis(fixture.server.url, { lockDelay: '20s' }));
     for (const claimOptions of modes) {
       const key = `trial:${claimOptions.mode}`;

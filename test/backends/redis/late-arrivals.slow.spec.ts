@@ -26,32 +26,29 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     { mode: 'permits', of: 3, queue: true },
   ] as const;
 
-  it.each(claimVariants)(
-    '[11] over a broken connection is refused once abandoned (%j)',
-    async (claimOptions) => {
-      const { backend } = await fixture.connect(redis(`redis://127.0.0.1:${link.port}`));
-      const claim = fixture.claim(claimOptions);
-      link.hold();
-      const lost = failureOf(backend.claim(claim));
-      await until(() => link.isHolding, 'the claim on its way');
-      link.hangUp();
-      const deliver = link.open();
-      expect(await lost).toMatchObject({ certainty: 'unknown' });
-      await until(async () => {
-        return backend.abandon(claim).then(
-          () => true,
-          () => false,
-        );
-      }, 'the abandonment, over the next connection');
-      await fixture.admin.config('RESETSTAT');
-      deliver();
-      await until(async () => (await fixture.scriptCalls()) > 0, 'the arrival of the claim');
-      expect(await fixture.names()).toEqual([]);
-      await granted(backend, fixture.claim());
-    },
-  );
+  it.each(claimVariants)('over a broken connection is refused once abandoned (%j)', async (claimOptions) => {
+    const { backend } = await fixture.connect(redis(`redis://127.0.0.1:${link.port}`));
+    const claim = fixture.claim(claimOptions);
+    link.hold();
+    const lost = failureOf(backend.claim(claim));
+    await until(() => link.isHolding, 'the claim on its way');
+    link.hangUp();
+    const deliver = link.open();
+    expect(await lost).toMatchObject({ certainty: 'unknown' });
+    await until(async () => {
+      return backend.abandon(claim).then(
+        () => true,
+        () => false,
+      );
+    }, 'the abandonment, over the next connection');
+    await fixture.admin.config('RESETSTAT');
+    deliver();
+    await until(async () => (await fixture.scriptCalls()) > 0, 'the arrival of the claim');
+    expect(await fixture.names()).toEqual([]);
+    await granted(backend, fixture.claim());
+  });
 
-  it('[11] is never resent by an owned client, regardless of URL options', async () => {
+  it('is never resent by an owned client, regardless of URL options', async () => {
     const late = 'autoResendUnfulfilledCommands=true&maxRetriesPerRequest=20&enableOfflineQueue=true';
     const { backend } = await fixture.connect(redis(`redis://127.0.0.1:${link.port}?${late}`));
     link.hold();
@@ -63,7 +60,7 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     expect(await fixture.names()).toEqual([]);
   });
 
-  it('[11] is refused after the core timed out, leaving the key free', async () => {
+  it('is refused after the core timed out, leaving the key free', async () => {
     const locks = new Locks(redis(`redis://127.0.0.1:${link.port}`), {
       prefix: 'trial',
       callTimeout: '200ms',

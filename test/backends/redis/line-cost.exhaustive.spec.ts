@@ -34,7 +34,7 @@ describe('the cost of the Redis wait queue', () => {
   };
 
   it.each(['exclusive', 'shared', 'permits'] as const)(
-    '[15] is the same per operation for 1,000 waiters as for 100 (%s)',
+    'is the same per operation for 1,000 waiters as for 100 (%s)',
     async (mode) => {
       const few = await workByStep(mode, FEW);
       const many = await workByStep(mode, MANY);
@@ -117,7 +117,7 @@ describe('the cost of the Redis wait queue', () => {
     return { commands, timeUs };
   }
 
-  it('[39] admits many readers through notifications alone, in any retry order', () =>
+  it('admits many readers through notifications alone, in any retry order', () =>
     // Waiters without a heartbeat for a second are not notified.
     retryOnOverload(async () => {
       await fixture.clear();
@@ -139,7 +139,7 @@ describe('the cost of the Redis wait queue', () => {
       expect((await backend.inspect('trial:key'))?.holders).toHaveLength(300);
     }));
 
-  it('[37] purges many dead waiters in batches and serves the next live one', async () => {
+  it('purges many dead waiters in batches and serves the next live one', async () => {
     ({ backend } = await fixture.connect());
     const holder = await granted(backend, fixture.claim());
     const { backend: there } = await fixture.connect();

@@ -54,7 +54,7 @@ describe('locks on a Redis cluster with node-redis', () => {
       expect(await Promise.all(claims.map((claim) => granted(backend, claim)))).toHaveLength(300);
     });
 
-    it('[46] has grants acknowledged under a key prefix, and lists them', async () => {
+    it('has grants acknowledged under a key prefix, and lists them', async () => {
       const { backend, reports } = await connectOwned({
         keyPrefix: 'app:',
         replicas: 1,
@@ -84,7 +84,7 @@ describe('locks on a Redis cluster with node-redis', () => {
     { what: 'that reads from replicas', options: { useReplicas: true } },
     { what: 'with as few connections as possible', options: { minimizeConnections: true } },
     { what: 'that speaks RESP2', options: { RESP: 2 } },
-  ])('[46] has grants acknowledged with a client $what', async ({ options }) => {
+  ])('has grants acknowledged with a client $what', async ({ options }) => {
     const { backend, reports } = await connect(options, { replicas: 1 });
     for (const [nth, claimOptions] of [...modes, ...modes, ...modes].entries()) {
       const grant = await granted(backend, fixture.claim({ ...claimOptions, key: `trial:${nth}` }));

@@ -13,7 +13,7 @@ class Fixture extends BackendFixture implements AsyncDisposable {
   }
 }
 
-it('[46] keeps every acknowledged lock through a lossy failover', async () => {
+it('keeps every acknowledged lock through a lossy failover', async () => {
   await using topology = await RedisSentinelTopology.start();
   for (let round = 0; round < FAILOVERS; round++) {
     await using fixture = new Fixture();
@@ -44,7 +44,7 @@ it('[46] keeps every acknowledged lock through a lossy failover', async () => {
   }
 });
 
-it('[46] replicas acknowledge on whichever server of a cluster has the lock', async () => {
+it('replicas acknowledge on whichever server of a cluster has the lock', async () => {
   await using topology = await RedisClusterTopology.start();
   await using fixture = new Fixture();
   const { backend } = await fixture.start(

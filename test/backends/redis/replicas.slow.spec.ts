@@ -54,7 +54,7 @@ describe('locks that replicas have to acknowledge', () => {
   const modes = [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const;
 
   it.each(modes)(
-    '[46] are on a replica when they are granted, and when they are renewed ($mode)',
+    'are on a replica when they are granted, and when they are renewed ($mode)',
     async (claimOptions) => {
       const { backend } = await fixture.connect(one());
       const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 5_000 }));
@@ -67,7 +67,7 @@ describe('locks that replicas have to acknowledge', () => {
     },
   );
 
-  it('[46] are not granted with too few acknowledgements, and the error gives the count', async () => {
+  it('are not granted with too few acknowledgements, and the error gives the count', async () => {
     const { backend } = await fixture.connect(one());
     replica.freeze();
     const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
@@ -78,7 +78,7 @@ describe('locks that replicas have to acknowledge', () => {
   });
 
   it.each(modes)(
-    '[46] linger only once a replica knows, also if another connection repeats the release ($mode)',
+    'linger only once a replica knows, also if another connection repeats the release ($mode)',
     async (claimOptions) => {
       const [{ backend }, { backend: reconnected }] = [
         await fixture.connect(one()),
@@ -100,7 +100,7 @@ describe('locks that replicas have to acknowledge', () => {
     },
   );
 
-  it('[46] are granted in a batch only once they are acknowledged', async () => {
+  it('are granted in a batch only once they are acknowledged', async () => {
     const { backend } = await fixture.connect(one());
     const batch = () =>
       contendedOutcomes(
@@ -113,14 +113,14 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await failureOf(batch())).toMatchObject({ certainty: 'unknown' });
   });
 
-  it('[46] are waited for no longer than the ttl allows', async () => {
+  it('are waited for no longer than the ttl allows', async () => {
     const { backend } = await fixture.connect(one({ replicaTimeout: '1m' }));
     replica.freeze();
     const { message } = await failureOf(backend.claim(fixture.claim({ ttlMs: 500 })));
     expect(message).toContain('within 100 ms');
   });
 
-  it('[46] are released and reported as failed if unacknowledged', async () => {
+  it('are released and reported as failed if unacknowledged', async () => {
     const locks = await service();
     replica.freeze();
     const failure: unknown = await locks.acquire('key', { wait: 0 }).catch((error: unknown) => error);
@@ -131,7 +131,7 @@ describe('locks that replicas have to acknowledge', () => {
     await granted(backend, fixture.claim());
   });
 
-  it('[46] are granted to waiters once the replicas return', async () => {
+  it('are granted to waiters once the replicas return', async () => {
     const locks = await service();
     replica.freeze();
     const waiting = locks.acquire('key', { wait: '30s' });
@@ -142,7 +142,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[46] need acknowledgement to confirm a renewal, but not a loss', async () => {
+  it('need acknowledgement to confirm a renewal, but not a loss', async () => {
     const { backend } = await fixture.connect(one());
     const grants = [
       await granted(backend, fixture.claim()),
@@ -155,7 +155,7 @@ describe('locks that replicas have to acknowledge', () => {
     await until(async () => (await backend.renew(grants))[0] === 'renewed', 'an acknowledged renewal');
   });
 
-  it('[46] are reported lost before expiry if renewals are unacknowledged', async () => {
+  it('are reported lost before expiry if renewals are unacknowledged', async () => {
     const locks = await service({ ttl: '1500ms' });
     const lease = await locks.acquire('key', { wait: 0 });
     replica.freeze();
@@ -185,7 +185,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await backend.evict('trial:key')).toBe(false);
   });
 
-  it('[46] need acknowledgement for handoffs within a process', async () => {
+  it('need acknowledgement for handoffs within a process', async () => {
     const { backend } = await fixture.connect(one());
     const first = await granted(backend, fixture.claim());
     replica.freeze();
@@ -205,7 +205,7 @@ describe('locks that replicas have to acknowledge', () => {
     for (const { key } of claims.slice(-20)) expect(await replica.call('EXISTS', `{${key}}`)).toBe(1);
   });
 
-  it('[46] are denied if min-replicas-to-write is not met', async () => {
+  it('are denied if min-replicas-to-write is not met', async () => {
     const { backend } = await fixture.connect(one());
     await fixture.admin.config('SET', 'min-replicas-to-write', '2');
     const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
@@ -213,7 +213,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(message).toContain('too few of its replicas are reachable');
   });
 
-  it('[46] are unconfirmed if the connection breaks during WAIT', async () => {
+  it('are unconfirmed if the connection breaks during WAIT', async () => {
     const client = new Redis(fixture.server.url, { retryStrategy: () => 20 });
     own.push(client);
     client.on('error', () => undefined);
@@ -229,7 +229,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await failure).toMatchObject({ certainty: 'unknown' });
   });
 
-  it('[46] fail at startup if too few replicas are connected', async () => {
+  it('fail at startup if too few replicas are connected', async () => {
     const { message } = await failureOf(
       redis(fixture.server.url, { replicas: 2 }).start({
         clock: fixture.clock,

@@ -48,7 +48,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     return locks;
   }
 
-  it('[30] does not report a loss after a duplicated release', async () => {
+  it('does not report a loss after a duplicated release', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const lost = wire.loseReply(runs(releaseScript));
@@ -57,7 +57,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     expect(await released).toBe(true);
   });
 
-  it('[30] does not report a loss if the resent release gets NOSCRIPT', async () => {
+  it('does not report a loss if the resent release gets NOSCRIPT', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const lost = wire.loseReply(runs(releaseScript));
@@ -67,7 +67,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     expect(await released).toBe(true);
   });
 
-  it('[32] does not evict the next holder with a resent eviction', async () => {
+  it('does not evict the next holder with a resent eviction', async () => {
     const self = await service();
     const { backend } = await fixture.connect();
     await granted(backend, fixture.claim());
@@ -79,7 +79,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     expect(await backend.release(next)).toBe('released');
   });
 
-  it('[30] does not report a loss after a duplicated handoff', async () => {
+  it('does not report a loss after a duplicated handoff', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const next = self.acquire('key', { wait: '5s' });
@@ -93,7 +93,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     expect(await second.release()).toBe(true);
   });
 
-  it('[30] grants the claims of a duplicated batch, whose release is ambiguous', async () => {
+  it('grants the claims of a duplicated batch, whose release is ambiguous', async () => {
     const self = await service();
     const read = () => self.tryAcquire('key', { mode: 'shared' });
     const readers = (length: number) => Promise.all(Array.from({ length }, read));

@@ -171,7 +171,7 @@ describe('the RESP fault proxy', () => {
       expect(await lease.release()).toBe(true);
     });
 
-    it('[24] survives a disconnect while resubscribing', async () => {
+    it('survives a disconnect while resubscribing', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
       realProcess.on('unhandledRejection', note);
@@ -191,7 +191,7 @@ describe('the RESP fault proxy', () => {
       }
     });
 
-    it('[24] survives a disconnect while a user-supplied client resubscribes', async () => {
+    it('survives a disconnect while a user-supplied client resubscribes', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
       realProcess.on('unhandledRejection', note);

@@ -44,7 +44,7 @@ describe('the Redis backend at scale', () => {
     return list.split('\n').length;
   }
 
-  it('[15] waits on 5,000 keys with two connections and batched heartbeats', async () => {
+  it('waits on 5,000 keys with two connections and batched heartbeats', async () => {
     const keys = named(5_000);
     const [holder, waiter] = [await service(), await service()];
     const leases = await hold(holder, keys);
@@ -67,7 +67,7 @@ describe('the Redis backend at scale', () => {
     await waiting;
   });
 
-  it('[15] serves 10,000 local callers in order with one queue entry', async () => {
+  it('serves 10,000 local callers in order with one queue entry', async () => {
     const [holder, crowd] = [await service(), await service()];
     const lease = await holder.acquire('k', { wait: 0 });
     const served: number[] = [];
@@ -83,7 +83,7 @@ describe('the Redis backend at scale', () => {
     expect(await fixture.scriptCalls()).toBeLessThan(2.2 * 10_000);
   });
 
-  it('[28] renews 10,000 leases for three TTLs, in batches and with 2 KB each', async () => {
+  it('renews 10,000 leases for three TTLs, in batches and with 2 KB each', async () => {
     const locks = await service();
     const keys = named(10_000);
     await hold(locks, ['warm-up']);

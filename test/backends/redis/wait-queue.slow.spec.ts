@@ -19,7 +19,7 @@ describe('the Redis wait queue', () => {
   afterEach(() => fixture.clear());
   afterAll(() => fixture.close());
 
-  it('[36] serves several processes in FIFO order', async () => {
+  it('serves several processes in FIFO order', async () => {
     const clients: Client[] = [];
     for (let i = 0; i < 3; i++) clients.push(await fixture.connect());
     const backends = clients.map(({ backend }) => backend);
@@ -44,7 +44,7 @@ describe('the Redis wait queue', () => {
     expect(served).toEqual(Array.from({ length: 12 }, (_, i) => i));
   });
 
-  it('[36] prevents barging, and stores nothing for a non-waiting claim', async () => {
+  it('prevents barging, and stores nothing for a non-waiting claim', async () => {
     const { backend } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const head = fixture.claim({ queue: true });
@@ -55,7 +55,7 @@ describe('the Redis wait queue', () => {
     expect((await backend.inspect('trial:key'))?.waiting).toBe(0);
   });
 
-  it('[37] skips a dead queue head within a second of its last heartbeat', async () => {
+  it('skips a dead queue head within a second of its last heartbeat', async () => {
     const [{ backend }, { backend: dead }] = [await fixture.connect(), await fixture.connect()];
     const holder = await granted(backend, fixture.claim());
     const claimedMs = performance.now();
@@ -69,7 +69,7 @@ describe('the Redis wait queue', () => {
     checkTiming(() => expect(performance.now() - claimedMs).toBeLessThan(10_000));
   });
 
-  it('[10] neither notifies nor retains a waiter that has left', async () => {
+  it('neither notifies nor retains a waiter that has left', async () => {
     const { backend } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const [leaver, next] = [
@@ -84,7 +84,7 @@ describe('the Redis wait queue', () => {
     expect([gone.hints, listener.hints]).toEqual([0, 0]);
   });
 
-  it('[37] requeues an expired waiter at the tail', async () => {
+  it('requeues an expired waiter at the tail', async () => {
     const { backend } = await fixture.connect();
     await granted(backend, fixture.claim());
     const early = await busy(backend, fixture.claim({ queue: true }));
@@ -98,7 +98,7 @@ describe('the Redis wait queue', () => {
     expect(early.busy.ahead).toBe(1);
   });
 
-  it('[39] blocks new readers while a writer waits, then admits them together', async () => {
+  it('blocks new readers while a writer waits, then admits them together', async () => {
     const { backend } = await fixture.connect();
     const reader = await granted(backend, fixture.claim({ mode: 'shared' }));
     const writer = await busy(backend, fixture.claim({ queue: true }));
@@ -116,7 +116,7 @@ describe('the Redis wait queue', () => {
     for (const answer of answers) expect(answer).toHaveProperty('fence');
   });
 
-  it('[42] does not let small requests for permits starve a large one', async () => {
+  it('does not let small requests for permits starve a large one', async () => {
     const { backend } = await fixture.connect();
     const permits = (take: number): object => ({ mode: 'permits', take, of: 4, queue: true });
     const small = [
@@ -134,7 +134,7 @@ describe('the Redis wait queue', () => {
     expect(await later.retry()).toHaveProperty('fence');
   });
 
-  it('[42] applies the smallest permit limit among the current holders', async () => {
+  it('applies the smallest permit limit among the current holders', async () => {
     const { backend } = await fixture.connect();
     const permits = (of: number): object => ({ mode: 'permits', of });
     const modest = await granted(backend, fixture.claim(permits(2)));
@@ -147,14 +147,14 @@ describe('the Redis wait queue', () => {
     expect((await backend.inspect('trial:key'))?.of).toBe(5);
   });
 
-  it('[42] frees the permits of expired holders', async () => {
+  it('frees the permits of expired holders', async () => {
     const { backend } = await fixture.connect();
     for (let i = 0; i < 3; i++) await granted(backend, fixture.claim({ mode: 'permits', of: 3, ttlMs: 80 }));
     await sleep(100);
     await granted(backend, fixture.claim({ mode: 'permits', take: 3, of: 3 }));
   });
 
-  it('[15] needs one connection and one subscription, however many keys are waited for', async () => {
+  it('needs one connection and one subscription, however many keys are waited for', async () => {
     const { backend } = await fixture.connect();
     for (let i = 0; i < 50; i++) {
       await granted(backend, fixture.claim({ key: `trial:${i}` }));
@@ -168,7 +168,7 @@ describe('the Redis wait queue', () => {
     expect(await fixture.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
-  it('[15] hands off in two server calls without direct handoff', async () => {
+  it('hands off in two server calls without direct handoff', async () => {
     const { backend } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const next = waitFor(backend, fixture.claim({ queue: true, firm: true }));
@@ -179,7 +179,7 @@ describe('the Redis wait queue', () => {
     expect(await fixture.scriptCalls()).toBe(2);
   });
 
-  it('[12] retains a notification that arrives before its listener', async () => {
+  it('retains a notification that arrives before its listener', async () => {
     const { backend } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const place = await busy(backend, fixture.claim({ queue: true }));
@@ -189,7 +189,7 @@ describe('the Redis wait queue', () => {
     await until(() => listener.hints === 1, 'the hint');
   });
 
-  it('[13] keeps notifying other waiters when one gives up', async () => {
+  it('keeps notifying other waiters when one gives up', async () => {
     const { backend } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const leaver = fixture.claim({ queue: true });
@@ -202,7 +202,7 @@ describe('the Redis wait queue', () => {
     expect(gone.hints).toBe(0);
   });
 
-  it('[14] resubscribes and wakes all waiters after the subscription is killed', async () => {
+  it('resubscribes and wakes all waiters after the subscription is killed', async () => {
     const { backend, doubts } = await fixture.connect();
     const holder = await granted(backend, fixture.claim());
     const listeners: { hints: number }[] = [];
@@ -215,7 +215,7 @@ describe('the Redis wait queue', () => {
     expect(await fixture.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
-  it('[32] makes holders revalidate evicted leases', async () => {
+  it('makes holders revalidate evicted leases', async () => {
     const [one, other, bystander] = [
       await fixture.connect(),
       await fixture.connect(),

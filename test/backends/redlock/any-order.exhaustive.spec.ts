@@ -155,7 +155,7 @@ async function runAll(
 }
 
 it.each([3, 5])(
-  '[44, 47] keeps mutual exclusion and increasing tokens under random faults on %d nodes',
+  'keeps mutual exclusion and increasing tokens under random faults on %d nodes',
   async (size) => {
     const { faults, grants, takenOver } = await runAll(size, TTL_MS);
     expect(faults).toEqual([]);
@@ -164,7 +164,7 @@ it.each([3, 5])(
   },
 );
 
-it('[44] violates them without the restart quarantine', async () => {
+it('violates them without the restart quarantine', async () => {
   const { faults } = await runAll(3, 0);
   expect(faults).not.toEqual([]);
 });

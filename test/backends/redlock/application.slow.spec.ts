@@ -73,7 +73,7 @@ afterEach(async () => {
   await quorum?.stop();
 });
 
-it('[44, 51, 54] runs locks, elections and ticks while a minority is unreachable', async () => {
+it('runs locks, elections and ticks while a minority is unreachable', async () => {
   quorum = await RedisQuorum.start(3);
   const replicas = await Promise.all(['a', 'b', 'c'].map((name) => start(Jobs, name)));
   const jobs = replicas.map((app) => app.get(Jobs));
@@ -90,7 +90,7 @@ it('[44, 51, 54] runs locks, elections and ticks while a minority is unreachable
   expect(led).toHaveLength(1);
 });
 
-it('[3] rejects shards at startup, with the reason', async () => {
+it('rejects shards at startup, with the reason', async () => {
   quorum = await RedisQuorum.start(3);
   await expect(start(ShardedJobs, 'a')).rejects.toThrow(
     /has no shared locks, .* Independent nodes can establish a majority for one holder, but cannot count several holders/,

@@ -28,7 +28,7 @@ function nodes(more: RedisOptions = {}): (string | RedisOptions)[] {
   return [...singles.urls, { sentinels: topology.sentinels, name: topology.name, ...more }];
 }
 
-it('[44] warns of a node whose failover can lose votes, and quarantines it after one', async () => {
+it('warns of a node whose failover can lose votes, and quarantines it after one', async () => {
   const { backend, reports } = await fixture.start(redlock({ nodes: nodes(), durable: true, maxTtl: '3s' }));
   expect(reports.map(({ message }) => message)).toEqual([
     expect.stringMatching(
@@ -47,7 +47,7 @@ it('[44] warns of a node whose failover can lose votes, and quarantines it after
   expect(await backend.release(answer)).toBe('released');
 });
 
-it('[44, 46] keeps votes through a failover with `replicas: 1`, without quarantine', async () => {
+it('keeps votes through a failover with `replicas: 1`, without quarantine', async () => {
   const backend = redlock({ nodes: nodes({ replicas: 1 }), durable: true, maxTtl: '1h' });
   const { reports } = await fixture.start(backend);
   expect(reports).toEqual([]);

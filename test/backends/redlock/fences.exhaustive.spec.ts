@@ -45,11 +45,11 @@ async function countRegressions(isFenced: boolean, grants: number): Promise<numb
   return falls;
 }
 
-it('[47] increases fencing tokens over 100,000 grants despite node failures and clock skew', async () => {
+it('increases fencing tokens over 100,000 grants despite node failures and clock skew', async () => {
   expect(await countRegressions(true, GRANTS)).toBe(0);
 });
 
-it('[47] does not with `fenced: false`, as the traits declare', async () => {
+it('does not with `fenced: false`, as the traits declare', async () => {
   expect(await countRegressions(false, GRANTS / 10)).toBeGreaterThan(10);
   const { backend } = await new SimulatedQuorum(new ManualClock()).connect(false);
   expect(backend.traits.fence).toBe('none');

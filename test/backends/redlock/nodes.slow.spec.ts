@@ -42,7 +42,7 @@ afterEach(async () => {
   await quorum?.stop();
 });
 
-it('[47] leaves no key without expiry when withdrawing a vote after its token expired', async () => {
+it('leaves no key without expiry when withdrawing a vote after its token expired', async () => {
   quorum = await RedisQuorum.start(1);
   const server = quorum.server(0);
   const name = voteName('app:a');
@@ -59,7 +59,7 @@ it.each([
   { how: 'abandoned', end: () => ask(abandonScript, 'late', '', '60000') },
   { how: 'taken back', end: () => ask(withdrawScript, 'late', '1', '', '60000') },
   { how: 'evicted', end: () => vote('late').then(() => ask(evictScript)) },
-])('[44] refuses a free key only to an attempt that was $how before it arrived', async ({ end }) => {
+])('refuses a free key only to an attempt that was $how before it arrived', async ({ end }) => {
   quorum = await RedisQuorum.start(1);
   await end();
   expect(await vote('late')).toBe(0);
@@ -84,11 +84,11 @@ describe('redlock() rejects', () => {
       options: { nodes: ['redis://a', 'redis://b', { host: 'c', lockDelay: '5s' }] },
       why: 'lockDelay',
     },
-  ])('[3] $what', ({ options, why }) => {
+  ])('$what', ({ options, why }) => {
     expect(() => redlock(options as unknown as RedlockOptions)).toThrow(why);
   });
 
-  it('[44] one server under two names', async () => {
+  it('one server under two names', async () => {
     quorum = await RedisQuorum.start(3);
     const [first = '', second = ''] = quorum.urls;
     const nodes = [first, second, first.replace('127.0.0.1', 'localhost')];
@@ -98,7 +98,7 @@ describe('redlock() rejects', () => {
     });
   });
 
-  it('[44] too many unreachable nodes, describing each', async () => {
+  it('too many unreachable nodes, describing each', async () => {
     quorum = await RedisQuorum.start(3);
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
     const failure: unknown = await fixture.start(quorum.backend()).catch((error: unknown) => error);
@@ -113,7 +113,7 @@ describe('with durable nodes', () => {
     quorum = await RedisQuorum.start(5);
   });
 
-  it('[44] starts without a minority and adds it when it returns', async () => {
+  it('starts without a minority and adds it when it returns', async () => {
     await Promise.all([quorum.server(3).kill(), quorum.server(4).kill()]);
     const locks = await serve({}, 3_000);
     const lease = await locks.acquire('seat');
@@ -132,7 +132,7 @@ describe('with durable nodes', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[44, 22] with a majority paused, grants nothing, settles every call and notifies holders in time', async () => {
+  it('with a majority paused, grants nothing, settles every call and notifies holders in time', async () => {
     const [holder, other] = [await serve({}, 1_000), await serve({}, 1_000)];
     const lease = await holder.acquire('seat');
     const startMs = performance.now();
@@ -149,7 +149,7 @@ describe('with durable nodes', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('[32, 44] inspects and lists locks despite an unresponsive node', async () => {
+  it('inspects and lists locks despite an unresponsive node', async () => {
     const locks = await serve();
     const lease = await locks.acquire('seat');
     quorum.server(0).freeze();
@@ -161,7 +161,7 @@ describe('with durable nodes', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[10, 44] leaves no key after an aborted wait, even on paused nodes', async () => {
+  it('leaves no key after an aborted wait, even on paused nodes', async () => {
     const [holder, other] = [await serve({}, 3_000), await serve({}, 3_000)];
     const lease = await holder.acquire('seat');
     const abort = new AbortController();
@@ -176,7 +176,7 @@ describe('with durable nodes', () => {
     await until(async () => (await quorum.leftovers()).length === 0, 'clean nodes', 10_000);
   });
 
-  it('[44] a connection that was cut after the claim was sent leaves no key that outlives the release', async () => {
+  it('a connection that was cut after the claim was sent leaves no key that outlives the release', async () => {
     await using wire = await FaultProxy.to(quorum.server(0).port);
     const nodes = [wire.url, ...quorum.urls.slice(1)];
     const locks = await serve({ nodes }, 30_000);
@@ -190,7 +190,7 @@ describe('with durable nodes', () => {
     }
   });
 
-  it('[44] resolves contention without waiting for an unreachable node', async () => {
+  it('resolves contention without waiting for an unreachable node', async () => {
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
     const pair = [await serve(), await serve()];
     const startMs = performance.now();
@@ -202,7 +202,7 @@ describe('with durable nodes', () => {
     checkTiming(() => expect(performance.now() - startMs).toBeLessThan(20_000));
   });
 
-  it('[3] refuses a TTL above maxTtl', async () => {
+  it('refuses a TTL above maxTtl', async () => {
     const locks = await serve();
     await expect(locks.acquire('seat', { ttl: '1m' })).rejects.toThrow('raise maxTtl of redlock()');
     const waiter = await serve({ maxTtl: '1m' });
@@ -229,7 +229,7 @@ describe('with non-durable nodes', () => {
     quorum = await RedisQuorum.start(3, []);
   });
 
-  it('[44] grants nothing during the restart quarantine and logs its end', async () => {
+  it('grants nothing during the restart quarantine and logs its end', async () => {
     const { backend, reports } = await fixture.start(quorum.backend({ durable: false, maxTtl: TTL_MS }));
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringMatching(
@@ -252,7 +252,7 @@ describe('with non-durable nodes', () => {
     await backend.release(answer);
   });
 
-  it('[44] notifies a holder that loses its bare majority before the next grant', async () => {
+  it('notifies a holder that loses its bare majority before the next grant', async () => {
     const locks = await serve({ durable: false, maxTtl: TTL_MS }, TTL_MS);
     const other = await serve({ durable: false, maxTtl: TTL_MS }, TTL_MS);
     await until(async () => (await locks.health({ maxAge: 0 })).status === 'up', 'the votes');
@@ -269,7 +269,7 @@ describe('with non-durable nodes', () => {
     await next.release();
   });
 
-  it('[44] ignores a vote that was resent to a restarted server', async () => {
+  it('ignores a vote that was resent to a restarted server', async () => {
     const clients = quorum.urls.map((url) =>
       new Redis(url, { disconnectTimeout: 100 }).on('error', () => undefined),
     );
@@ -297,7 +297,7 @@ describe('with non-durable nodes', () => {
   });
 });
 
-it("[44, 45] counts a cluster node's deciding vote", async () => {
+it("counts a cluster node's deciding vote", async () => {
   quorum = await RedisQuorum.start(2);
   const topology = await RedisClusterTopology.start();
   try {

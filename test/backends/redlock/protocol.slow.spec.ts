@@ -68,7 +68,7 @@ describe('a holder', () => {
     { renewed: [1, 2, 3], down: [], freeInMs: TTL_MS },
     { renewed: [1, 2], down: [4, 5], freeInMs: TTL_MS },
   ])(
-    '[16, 44] last renewed on nodes $renewed blocks waiters until a majority is free, with $down unreachable',
+    'last renewed on nodes $renewed blocks waiters until a majority is free, with $down unreachable',
     async ({ renewed, down, freeInMs }) => {
       const grant = await granted(client.backend);
       await clock.advance(6_000);
@@ -90,7 +90,7 @@ describe('a holder', () => {
     },
   );
 
-  it('[44] with three votes of five survives the loss of one once it has been renewed', async () => {
+  it('with three votes of five survives the loss of one once it has been renewed', async () => {
     const grant = await grantedByThree();
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
@@ -99,7 +99,7 @@ describe('a holder', () => {
     await refused((await quorum.connect()).backend);
   });
 
-  it("[44] regains a returning node's vote despite an abandoned attempt there", async () => {
+  it("regains a returning node's vote despite an abandoned attempt there", async () => {
     const grant = await grantedByThree();
     const { backend, connections } = await quorum.connect();
     // Lets it learn the node clocks.
@@ -115,7 +115,7 @@ describe('a holder', () => {
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
   });
 
-  it('[44] learns that it lost its bare majority before the next grant', async () => {
+  it('learns that it lost its bare majority before the next grant', async () => {
     const grant = await grantedByThree();
     quorum.nodes[0]!.restartEmpty(30_000);
     const other = await quorum.connect();
@@ -125,7 +125,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[19] is not revived by a renewal after expiry, even if all nodes are free', async () => {
+  it('is not revived by a renewal after expiry, even if all nodes are free', async () => {
     const grant = await granted(client.backend);
     await clock.advance(TTL_MS + 1);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
@@ -133,7 +133,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[20] gets an unknown outcome, not a loss, while a majority is unresponsive', async () => {
+  it('gets an unknown outcome, not a loss, while a majority is unresponsive', async () => {
     const grant = await granted(client.backend);
     set([1, 2, 3], (link) => link.freeze());
     const renewed = client.backend.renew([grant]);
@@ -143,7 +143,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('[44] is renewed without waiting for a minority that hangs', async () => {
+  it('is renewed without waiting for a minority that hangs', async () => {
     const grant = await grantedByThree();
     set([5], (link) => link.freeze());
     const notified = jest.fn();
@@ -155,7 +155,7 @@ describe('a holder', () => {
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
   });
 
-  it('[19] gets no vote back from a renewal during which it was released', async () => {
+  it('gets no vote back from a renewal during which it was released', async () => {
     const grant = await grantedByThree();
     set([5], (link) => link.freeze());
     const renewed = client.backend.renew([grant]);
@@ -167,13 +167,13 @@ describe('a holder', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[30] gets "gone" immediately when releasing an expired lock', async () => {
+  it('gets "gone" immediately when releasing an expired lock', async () => {
     const grant = await granted(client.backend);
     await clock.advance(TTL_MS + 1);
     expect(await client.backend.release(grant)).toBe('gone');
   });
 
-  it('[32] regains no vote after an eviction, however late that reaches the other nodes', async () => {
+  it('regains no vote after an eviction, however late that reaches the other nodes', async () => {
     const grant = await granted(client.backend);
     const { backend, connections } = await quorum.connect();
     for (const link of connections) link.freeze();
@@ -187,7 +187,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[44] regains no vote on nodes with a higher fencing token', async () => {
+  it('regains no vote on nodes with a higher fencing token', async () => {
     const grant = await grantedByThree();
     await clock.advance(10);
     // All nodes but one silently lose it.
@@ -204,7 +204,7 @@ describe('a holder', () => {
 });
 
 describe('a claim', () => {
-  it('[26] fails and leaves no key if voting outlasts its TTL', async () => {
+  it('fails and leaves no key if voting outlasts its TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
     set([1, 2, 3], (link) => link.freeze());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
@@ -218,7 +218,7 @@ describe('a claim', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[26] fails if this process reads the votes after the TTL', async () => {
+  it('fails if this process reads the votes after the TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
     set([1, 2, 3, 4, 5], (link) => link.holdResponses());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
@@ -228,7 +228,7 @@ describe('a claim', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[44] does not wait for a minority that hangs, nor leave a key on it', async () => {
+  it('does not wait for a minority that hangs, nor leave a key on it', async () => {
     set([4, 5], (link) => link.freeze());
     const grant = await granted(client.backend);
     expect(await client.backend.release(grant)).toBe('released');
@@ -239,7 +239,7 @@ describe('a claim', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[44] waits once for a node that hangs, where its vote would decide', async () => {
+  it('waits once for a node that hangs, where its vote would decide', async () => {
     const other = await quorum.connect();
     set([4, 5], (link) => link.freeze());
     // Two votes for another owner and one free: the paused nodes decide.
@@ -252,7 +252,7 @@ describe('a claim', () => {
     await refused(client.backend);
   });
 
-  it('[44] fails in bounded time, describing each node, if half are unavailable', async () => {
+  it('fails in bounded time, describing each node, if half are unavailable', async () => {
     set([1, 2], (link) => (link.isDown = true));
     set([3], (link) => link.freeze());
     const answer = client.backend.claim(claimOf()).catch((error: Error) => error);
@@ -267,7 +267,7 @@ describe('a claim', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[44] fails without waiting again for unresponsive nodes, and says so', async () => {
+  it('fails without waiting again for unresponsive nodes, and says so', async () => {
     set([3, 4, 5], (link) => link.freeze());
     const first = client.backend.claim(claimOf()).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
@@ -280,7 +280,7 @@ describe('a claim', () => {
     );
   });
 
-  it('[44] is not blocked by votes that it got before', async () => {
+  it('is not blocked by votes that it got before', async () => {
     const claim = claimOf({ queue: true });
     set([1, 2, 3], (link) => link.holdResponses());
     const lost = client.backend.claim(claim).catch((error: Error) => error);
@@ -292,7 +292,7 @@ describe('a claim', () => {
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('[44] resolves a split vote with one grant', async () => {
+  it('resolves a split vote with one grant', async () => {
     const other = await quorum.connect();
     // Lets both learn the node clocks.
     for (const { backend } of [client, other])
@@ -337,7 +337,7 @@ describe('a waiter', () => {
     return { place, links: connections };
   }
 
-  it('[15] receives the lock and a higher token by direct handoff', async () => {
+  it('receives the lock and a higher token by direct handoff', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     const heartbeatAtMs = clock.now();
@@ -350,7 +350,7 @@ describe('a waiter', () => {
     expect(new Set(holders())).toEqual(new Set([next?.claim.owner]));
   });
 
-  it("[15] is not overtaken by a later caller in the holder's process", async () => {
+  it("is not overtaken by a later caller in the holder's process", async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     await clock.advance(5);
@@ -362,7 +362,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()?.fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[15] follows an earlier caller in that process whose request was sent later', async () => {
+  it('follows an earlier caller in that process whose request was sent later', async () => {
     const sinceMs = clock.now();
     const grant = await granted(client.backend);
     await clock.advance(5);
@@ -383,7 +383,7 @@ describe('a waiter', () => {
     { what: 'as it was claimed', ttlMs: TTL_MS },
     { what: 'that was extended', ttlMs: 2 * TTL_MS },
   ])(
-    '[15] is served after 100 ms even if the process that has a lock $what has a slow clock',
+    'is served after 100 ms even if the process that has a lock $what has a slow clock',
     async ({ ttlMs }) => {
       let grant = await granted(client.backend);
       for (const node of quorum.nodes) node.skewMs = 60_000;
@@ -408,7 +408,7 @@ describe('a waiter', () => {
     { what: 'whose process saw a node clock that was temporarily ahead', ahead: 1, isSetBack: true },
     { what: 'though the clocks of all nodes were set forward meanwhile', ahead: 5 },
     { what: 'that arrived just after a burst', ahead: 0, crowdAtMs: 0 },
-  ])('[15] $what is not starved', async ({ ahead, isSetBack, crowdAtMs }) => {
+  ])('$what is not starved', async ({ ahead, isSetBack, crowdAtMs }) => {
     let grant = await granted(client.backend);
     const wrong = quorum.nodes.slice(0, ahead);
     for (const node of wrong) node.skewMs = 60_000;
@@ -433,7 +433,7 @@ describe('a waiter', () => {
     assert(isGrant(await place.retry()));
   });
 
-  it('[44] stays queued if only a minority handed off its votes', async () => {
+  it('stays queued if only a minority handed off its votes', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     set([1, 2, 3], (link) => link.freeze());
@@ -446,7 +446,7 @@ describe('a waiter', () => {
     assert(isGrant(await place.retry()));
   });
 
-  it('[44] ignores a handoff message that arrives after its lease expired', async () => {
+  it('ignores a handoff message that arrives after its lease expired', async () => {
     const grant = await granted(client.backend);
     const { place, links } = await waitBehind(grant);
     for (const link of links) link.holdMessages();
@@ -459,7 +459,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()).toBeUndefined();
   });
 
-  it('[44] does not count withdrawn votes after a late response to an earlier attempt', async () => {
+  it('does not count withdrawn votes after a late response to an earlier attempt', async () => {
     const grant = await granted(client.backend);
     const { place, links } = await waitBehind(grant);
     for (const link of links) {
@@ -482,7 +482,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()).toBeUndefined();
   });
 
-  it('[44] keeps a vote that arrives after the handoff', async () => {
+  it('keeps a vote that arrives after the handoff', async () => {
     const grant = await granted(client.backend);
     const { place, links } = await waitBehind(grant);
     quorum.nodes[4]!.restartEmpty(0);
@@ -498,7 +498,7 @@ describe('a waiter', () => {
     expect(holders()).toEqual(Array(5).fill(next.claim.owner));
   });
 
-  it('[15] is not starved by a process that never saw the fastest node clock', async () => {
+  it('is not starved by a process that never saw the fastest node clock', async () => {
     quorum.nodes[0]!.skewMs = 60_000;
     const other = await quorum.connect();
     other.connections[0]!.isDown = true;
@@ -526,7 +526,7 @@ describe('a waiter', () => {
     expect(holders()).toEqual(Array(5).fill(first.owner));
   });
 
-  it('[22] asks the nodes if its last heartbeat is too old to leave enough of the lease', async () => {
+  it('asks the nodes if its last heartbeat is too old to leave enough of the lease', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     await clock.advance(TTL_MS / 2 + 1);
@@ -538,7 +538,7 @@ describe('a waiter', () => {
 });
 
 describe('a fencing token', () => {
-  it('[47] increases after a node that stored the last one restarts empty', async () => {
+  it('increases after a node that stored the last one restarts empty', async () => {
     let last = 0n;
     for (let n = 0; n < 50; n++) {
       const grant = await granted(client.backend);
@@ -549,7 +549,7 @@ describe('a fencing token', () => {
     }
   });
 
-  it('[47] is not reused if a vote arrives after it was chosen', async () => {
+  it('is not reused if a vote arrives after it was chosen', async () => {
     // Nodes 1 to 3 vote for it; the request to node 4 is delayed.
     set([4, 5], (link) => link.freeze());
     set([1, 2, 3], (link) => link.holdResponses());

@@ -46,7 +46,7 @@ describe.each(DATABASES)('locks on $name under server faults', ({ start, backend
     return locks;
   };
 
-  it('[20, 47] a crash and restart preserves the holder, the waiter and increasing fencing tokens', async () => {
+  it('a crash and restart preserves the holder, the waiter and increasing fencing tokens', async () => {
     const [one, two] = [await service(), await service()];
     const lease = await one.acquire('k', { ttl: '30s' });
     const waiter = two.acquire('k', { wait: '1m' });
@@ -71,7 +71,7 @@ describe.each(DATABASES)('locks on $name under server faults', ({ start, backend
     await next.release();
   });
 
-  it('[6, 49] repeatedly killed connections break neither mutual exclusion nor progress', async () => {
+  it('repeatedly killed connections break neither mutual exclusion nor progress', async () => {
     const all = [await service(), await service(), await service()];
     let inside = 0;
     let turns = 0;

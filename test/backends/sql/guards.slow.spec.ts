@@ -7,7 +7,7 @@ import { SQL_DATABASES, type SqlConnection } from '../../support/backends/sql-da
 import { beforeExpiry } from '../../support/before-expiry.js';
 import { until } from '../../support/until.js';
 
-describe.each(SQL_DATABASES)('[47] open guarded transactions on $name', (database) => {
+describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) => {
   let trial: Awaited<ReturnType<typeof database.open>>;
   const closers: (() => Promise<unknown>)[] = [];
   beforeAll(async () => {

@@ -110,7 +110,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
   it.each([
     ['a claim, a renewal, a release and all that goes with them', runAllOperations],
     ['a renewal of a thousand leases', renewAThousand],
-  ])('[48] %s uses the key index', async (_, work) => {
+  ])('%s uses the key index', async (_, work) => {
     plans.length = 0;
     const { backend } = await trial.connect(postgres(pool));
     await work(trial, backend);
@@ -119,7 +119,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     expect(planned('Seq Scan on interlock_lock')).toEqual([]);
   });
 
-  it('[48] a sweep uses the key index', async () => {
+  it('a sweep uses the key index', async () => {
     plans.length = 0;
     await pool.query(`SELECT interlock_sweep_v8($1, 200)`, [keyOf(300_000)]);
     expect(planned('DELETE FROM "public"."interlock_lock"')).toHaveLength(1);
@@ -129,13 +129,13 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     expect(Number(rows[0]?.['n'])).toBeLessThan(HISTORY + LEASES);
   });
 
-  it('[48] the check detects a full table scan', async () => {
+  it('the check detects a full table scan', async () => {
     plans.length = 0;
     await pool.query(`SELECT max(fence) FROM interlock_lock`);
     expect(planned('Seq Scan on interlock_lock')).toHaveLength(1);
   });
 
-  it('[28] renewing a thousand leases takes at most ten statements per interval', async () => {
+  it('renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend =>
       postgres(`postgres://postgres@127.0.0.1:${port}/postgres`);
     const statements = await statementsOfATick(trial.server.port, PostgresProxyConnection, backendAt);
@@ -166,14 +166,14 @@ describe.each(MYSQL_FLAVORS)('a million keys that were locked once, in a databas
   it.each([
     ['a claim, a renewal, a release and all that goes with them', runAllOperations],
     ['a renewal of a thousand leases', renewAThousand],
-  ])('[48] %s uses the key index', async (_, work) => {
+  ])('%s uses the key index', async (_, work) => {
     const { backend } = await trial.connect(mysql(trial.server.url, { connectionLimit: 1 }));
     const before = await rowsScanned();
     await work(trial, backend);
     expect((await rowsScanned()) - before).toBeLessThan(HISTORY / 10);
   });
 
-  it('[48] a sweep uses the key index', async () => {
+  it('a sweep uses the key index', async () => {
     const count = async (): Promise<number> => {
       const [row] = await trial.server.query('SELECT COUNT(*) AS n FROM interlock_lock', undefined, 120_000);
       return Number(row?.['n']);
@@ -185,13 +185,13 @@ describe.each(MYSQL_FLAVORS)('a million keys that were locked once, in a databas
     expect(await count()).toBe(length - 200);
   });
 
-  it('[48] the check detects a full table scan', async () => {
+  it('the check detects a full table scan', async () => {
     const before = await rowsScanned();
     await trial.server.query('SELECT MAX(fence) FROM interlock_lock', undefined, 120_000);
     expect((await rowsScanned()) - before).toBeGreaterThan(HISTORY / 2);
   });
 
-  it('[28] renewing a thousand leases takes at most ten statements per interval', async () => {
+  it('renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend => {
       const url = new URL(trial.server.url);
       url.hostname = '127.0.0.1';

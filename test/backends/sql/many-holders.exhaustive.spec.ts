@@ -79,7 +79,7 @@ describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past
   const column = (name: string): string => (trial instanceof PostgresFixture ? name : `\`${name}\``);
 
   it.each([{ mode: 'shared' }, { mode: 'permits', of: HOLDERS }] as const)(
-    '[42] acquire, renew and release without scanning each other: %j',
+    'acquire, renew and release without scanning each other: %j',
     async (terms) => {
       const claims = Array.from({ length: HOLDERS }, () => trial.claim({ ...terms, ttlMs: 600_000 }));
       const grants: Grant[] = [];
@@ -104,7 +104,7 @@ describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past
   );
 
   it.each([1, 2, 3])(
-    '[42] have a correct summary after random operations: seed %i',
+    'have a correct summary after random operations: seed %i',
     async (seed) => {
       const random = new Random(seed);
       const { backend } = await trial.connect();

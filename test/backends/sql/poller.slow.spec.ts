@@ -70,7 +70,7 @@ describe('polls for waiters without notifications', () => {
     return polls.length;
   };
 
-  it('[15] stop with the last waiter and leave no timer', async () => {
+  it('stop with the last waiter and leave no timer', async () => {
     wait('a');
     await clock.advance(10);
     expect(polls.length).toBeGreaterThan(0);
@@ -80,7 +80,7 @@ describe('polls for waiters without notifications', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[15] cover all waiters, a thousand at a time', async () => {
+  it('cover all waiters, a thousand at a time', async () => {
     const owners = Array.from({ length: 2_500 }, (_, nth) => `owner-${nth}`);
     for (const owner of owners) wait(owner, 0, `key of ${owner}`);
     await clock.advance(20);
@@ -88,7 +88,7 @@ describe('polls for waiters without notifications', () => {
     expect(new Set(polls.flat())).toEqual(new Set(owners));
   });
 
-  it('[15] notify a waiter once until it claims again', async () => {
+  it('notify a waiter once until it claims again', async () => {
     wait('a');
     digits.set('a', '1');
     await countFor(50);
@@ -98,7 +98,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['a', 'a']);
   });
 
-  it('[15] slow down behind a long holder and speed up when the queue moves', async () => {
+  it('slow down behind a long holder and speed up when the queue moves', async () => {
     wait('a', 1);
     await countFor(5_000);
     expect(await countFor(1_000)).toBeLessThan(30);
@@ -107,13 +107,13 @@ describe('polls for waiters without notifications', () => {
     expect(await countFor(50)).toBeGreaterThan(7);
   });
 
-  it('[15] are less frequent further back in the queue', async () => {
+  it('are less frequent further back in the queue', async () => {
     wait('a', 8);
     await countFor(5_000);
     expect(await countFor(1_000)).toBeLessThan(16);
   });
 
-  it('[15] adapt to short hold times', async () => {
+  it('adapt to short hold times', async () => {
     wait('a', 8);
     for (let ahead = 7; ahead >= 4; ahead--) {
       await countFor(8);
@@ -122,7 +122,7 @@ describe('polls for waiters without notifications', () => {
     expect(await countFor(200)).toBeGreaterThan(6);
   });
 
-  it('[15] run at once after a local release', async () => {
+  it('run at once after a local release', async () => {
     wait('a', 8);
     await countFor(5_000);
     digits.set('a', '1');
@@ -131,7 +131,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['a']);
   });
 
-  it('[15] run again if the key was released during a poll', async () => {
+  it('run again if the key was released during a poll', async () => {
     wait('a', 8);
     let answer: () => void = () => undefined;
     replyGate = new Promise((resolve) => {
@@ -147,7 +147,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['a']);
   });
 
-  it('[15] are skipped when a sole waiter is woken', async () => {
+  it('are skipped when a sole waiter is woken', async () => {
     wait('a', 1);
     endSleep();
     expect(notified).toEqual(['a']);
@@ -155,7 +155,7 @@ describe('polls for waiters without notifications', () => {
     await clock.advance(0);
   });
 
-  it('[15] notify only once if a handoff follows a successful poll', async () => {
+  it('notify only once if a handoff follows a successful poll', async () => {
     wait('a');
     digits.set('a', '1');
     await countFor(100);
@@ -163,7 +163,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['a']);
   });
 
-  it('[15] notify only once if a handoff arrives during a poll', async () => {
+  it('notify only once if a handoff arrives during a poll', async () => {
     wait('a');
     wait('b', 1);
     digits.set('a', '1');
@@ -173,7 +173,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['a']);
   });
 
-  it('[15] resume sleeping only after the woken waiter has continued', async () => {
+  it('resume sleeping only after the woken waiter has continued', async () => {
     wait('a');
     wait('far behind', 9);
     endSleep();
@@ -187,7 +187,7 @@ describe('polls for waiters without notifications', () => {
   it.each([
     ['was woken spuriously', 'a', () => poller.refused(claim('a'))],
     ['began to wait meanwhile', 'b', () => wait('b', 8, 'another')],
-  ])('[15] run at once for a waiter that %s while wake-ups were paused', async (_, owner, answer) => {
+  ])('run at once for a waiter that %s while wake-ups were paused', async (_, owner, answer) => {
     wait('a', 8);
     await countFor(5_000);
     endSleep();
@@ -197,7 +197,7 @@ describe('polls for waiters without notifications', () => {
     expect(polls).toEqual([[owner]]);
   });
 
-  it('[15] run at once if a wake-up may concern several waiters', async () => {
+  it('run at once if a wake-up may concern several waiters', async () => {
     wait('a', 0, 'one');
     wait('b', 0, 'another');
     digits.set('b', '1');
@@ -208,7 +208,7 @@ describe('polls for waiters without notifications', () => {
     expect(notified).toEqual(['b']);
   });
 
-  it('[15] are less frequent while wake-ups work, until one is missed', async () => {
+  it('are less frequent while wake-ups work, until one is missed', async () => {
     wait('a');
     const before = await countFor(1_000);
     sleep.listener?.wake();
@@ -223,7 +223,7 @@ describe('polls for waiters without notifications', () => {
     expect(await countFor(1_000)).toBeGreaterThan(woken * 1.5);
   });
 
-  it('[15] are rare for a standby, but only while wake-ups are available', async () => {
+  it('are rare for a standby, but only while wake-ups are available', async () => {
     poller.listen({ ...claim('a'), standby: true }, { busy: {}, notify: () => void notified.push('a') });
     await clock.advance(30_000);
     expect(polls).toHaveLength(3);
@@ -232,7 +232,7 @@ describe('polls for waiters without notifications', () => {
     expect(await countFor(200)).toBeGreaterThanOrEqual(4);
   });
 
-  it('[15] skip waiters far behind another local one', async () => {
+  it('skip waiters far behind another local one', async () => {
     wait('a');
     wait('b', 7);
     wait('c', 30);

@@ -61,7 +61,7 @@ describe.each(DATABASES)('shutdown while $name is paused', ({ start, backend }) 
     expect(unhandled).toEqual([]);
   };
 
-  it('[24, 33] finishes in time with leases, waiters and in-flight calls, and leaves no socket', async () => {
+  it('finishes in time with leases, waiters and in-flight calls, and leaves no socket', async () => {
     const leases = await Promise.all([0, 1, 2, 3, 4, 5].map((n) => locks.acquire(`k${n}`)));
     const waiter = locks.acquire('k0', { wait: '1m' }).catch((error: unknown) => error);
     await until(async () => (await locks.inspect('k0'))?.waiting !== undefined, 'the waiter');
@@ -78,7 +78,7 @@ describe.each(DATABASES)('shutdown while $name is paused', ({ start, backend }) 
     expect(leases.filter(({ held }) => held)).toEqual([]);
   });
 
-  it('[24, 33] finishes in time when idle, and leaves no socket', async () => {
+  it('finishes in time when idle, and leaves no socket', async () => {
     await (await locks.acquire('k')).release();
     await server.freeze();
     await stops();

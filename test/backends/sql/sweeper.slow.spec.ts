@@ -45,7 +45,7 @@ describe('sweeping unused keys without a stored cursor', () => {
 
   afterEach(() => void jest.restoreAllMocks());
 
-  it('[48] runs as often for many short-lived processes as for one long-lived', async () => {
+  it('runs as often for many short-lived processes as for one long-lived', async () => {
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${n}`]);
     // 24 on average, some of them with two pages
     expect(sweeps).toBeGreaterThan(5);
@@ -55,7 +55,7 @@ describe('sweeping unused keys without a stored cursor', () => {
     expect(sweeps).toBeGreaterThanOrEqual(LIVES / 250 - 1);
   });
 
-  it('[48] reaches the keys of short-lived processes behind several pages of active keys', async () => {
+  it('reaches the keys of short-lived processes behind several pages of active keys', async () => {
     for (let n = 0; n < 2_000; n++) used.add(`shop:order:${n}`);
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${String(n).padStart(9, '0')}`]);
     expect(idle.size).toBeLessThan(LIVES / 2);

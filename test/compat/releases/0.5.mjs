@@ -14,6 +14,11 @@ export default {
   replacements: previous.replacements.filter(({ now }) => now.includes('as object')),
   changes: [
     {
+      file: 'testing/contract.spec.ts',
+      titles: ['covers behaviour', 'begins each name with the numbers', 'neither run nor ruled out'],
+      note: 'select them by `id` or `theme`',
+    },
+    {
       file: 'e2e/mistyped-input.spec.ts',
       titles: ['with the template order:<id> is reported'],
       note: '`<id>` reads the route parameter',

@@ -84,7 +84,7 @@ describe('the fault matrix', () => {
   });
 
   it(
-    '[6, 14, 16, 21, 22, 24, 25, 33, 37, 47] violates no invariant in any cell',
+    'violates no invariant in any cell',
     async () => {
       const cells = IS_SAMPLED ? sampleCells() : CELLS;
       // Beside the other topologies, a majority write of the MongoDB replica set exceeds the actors' call timeout.

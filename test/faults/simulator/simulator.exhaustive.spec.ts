@@ -16,7 +16,7 @@ const LIMIT_MS = 1_800_000;
 
 describe('the simulator', () => {
   it(
-    '[6, 11, 12, 16, 22, 24, 26, 33, 47] finds no violation in thousands of simulations',
+    'finds no violation in thousands of simulations',
     async () => {
       const { failures, seeds, acquired, writes, batches } = await simulate({ firstSeed: 1, seeds: SEEDS });
       expect(failures.map(formatFailure)).toEqual([]);

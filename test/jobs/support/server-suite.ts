@@ -77,7 +77,7 @@ export function serverSuite({ Server, backend }: Omit<JobServer, 'name'>): void 
     return all.size === 16 && Math.max(...counts) <= most && Math.min(...counts) >= least;
   };
 
-  it('[54] sixteen shards are spread over 1, 4, 3 and 1 replicas, with the fewest moves', async () => {
+  it('sixteen shards are spread over 1, 4, 3 and 1 replicas, with the fewest moves', async () => {
     const first = await start('a');
     await until(() => isSpread(16, 16), 'one has them all');
     let before = owners();
@@ -99,7 +99,7 @@ export function serverSuite({ Server, backend }: Omit<JobServer, 'name'>): void 
     expect(first.shards.owned('imports')).toHaveLength(16);
   });
 
-  it('[51, 53] one instance leads, and all others know its identity and address', async () => {
+  it('one instance leads, and all others know its identity and address', async () => {
     const first = await start('one');
     const second = await start('two');
     await first.leaders.waitForLeadership();
@@ -118,7 +118,7 @@ export function serverSuite({ Server, backend }: Omit<JobServer, 'name'>): void 
     expect(term > (leader.term ?? 0n)).toBe(true);
   });
 
-  it('[51] with the default ttl, a standby takes over as soon as the leader resigns', async () => {
+  it('with the default ttl, a standby takes over as soon as the leader resigns', async () => {
     const first = await start('one', '15s');
     await first.leaders.waitForLeadership();
     const second = await start('two', '15s');

@@ -330,7 +330,7 @@ describe('a busy key', () => {
     expect(await post(path)).toMatchObject({ status: 201, body: path.slice(1) });
   });
 
-  test('[6] serializes fifty concurrent requests', async () => {
+  test('serializes fifty concurrent requests', async () => {
     const { locks, post } = await start();
     let inside = 0;
     let most = 0;
@@ -375,7 +375,7 @@ describe('while the handler runs', () => {
     expect(await isFree(locks, 'fails')).toBe(true);
   });
 
-  test('[34] nested calls reenter the lock', async () => {
+  test('nested calls reenter the lock', async () => {
     const { post } = await start();
     expect(await post('/again')).toMatchObject({ status: 201 });
     expect(stage.ran).toEqual(['again']);
@@ -458,7 +458,7 @@ describe('a timeout in an outer interceptor', () => {
   });
 });
 
-describe('[56] without a lock service', () => {
+describe('without a lock service', () => {
   test('a handler does not run, regardless of other modules', async () => {
     stage = new Stage();
     const bare = await serve({ controllers: [Orders] });

@@ -12,7 +12,7 @@ const RECENT_FENCE = 9e15;
 afterEach(() => void jest.restoreAllMocks());
 
 test.each(variants(SQL_DATABASES))(
-  '[48] on $name, processes that each sweep once and stop delete all expired markers',
+  'on $name, processes that each sweep once and stop delete all expired markers',
   async (database) => {
     const fixture = await database.open();
     const { server } = fixture;

@@ -101,7 +101,7 @@ describe('an undeclared Observable', () => {
     });
   });
 
-  it('[35] lets its work reenter that lock', async () => {
+  it('lets its work reenter that lock', async () => {
     const { app, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     shop.source = defer(() =>

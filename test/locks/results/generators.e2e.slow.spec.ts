@@ -4,7 +4,7 @@ import { Locked } from 'nestjs-interlock';
 import { EventEmitter, on } from 'node:events';
 import { guardedApp } from '../../support/apps/guarded-app.js';
 
-it('[56] @Locked rejects generators, which would run after the release', () => {
+it('@Locked rejects generators, which would run after the release', () => {
   const problem =
     /^@Locked is on Rows\.all, but a generator runs only when it is iterated, after the lock is released; /;
   expect(() => {
@@ -41,7 +41,7 @@ const cursor: AsyncIterableIterator<void> = {
   },
 };
 
-it('[56] a locked method that returns a generator fails without running it', async () => {
+it('a locked method that returns a generator fails without running it', async () => {
   let ran = false;
 
   @Injectable()

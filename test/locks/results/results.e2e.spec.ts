@@ -10,7 +10,7 @@ import { failureOf, guardedApp, ConcurrencyProbe, turns } from '../../support/ap
 const held = async (locks: LockService, key = 'k'): Promise<boolean> => (await locks.inspect(key)) !== null;
 
 describe('the result of a locked method', () => {
-  it("[7] is the body's sync or async result, delivered after the release", async () => {
+  it("is the body's sync or async result, delivered after the release", async () => {
     @Injectable()
     class Seats {
       @Locked('k')
@@ -34,7 +34,7 @@ describe('the result of a locked method', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it("[7] is the body's own error, delivered after the release", async () => {
+  it("is the body's own error, delivered after the release", async () => {
     const error = new Error('mine');
     @Injectable()
     class Seats {
@@ -63,7 +63,7 @@ describe('the result of a locked method', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('[7] is unaffected by a failed release', async () => {
+  it('is unaffected by a failed release', async () => {
     @Injectable()
     class Seats {
       @Locked('k')
@@ -127,7 +127,7 @@ class Feeds {
 const collect = (source: Observable<unknown>): Promise<unknown[]> => firstValueFrom(source.pipe(toArray()));
 
 describe('the signal of a locked method', () => {
-  it("[58] may abort with another lock's timeout error without triggering onBusy", async () => {
+  it("may abort with another lock's timeout error without triggering onBusy", async () => {
     const abort = new AbortController();
     @Injectable()
     class Seats {
@@ -147,7 +147,7 @@ describe('the signal of a locked method', () => {
 });
 
 describe("the option onLost: 'throw'", () => {
-  it('[7] throws on a loss even after atMost has aborted the signal', async () => {
+  it('throws on a loss even after atMost has aborted the signal', async () => {
     const gate = new Gate();
     @Injectable()
     class Work {
@@ -263,7 +263,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(events.filter(({ type }) => type === 'acquired')).toHaveLength(2);
   });
 
-  it('[10] cancels the wait on unsubscription without leaks', async () => {
+  it('cancels the wait on unsubscription without leaks', async () => {
     const { app, locks, other, clock } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const lease = await other.acquire('k');
@@ -282,7 +282,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('[10] leaks nothing on a long-lived signal option', async () => {
+  it('leaks nothing on a long-lived signal option', async () => {
     const { signal } = new AbortController();
     @Injectable()
     class Seats {
@@ -302,7 +302,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(kept.reduce((sum, value) => sum + (value?.size ?? 0), 0)).toBe(0);
   });
 
-  it('[11] releases a lock granted during unsubscription', async () => {
+  it('releases a lock granted during unsubscription', async () => {
     const { app, locks, backend } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     for (let delay = 0; delay < 12; delay++) {
@@ -437,7 +437,7 @@ describe('onBusy', () => {
     expect(await desk.skipping()).toBe('in');
   });
 
-  it('[58] ignores a LockTimeoutError from the body or an inner lock', async () => {
+  it('ignores a LockTimeoutError from the body or an inner lock', async () => {
     const mine = new LockTimeoutError('mine', { key: 'x', waitedMs: 1 });
 
     @Injectable()

@@ -174,7 +174,7 @@ describe('a returned stream keeps the lock until', () => {
 });
 
 describe('the work of a returned stream', () => {
-  it('[35] runs in the scope of its lock and can reenter it', async () => {
+  it('runs in the scope of its lock and can reenter it', async () => {
     const { files, locks } = await start();
     async function* rows(): AsyncGenerator<string> {
       for (const row of ['a', 'b']) {
@@ -186,7 +186,7 @@ describe('the work of a returned stream', () => {
     expect(await text(stream)).toBe('a1file b1file ');
   });
 
-  it('[21] observes a loss through its lease and continues', async () => {
+  it('observes a loss through its lease and continues', async () => {
     const { files, locks, clock } = await start();
     const gate = new Gate();
     files.result = Readable.from(parts(gate));

@@ -296,7 +296,7 @@ function retention(scenario: Scenario): void {
     await until(async () => (await fixture.entries()).length === 0, 'an empty server');
   });
 
-  scenario('[22] a signal sent while a wait begins is received exactly once', async (fixture) => {
+  scenario('a signal sent while a wait begins is received exactly once', async (fixture) => {
     const [one, two] = await fixture.several(2);
     const endMs = performance.now() + 5_000;
     // a round is slow on stores that poll

@@ -144,46 +144,39 @@ async function namesItsNodes(t: ContractFixture): Promise<void> {
 }
 
 const definitions: (CaseDefinition | ModalDefinition)[] = [
-  { id: 'free-key', lines: [1], title: 'grants a free key', runIn: grantsAFreeKey },
+  { id: 'free-key', title: 'grants a free key', runIn: grantsAFreeKey },
   {
     id: 'busy-key',
-    lines: [1],
     title: 'returns a PendingClaim that names the holder of a held key',
     runIn: reportsHolder,
   },
   {
     id: 'no-trace',
-    lines: [1],
     title: 'returns a PendingClaim for a held key, and stores nothing for a claim that does not queue',
     run: leavesNoTrace,
   },
   {
     id: 'released-key',
-    lines: [2],
     title: 'grants a released key to the next caller immediately',
     runIn: isFreeAfterRelease,
   },
   {
     id: 'hostile-keys',
-    lines: [2, 4],
     title: 'distinguishes unusual keys and matches identical ones',
     run: keepsHostileKeysApart,
   },
   {
     id: 'long-keys',
-    lines: [4],
     title: 'distinguishes keys and owners of maximum length',
     run: takesLongKeysAndOwners,
   },
   {
     id: 'list-prefix',
-    lines: [5, 32],
     title: 'lists the keys under a prefix, and no others',
     run: listsByPrefix,
   },
   {
     id: 'hundred-contenders',
-    lines: [6],
     title: 'grants a key to 100 contenders, one at a time',
     run: serializesContenders,
   },

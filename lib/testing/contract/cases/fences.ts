@@ -118,50 +118,43 @@ async function overReservations(t: ContractFixture): Promise<void> {
 }
 
 export const fences = casesRequiring('fences', { fenced: true }, [
-  { id: 'fence', lines: [47], title: 'increases the fencing token with each holder', runIn: overReleases },
+  { id: 'fence', title: 'increases the fencing token with each holder', runIn: overReleases },
   {
     id: 'fence-ends',
-    lines: [47],
     title: 'increases the fencing token across release, eviction, abandonment and expiry',
     run: overEveryEnd,
   },
   {
     id: 'fence-readers',
-    lines: [47],
     title: 'gives each concurrent reader its own fencing token',
     modes: ['shared'],
     run: amongHolders,
   },
   {
     id: 'fence-permits',
-    lines: [47],
     title: 'gives each permit holder its own fencing token',
     modes: ['permits'],
     run: amongPermits,
   },
   {
     id: 'fence-modes',
-    lines: [47],
     title: 'increases the fencing token when the mode changes',
     modes: ['exclusive', 'shared', 'permits'],
     run: overModes,
   },
   {
     id: 'fence-clients',
-    lines: [47],
     title: 'increases the fencing token across clients that connect and disconnect',
     run: overClients,
   },
   {
     id: 'fence-reserve',
-    lines: [47],
     title: 'reserves fencing tokens for a holder and gives higher ones to later holders',
     reserve: true,
     run: overReservations,
   },
   {
     id: 'fence-line',
-    lines: [36, 47],
     title: 'increases the fencing token in wait queue order',
     run: overWaitQueue,
   },

@@ -99,42 +99,36 @@ async function givesNoMoreThanTheServer(mode: LockMode, t: ContractFixture): Pro
 }
 
 export const lease = cases('lease', [
-  { id: 'expiry', lines: [17], title: 'expires a lease that is not renewed', runIn: expires },
-  { id: 'renewal', lines: [17], title: 'keeps a lease that is renewed', runIn: isKeptByRenewal },
+  { id: 'expiry', title: 'expires a lease that is not renewed', runIn: expires },
+  { id: 'renewal', title: 'keeps a lease that is renewed', runIn: isKeptByRenewal },
   {
     id: 'renewal-ttl',
-    lines: [27],
     title: 'sets the remaining lease to the TTL of a renewal, whether longer or shorter',
     runIn: setsTheRemainingLease,
   },
   {
     id: 'no-revival',
-    lines: [19],
     title: 'does not revive a released key on renewal',
     runIn: staysReleased,
   },
   {
     id: 'no-revival-in-flight',
-    lines: [19],
     title: 'does not revive a key that is released while a renewal is in flight',
     run: staysReleasedInFlight,
   },
-  { id: 'renew-batch', lines: [28], title: 'renews a thousand leases in one call', run: renewsInOneCall },
+  { id: 'renew-batch', title: 'renews a thousand leases in one call', run: renewsInOneCall },
   {
     id: 'renew-order',
-    lines: [28],
     title: 'returns one result per lease of a renewal batch, in order',
     run: answersInOrder,
   },
   {
     id: 'evicted-gone',
-    lines: [21, 32],
     title: "reports an evicted lease as 'gone'",
     runIn: isGoneAfterEviction,
   },
   {
     id: 'validity',
-    lines: [26],
     title: 'grants the requested TTL',
     runIn: givesNoMoreThanTheServer,
   },

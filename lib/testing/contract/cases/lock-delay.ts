@@ -150,19 +150,16 @@ export const lockDelay = casesRequiring('the lock delay', { delayed: true }, [
   },
   {
     id: 'delay-owner',
-    lines: [29],
     title: 'does not let an expired holder renew, release or reacquire during the delay',
     runIn: rejectsExpiredHolder,
   },
   {
     id: 'delay-evict',
-    lines: [32],
     title: 'ends the delay on eviction',
     runIn: isEvicted,
   },
   {
     id: 'delay-inspect',
-    lines: [32],
     title: 'reports a delayed key with its last holder and the remaining delay',
     runIn: isInspectable,
   },
@@ -173,21 +170,18 @@ export const lockDelay = casesRequiring('the lock delay', { delayed: true }, [
   },
   {
     id: 'delay-readers',
-    lines: [41],
     title: 'admits readers but not writers during the delay of an expired reader',
     modes: ['shared', 'exclusive'],
     run: keepsWritersOut,
   },
   {
     id: 'delay-permits',
-    lines: [42],
     title: 'blocks only the permits of the expired holder',
     modes: ['permits'],
     run: keepsAShare,
   },
   {
     id: 'delay-line',
-    lines: [36, 47],
     title: 'serves the wait queue in order after a delay, with higher fencing tokens',
     wakeUp: ['queue'],
     run: keepsWaitQueue,

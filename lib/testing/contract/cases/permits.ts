@@ -127,51 +127,43 @@ async function singlePermitIsExclusive(t: ContractFixture): Promise<void> {
 export const permits = casesRequiring('permits', { modes: ['permits'] }, [
   {
     id: 'permits-alone',
-    lines: [42],
     title: 'treats a semaphore with one permit as exclusive',
     run: singlePermitIsExclusive,
   },
   {
     id: 'permits-maximum',
-    lines: [42],
     title: 'never grants more permits than the limit',
     run: enforcesLimit,
   },
   {
     id: 'permits-weighted',
-    lines: [42],
     title: 'grants a weighted request in full or not at all',
     run: sumsWhatIsTaken,
   },
   {
     id: 'permits-smallest',
-    lines: [42],
     title: 'applies the smallest permit limit among the holders',
     run: smallestNumberCounts,
   },
   {
     id: 'permits-large',
-    lines: [42],
     title: 'does not let small requests starve a large one',
     wakeUp: ['queue'],
     run: largeRequestsAreNotStarved,
   },
   {
     id: 'permits-woken',
-    lines: [15, 42],
     title: 'wakes, in order, the waiters whose permits are available',
     wakeUp: ['queue'],
     run: wakesAllWhoFit,
   },
   {
     id: 'permits-expiry',
-    lines: [42],
     title: 'reclaims the permits of a crashed holder at expiry',
     run: returnAtExpiry,
   },
   {
     id: 'permits-contended',
-    lines: [6, 42],
     title: 'stays within the permit limit under contention',
     run: enforcesLimitUnderContention,
   },

@@ -129,52 +129,44 @@ async function modesNeverMix(t: ContractFixture): Promise<void> {
 export const sharing = casesRequiring('sharing', { modes: ['exclusive', 'shared'] }, [
   {
     id: 'readers-together',
-    lines: [39],
     title: 'admits concurrent readers or a single writer',
     run: readersTogether,
   },
   {
     id: 'writer-holds-back',
-    lines: [39],
     title: 'blocks new readers while a writer waits',
     wakeUp: ['queue'],
     run: writerHoldsBackReaders,
   },
   {
     id: 'writer-leaves',
-    lines: [13, 39],
     title: 'admits the readers queued behind a writer that leaves',
     wakeUp: ['queue'],
     run: leavingWriterLetsReadersIn,
   },
   {
     id: 'readers-woken',
-    lines: [41],
     title: "wakes all waiting readers at a writer's release, up to the next writer",
     wakeUp: ['queue'],
     run: wakesAllReadersAtTheHead,
   },
   {
     id: 'dead-reader',
-    lines: [41],
     title: 'keeps the lock held by the other readers when one reader expires',
     run: deadReaderChangesNothing,
   },
   {
     id: 'reader-renewal',
-    lines: [41],
     title: "renews a reader's lease without extending the others",
     run: renewalProlongsNobodyElse,
   },
   {
     id: 'readers-writers',
-    lines: [6, 39],
     title: 'starves neither readers nor writers',
     run: neitherStarves,
   },
   {
     id: 'modes-apart',
-    lines: [39, 42],
     title: 'never grants different modes concurrently',
     modes: ['exclusive', 'shared', 'permits'],
     run: modesNeverMix,

@@ -125,37 +125,31 @@ async function noticesALeaseThatRanOut(mode: LockMode, t: ContractFixture): Prom
 export const stay = casesRequiring('signs of life', { wakeUp: ['queue'], heartbeats: true }, [
   {
     id: 'stay-keeps',
-    lines: [15, 37],
     title: 'keeps the queue entries of many keys alive with one heartbeat',
     runIn: keepsQueueEntries,
   },
   {
     id: 'stay-free',
-    lines: [14],
     title: 'requests a retry only from waiters whose key is free',
     runIn: requestsRetryWhenFree,
   },
   {
     id: 'stay-expiry',
-    lines: [16],
     title: "requests a retry from waiters when the holder's lease expires",
     runIn: noticesALeaseThatRanOut,
   },
   {
     id: 'stay-lost',
-    lines: [37],
     title: 'requests a retry from waiters without a queue entry, and creates none',
     run: requestsRetryWithoutEntry,
   },
   {
     id: 'stay-dead-head',
-    lines: [37],
     title: 'skips a crashed head for waiters that only send heartbeats',
     run: skipsADeadHead,
   },
   {
     id: 'stay-abandoned',
-    lines: [10],
     title: 'ignores heartbeats for abandoned claims',
     run: revivesNobody,
   },

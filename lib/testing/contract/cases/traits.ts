@@ -30,7 +30,7 @@ async function hasPlausibleTraits(t: ContractFixture): Promise<void> {
 const asClaimed: RunnableCase = {
   id: 'traits',
   theme: 'traits',
-  name: '[seam] has the declared traits',
+  name: 'has the declared traits',
   lines: [],
   modes: [],
   appliesTo: () => true,
@@ -41,7 +41,7 @@ const asClaimed: RunnableCase = {
 const refusals = ALL_MODES.map((mode): RunnableCase => ({
   id: `refuses/${mode}`,
   theme: 'traits',
-  name: `[seam] denies a claim in an unsupported mode and stores nothing (${mode})`,
+  name: `denies a claim in an unsupported mode and stores nothing (${mode})`,
   lines: [],
   modes: [],
   appliesTo: (traits) => !traits.modes.includes(mode),

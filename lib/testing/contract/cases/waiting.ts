@@ -186,41 +186,35 @@ async function countsThoseAhead(t: ContractFixture): Promise<void> {
 export const waiting = cases('waiting', [
   {
     id: 'retry-decides',
-    lines: [9, 12],
     title: 'grants a retry after a release, with or without a notification',
     run: retryDecidesWithoutHint,
   },
   {
     id: 'release-before-listening',
-    lines: [12],
     title: 'does not miss a release between a failed attempt and the start of listening',
     wakeUp: ['queue'],
     run: notifiesLateListener,
   },
   {
     id: 'leaver-deafens-nobody',
-    lines: [13],
     title: 'keeps notifying the other waiters when one leaves',
     wakeUp: ['queue'],
     run: keepsTheOthersListening,
   },
   {
     id: 'one-hint-a-hand-off',
-    lines: [15],
     title: 'notifies only the next waiter, once per handoff',
     wakeUp: ['queue'],
     run: notifiesOnlyNextWaiter,
   },
   {
     id: 'hint',
-    lines: [15],
     title: 'notifies a waiter on release',
     wakeUp: ['queue', 'notify'],
     run: wakesAWaiter,
   },
   {
     id: 'hint-across-clients',
-    lines: [15],
     title: 'notifies a waiter on another client',
     wakeUp: ['queue', 'notify'],
     run: hintsAcrossClients,
@@ -233,19 +227,16 @@ export const waiting = cases('waiting', [
   },
   {
     id: 'no-hint-afterwards',
-    lines: [10],
     title: 'sends no notification after a claim is granted or abandoned',
     run: hintsNobodyAfterwards,
   },
   {
     id: 'silent-holder',
-    lines: [16, 17],
     title: "grants an unresponsive holder's key to a waiter when the TTL expires, not before",
     runIn: outlastsASilentHolder,
   },
   {
     id: 'claim-again',
-    lines: [30],
     title: 'returns the same grant for a repeated claim',
     runIn: claimAgainIsTheSameGrant,
   },
@@ -256,20 +247,17 @@ export const waiting = cases('waiting', [
   },
   {
     id: 'claim-again-place',
-    lines: [36],
     title: 'keeps the queue position of a waiter that repeats its claim',
     wakeUp: ['queue'],
     run: claimAgainKeepsThePlace,
   },
   {
     id: 'retry-finds-grant',
-    lines: [11],
     title: 'returns the same grant to a waiter whose response was lost',
     run: retryFindsItsGrant,
   },
   {
     id: 'waiters-counted',
-    lines: [32],
     title: 'counts waiters',
     wakeUp: ['queue'],
     run: countsThoseAhead,
