@@ -11,6 +11,7 @@ const steps = [
   ['types', 'tsc', '-p', 'tsconfig.json'],
   ['types of the page', 'tsc', '-p', 'lib/console/page'],
   ['dependencies', 'depcruise', '--config', '.dependency-cruiser.mjs', '--output-type', 'err', 'lib'],
+  ['unused code', 'knip', '--no-progress'],
   ['public types', 'node', 'scripts/build/public-types.mjs', ...(update ? ['--update'] : [])],
 ];
 

@@ -3,7 +3,7 @@ import type { OpenQueues } from './queues/queue-client.js';
 
 export type QueueLibrary = Library<OpenQueues>;
 
-export const interlock: QueueLibrary = {
+const interlock: QueueLibrary = {
   name: 'interlock',
   server: 'redis',
   load: async () => (await import('./queues/interlock.js')).openInterlock,

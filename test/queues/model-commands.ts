@@ -121,7 +121,7 @@ export const anyScenario: fc.Arbitrary<Scenario> = record({
   ),
 });
 
-export const UNLIMITED = {
+const UNLIMITED = {
   newestFirst: false,
   maxLength: Infinity,
   maxDeliveries: Infinity,

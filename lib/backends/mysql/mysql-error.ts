@@ -45,7 +45,7 @@ const CANNOT_PREPARE: ReadonlySet<number> = new Set([1243, 1295, 1461, 1615]);
 /** The procedure does not exist, or the user may not execute it. */
 const CANNOT_CALL: ReadonlySet<number> = new Set([1305, 1370]);
 const TRANSACTION_OPEN = 1568;
-export const QUERY_INTERRUPTED = 1317;
+const QUERY_INTERRUPTED = 1317;
 const DUPLICATE_COLUMN = 1060;
 
 interface MysqlFailure {

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 
 /** Forms cannot send a custom header, and cross-origin scripts need a preflight. */
-export const CONSOLE_HEADER = 'x-interlock-console';
+const CONSOLE_HEADER = 'x-interlock-console';
 
 /** Returns the reason to reject a read, if any. Non-browser clients send no origin headers and are allowed. */
 export function readViolation({ headers }: IncomingMessage): string | undefined {

@@ -7,7 +7,7 @@ import type { ActivityReport, ReportedBlocker, ReportedHold, ReportedKey } from 
 import { WaitForGraph } from './wait-for-graph.js';
 
 /** An instance with waiters reports more often, so an older report is that of a crashed or paused one. */
-export const WAITS_VALID_MS = 10_000;
+const WAITS_VALID_MS = 10_000;
 
 /** The server's state of some keys. */
 export type Snapshots = ReadonlyMap<string, LockSnapshot>;

@@ -23,7 +23,8 @@ export interface Response {
   readonly error?: string;
 }
 
-export const [kind, url, name] = process.argv.slice(2) as [BackendKind, string, string];
+const [kind, url, name] = process.argv.slice(2) as [BackendKind, string, string];
+export { kind, url };
 
 /** Imported on demand, because earlier releases lack some of these entry points. */
 const BACKENDS = {

@@ -2,7 +2,6 @@ import { fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { sumBatchCounts, type BatchCounts } from './batches.js';
-import type { SimulationResult } from './simulation.js';
 
 /** A seed whose simulation violated an invariant. */
 export interface Failure {
@@ -123,8 +122,4 @@ function runWorker(
 /** Formats a failure with the command that reproduces it. */
 export function formatFailure({ seed, problems }: Failure): string {
   return [`seed ${seed}: npm run simulate -- --seed ${seed}`, ...problems.slice(0, 5)].join('\n    ');
-}
-
-export function failureOf(seed: number, { problems }: SimulationResult): Failure[] {
-  return problems.length > 0 ? [{ seed, problems }] : [];
 }

@@ -41,7 +41,7 @@ export const isRenewal = writeWith('"renewal":');
 export const isRelease = writeWith('"$released"', '"released":"$holders.owner"');
 
 /** A proxied MongoDB connection. Filters see a command's name and the command as JSON. */
-export class MongodbProxyConnection extends ProxyConnection {
+class MongodbProxyConnection extends ProxyConnection {
   private readonly requestMessages = new Messages();
   private readonly replyMessages = new Messages();
   /** A connection has at most one command in flight. */

@@ -14,7 +14,7 @@ import { formTopology } from './server-start-error.js';
 export const DATABASE = 'app';
 export const REPLICA_SET = 'rs';
 /** The `appName` of the tests' own connections. */
-export const OBSERVER = 'test-observer';
+const OBSERVER = 'test-observer';
 
 /** mongod can run as root. */
 const USER = 'root';

@@ -5,8 +5,3 @@ export async function stopReplication(primary: RedisServer): Promise<void> {
   await primary.call('ACL', 'SETUSER', 'default', '-psync', '-sync');
   await primary.call('CLIENT', 'KILL', 'TYPE', 'replica');
 }
-
-/** See {@link stopReplication}; the replicas are back within a second. */
-export async function resumeReplication(primary: RedisServer): Promise<void> {
-  await primary.call('ACL', 'SETUSER', 'default', '+psync', '+sync');
-}

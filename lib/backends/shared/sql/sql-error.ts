@@ -76,7 +76,7 @@ export function messageOf(reason: unknown): string {
  * @param what the operation, such as "release lock:a"
  * @param refusal the reason, if the server rejected the statement without effect
  */
-export function sqlError(
+function sqlError(
   server: string,
   what: string,
   cause: unknown,

@@ -4,6 +4,5 @@
 export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 /** Overrides `completion_type`, which could start another transaction or close the connection. */
 const END = 'AND NO CHAIN NO RELEASE';
-export const BEGIN = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED;\n  START TRANSACTION';
 export const ROLLBACK = `ROLLBACK ${END}`;
 export const COMMIT = `COMMIT ${END}`;

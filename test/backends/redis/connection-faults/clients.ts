@@ -34,7 +34,7 @@ export interface ClientSettings {
 export const WITHOUT_TIMEOUTS: ClientSettings = { ioredis: { protocol: 2 }, nodeRedis: {} };
 
 /** As the manual advises, because the library never closes the application's connection. */
-export const WITH_TIMEOUTS: ClientSettings = {
+const WITH_TIMEOUTS: ClientSettings = {
   ioredis: { socketTimeout: 2_000, connectTimeout: 2_000, sentinelCommandTimeout: 1_000 },
   nodeRedis: { pingInterval: 500, socket: { socketTimeout: 2_000, reconnectStrategy: 100 } },
 };

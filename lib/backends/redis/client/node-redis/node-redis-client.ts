@@ -109,7 +109,7 @@ export function isNodeRedisClient(target: unknown): target is NodeRedisClient {
   );
 }
 
-export function isNodeRedisPool(target: object): boolean {
+function isNodeRedisPool(target: object): boolean {
   return 'totalClients' in target;
 }
 
