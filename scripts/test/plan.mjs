@@ -33,6 +33,7 @@ export const countsForCoverage = picomatch(
 /** These measure recovery times or have short timeouts, and run alone after the others. */
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
+  'test/faults/stalls/stalls',
   'test/{leadership/processes,docs/switching/jobs,companions/healthy-application}',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
@@ -69,7 +70,7 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
   [/^test\/(bench|docs\/switching)\//, 'bench'],
-  [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle)\.\w+\.spec/, 'mysql'],
+  [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle|stalls\/stalls)\.\w+\.spec/, 'mysql'],
   // these start their servers in child processes
   [
     /^test\/(bench\/all-scenarios|sample\/(ticket-shop|nightly-report)|faults\/matrix\/mutants\.\w+\.spec)/,
