@@ -34,6 +34,8 @@ interface Account {
   readonly tickMs: number;
   readonly runs: readonly Execution[];
   readonly alerts: readonly JobRecord[];
+  /** Reports that are only in the history. */
+  readonly unsentAlerts: readonly JobRecord[];
   readonly skips: readonly Skip[];
 }
 
@@ -81,6 +83,7 @@ class Oracle {
             tickMs,
             runs: this.runs.filter(isOwn),
             alerts: this.alerts.filter(isOwn),
+            unsentAlerts: this.unsentAlerts.filter(isOwn),
             skips: this.skips.filter(isOwn),
           };
           const subject = `${name}@${timeOf(tickMs)}${shard === undefined ? '' : ` [${shard}]`}`;
@@ -97,7 +100,7 @@ class Oracle {
       return;
     }
     // a removal deletes the history, with the ticks that were still to be run or reported
-    const isRemoved = this.timeline.removals.some((atMs) => atMs >= tickMs);
+    const isRemoved = this.timeline.removals.some((atMs) => this.mayBeOpenAt(tickMs, atMs));
     const isComplete = isJudged && !isRemoved;
     // a run on an instance that cannot claim or record it in time may be reported although it ran
     const spans = runs.map((run) => (run.cause === 'cron' ? { ...run, fromMs: tickMs } : run));
@@ -117,7 +120,7 @@ class Oracle {
       yield 'was reported twice';
     const isExcused =
       skips.some((skip) => this.isExcused(skip)) ||
-      this.isOnlyInHistory(tickMs) ||
+      account.unsentAlerts.length > 0 ||
       this.isDiscarded(tickMs) ||
       this.isOvertaken(tickMs);
     if (duty === 'due' && isComplete && runs.length + alerts.length === 0 && !isExcused)
@@ -136,7 +139,7 @@ class Oracle {
       yield* overrunViolationsOf(run, this.seen);
       yield* progressViolationsOf(run, this.timeline, this.seen);
       yield* this.checkBlocking(run);
-      if (!isCutOff) yield* this.checkEnd(run, account, isJudged);
+      yield* this.checkEnd(run, account, isJudged, isCutOff);
     }
   }
 
@@ -153,7 +156,9 @@ class Oracle {
     );
     if (isPaused && cause !== 'manual' && overlap === 'allow') yield 'started during a pause';
     const earlier = this.seen.executions.slice(0, this.seen.executions.indexOf(run));
-    const active = earlier.filter((other) => other.toMs > fromMs && !this.seen.wasCutOff(other));
+    const active = earlier.filter(
+      (other) => other.toMs > fromMs && !this.seen.wasCutOff({ ...other, toMs: fromMs }),
+    );
     const isSameJob = (other: Execution): boolean =>
       other.job === spec.name && !removals.some((atMs) => other.fromMs <= atMs && atMs <= fromMs);
     if ((overlap !== 'allow' || spec.kind === 'locked') && active.some(isSameJob))
@@ -213,8 +218,16 @@ class Oracle {
     if (count > 1) yield 'was reported as blocking twice';
   }
 
-  /** A run that returned is final. Any other is either retried or reported, as its options say. */
-  private *checkEnd(run: Execution, { runs, alerts, skips }: Account, isJudged: boolean): Generator<string> {
+  /**
+   * A run that returned is final. Any other is either retried or reported, as its options say.
+   * @param isCutOff whether the run may have been taken for crashed, however it ended
+   */
+  private *checkEnd(
+    run: Execution,
+    { runs, alerts, unsentAlerts, skips }: Account,
+    isJudged: boolean,
+    isCutOff: boolean,
+  ): Generator<string> {
     const isReported = alerts.some(({ attempt }) => attempt === run.attempt);
     // a rerun may be interrupted and retried before its body starts, as when it waits for an earlier run
     const prefix = run.id.replace(/(#\d+)?$/, '#');
@@ -230,7 +243,7 @@ class Oracle {
     const removals = this.timeline.removals.filter((atMs) => atMs >= run.fromMs);
     const isDropped = removals.length > 0 || skips.some(isRetry);
     const subject = `${run.ending} in attempt ${run.attempt}`;
-    if (run.ending === 'returned') {
+    if (run.ending === 'returned' && !isCutOff) {
       // the wait for an earlier run counts, and may end at the very moment of its `atMost`
       const { atMost = Infinity } = this.timeline.spec.options;
       const isLate = alerts.some(({ startedAt }) => Math.abs(run.toMs - startedAt.getTime() - atMost) <= 1);
@@ -239,17 +252,22 @@ class Oracle {
       return;
     }
     const { retry, onCrash } = this.timeline.spec.options;
-    const mayRetry = run.attempt <= (retry?.times ?? 0) || (onCrash === 'retry' && run.ending !== 'threw');
+    const mayRetry =
+      run.attempt <= (retry?.times ?? 0) || (onCrash === 'retry' && (isCutOff || run.ending !== 'threw'));
     // a cancellation may reach the run after its end
     const isCancelled = this.timeline.cancelled.has(run.id);
     if (isRetried && !mayRetry) yield `${subject} and was retried against its options`;
+    const mayBeLost =
+      this.seen.mayHaveLostCrash(run, removals) || unsentAlerts.some(({ attempt }) => attempt >= run.attempt);
+    // the repetition of a run that was never recorded has the same attempt number
+    const isRepeated = isCutOff && runs.some(({ fromMs }) => fromMs > run.fromMs);
+    if (isJudged && run.ending !== 'returned' && !isRetried && !isRepeated && !isReported && !mayBeLost)
+      yield `${subject} and was neither retried nor reported`;
+    if (isCutOff) return;
     const isEarly = hasOverrun(run);
     if (isRetried && isReported && !isEarly) yield `${subject} and was both retried and reported`;
     if (isReported && mayRetry && !isCancelled && !isDropped && !(isEarly && (isRetried || !isJudged)))
       yield `${subject} and was not retried`;
-    const mayBeLost = this.seen.mayHaveLostCrash(run, removals) || this.isOnlyInHistory(tickOf(run));
-    if (isJudged && !isRetried && !isReported && !mayBeLost)
-      yield `${subject} and was neither retried nor reported`;
   }
 
   /** Whether the model knows a reason for a `skipped` record, which replaces the report. */
@@ -291,8 +309,12 @@ class Oracle {
     );
   }
 
-  private isOnlyInHistory(tickMs: number): boolean {
-    return this.unsentAlerts.some((alert) => tickOf(alert) === tickMs);
+  /** Whether a tick may still be neither run nor reported at a time. */
+  private mayBeOpenAt(tickMs: number, atMs: number): boolean {
+    const { disturbances, overloads } = this.seen;
+    const recent = { fromMs: atMs - SETTLED_MS, toMs: atMs };
+    const delays = [...disturbances, ...overloads, ...this.timeline.pauses];
+    return tickMs <= atMs && (tickMs >= recent.fromMs || delays.some((one) => intersect(one, recent)));
   }
 
   /** A paused stored job that is resumed or rescheduled skips its overdue ticks, and records only those that its history holds. */
