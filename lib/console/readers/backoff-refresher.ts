@@ -4,8 +4,8 @@ import { errorMessage } from '../../common/errors.js';
 import { ellipsize } from '../display-values.js';
 import { Backoff } from '../../common/backoff.js';
 
-/** Each rejected request adds a line to the server's log. */
-const BACKOFF = { initialMs: 5_000, maxMs: 60_000 };
+/** Each rejected request adds a line to the server's log, but a view must come back within 15 s after a stall. */
+const BACKOFF = { initialMs: 5_000, maxMs: 10_000 };
 
 /** Runs a periodic read. After a failure, the previous data stays and reads are skipped with exponential backoff. */
 export class BackoffRefresher {
