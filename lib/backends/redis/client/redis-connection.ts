@@ -31,11 +31,11 @@ import { within } from '../../../common/timeouts.js';
 import { reportWarning } from '../../shared/connection/connection-diagnostics.js';
 import { untestedDriver } from '../../shared/connection/driver-version.js';
 import type { RedisConfig } from './connection-config.js';
-import { nextTick } from '../../../common/native-scheduling.js';
+import { hasPendingCommands } from './driver-internals.js';
+import { WriteBatcher } from './write-batcher.js';
 import { stallLimitMs } from '../../shared/connection/stall-limit.js';
 
 const START_TIMEOUT_MS = 5000;
-const WRITE_BATCH_SIZE = 16;
 
 type Stream = NonNullable<RedisNode['stream']>;
 
@@ -53,7 +53,7 @@ export class RedisConnection {
   /** Undefined if consecutive claims could reach different servers unnoticed. */
   private readonly fenceClock: FenceClock | undefined;
   private stallMonitor: StalledConnectionMonitor | undefined;
-  private writesThisTick = 0;
+  private readonly writes: WriteBatcher;
   private isClosed = false;
 
   private constructor(
@@ -68,6 +68,7 @@ export class RedisConnection {
       : new SinglePrimary(client, context, ownsClient);
     this.notifications = new RedisNotifications(context);
     this.direct = takesScriptCalls(client) ? client : undefined;
+    this.writes = new WriteBatcher(ownsClient ? 'turn' : 'tick');
     this.trackResend = ownsClient ? neverResent : resendTracker(client, context.clock);
     this.fenceClock = ownsClient && this.direct ? new FenceClock() : undefined;
   }
@@ -144,12 +145,10 @@ export class RedisConnection {
     const stream = streamOf(client);
     const notSent = notWritableError(client, stream);
     if (notSent) return this.recover(request, notSent, this.trackResend());
-    const isFirst = stream !== undefined && this.batchWrites(stream);
-    try {
-      return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
-    } finally {
-      if (isFirst) nextTick(this.flushWrites, stream);
-    }
+    // A lone command has nothing to share a write with, and a late renewal could lose its lock.
+    if (!stream || request.verb === 'renew' || !hasPendingCommands(client)) this.writes.flush();
+    else this.writes.add(stream);
+    return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
   }
 
   private callDirectly<T>(direct: RedisNode, request: ScriptRequest<T>): Promise<T> {
@@ -167,24 +166,6 @@ export class RedisConnection {
       (error: unknown) => this.recover(request, error, wasResent),
     );
   }
-
-  /**
-   * Saves system calls, which dominate the cost of a command. The first command of a tick is written immediately; the
-   * rest go in batches small enough that the server executes one while the next is written.
-   *
-   * @returns true for the first command, whose sender must schedule the flush
-   */
-  private batchWrites(stream: Stream): boolean {
-    if (++this.writesThisTick === 1) return true;
-    if (this.writesThisTick % WRITE_BATCH_SIZE === 0) stream.uncork();
-    if (this.writesThisTick === 2 || this.writesThisTick % WRITE_BATCH_SIZE === 0) stream.cork();
-    return false;
-  }
-
-  private readonly flushWrites = (stream: Stream): void => {
-    if (this.writesThisTick > 1) stream.uncork();
-    this.writesThisTick = 0;
-  };
 
   /**
    * Translates a failure. After NOSCRIPT (restart, failover, SCRIPT FLUSH) nothing ran, so it retries with EVAL, which
