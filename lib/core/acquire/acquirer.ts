@@ -28,9 +28,17 @@ import type { LockCall } from '../input/lock-call.js';
 
 /** The longest that a failed multi-key acquisition waits for the release of its earlier keys. */
 const ROLLBACK_MS = 40;
+const RESTARTED: Refused = { kind: 'aborted', reason: undefined };
 
-/** Returns a share of a lock that the caller's context holds, or undefined if the key must come from the server. */
-type Share = (key: NamedKey) => HeldLock | undefined | Promise<HeldLock | AcquireFailure | undefined>;
+/** An attempt to acquire keys that the caller's context may hold. It has no AbortSignal, which is slow to create. */
+export interface SharingPass {
+  /** Whether the attempt was cancelled in favour of a new one. */
+  readonly isRestarted: boolean;
+  /** Set by each wait, so that a restart can end it. */
+  cancelWait: (() => void) | undefined;
+  /** Returns a share of a lock that the caller's context holds, or undefined if the key must come from the server. */
+  share(key: NamedKey): HeldLock | undefined | Promise<HeldLock | AcquireFailure | undefined>;
+}
 
 /**
  * Turns each acquisition into a lease or an `AcquireFailure`, and rolls back partial results.
@@ -147,9 +155,9 @@ export class Acquirer {
     wanted: KeyList,
     options: ResolvedLockOptions,
     call: LockCall,
-    share?: Share,
+    pass?: SharingPass,
   ): Promise<AcquireResult> {
-    if (wanted.length > 1 || share) return this.acquireInOrder(wanted, options, call, share);
+    if (wanted.length > 1 || pass) return this.acquireInOrder(wanted, options, call, pass);
     return new Promise((resolve) => {
       this.acquireKey(wanted[0], options, call, (result) =>
         resolve(
@@ -197,18 +205,18 @@ export class Acquirer {
     wanted: KeyList,
     options: ResolvedLockOptions,
     call: LockCall,
-    share: Share | undefined,
+    pass: SharingPass | undefined,
   ): Promise<AcquireResult> {
     const { clock } = this.settings;
     const startMs = clock.now();
     const holds: HeldLock[] = [];
     try {
       for (const one of wanted) {
-        const shared = share?.(one);
+        const shared = pass?.share(one);
         const result =
           (shared instanceof HeldLock || !shared ? shared : await shared) ??
           (await new Promise<HeldLock | AcquireFailure>((onResult) => {
-            this.acquireKey(one, options, call, onResult, startMs);
+            this.acquireKey(one, options, call, onResult, startMs, pass);
           }));
         if (!(result instanceof HeldLock)) return await this.fail(holds, result, options);
         holds.push(result);
@@ -238,13 +246,25 @@ export class Acquirer {
     call: LockCall,
     listener: AcquireListener,
     sinceMs?: number,
+    pass?: SharingPass,
   ): void {
     const nowMs = this.settings.clock.now();
     sinceMs ??= nowMs;
-    const verdict = this.earlyFailure(key, options, call);
+    const verdict = pass?.isRestarted ? RESTARTED : this.earlyFailure(key, options, call);
     if (verdict) return listener({ name, waitedMs: nowMs - sinceMs, verdict });
     const waitQueue = this.waitQueues.of(key);
-    new PendingAcquire(this.context, waitQueue, name, options, call, nowMs, sinceMs, listener).start();
+    const pending = new PendingAcquire(
+      this.context,
+      waitQueue,
+      name,
+      options,
+      call,
+      nowMs,
+      sinceMs,
+      listener,
+    );
+    if (pass) pass.cancelWait = () => pending.abort();
+    pending.start();
   }
 
   private onSettled(request: AcquireRequest, verdict: Granted | Refused): void {

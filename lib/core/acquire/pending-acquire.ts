@@ -172,7 +172,7 @@ export class PendingAcquire
   start(): void {
     const { signal } = this.options;
     if (signal) {
-      this.onAbort = () => this.settle({ kind: 'aborted', reason: signal.reason as unknown });
+      this.onAbort = () => this.abort(signal.reason);
       onceAborted(signal, this.onAbort);
     }
     this.waitQueue.enter();
@@ -252,6 +252,10 @@ export class PendingAcquire
 
   recordHeartbeat(atMs: number): void {
     this.heartbeatAtMs = atMs;
+  }
+
+  abort(reason?: unknown): void {
+    this.settle({ kind: 'aborted', reason });
   }
 
   close(): void {

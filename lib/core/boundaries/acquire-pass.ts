@@ -1,7 +1,7 @@
-import { forgetAbort, onceAborted } from '../../common/abort.js';
+import { CombinedSignal } from '../../common/abort.js';
 import type { NamedKey } from '../../common/key.js';
 import type { AcquireFailure } from '../acquire/acquire-failure.js';
-import type { Acquirer } from '../acquire/acquirer.js';
+import type { Acquirer, SharingPass } from '../acquire/acquirer.js';
 import type { Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
@@ -11,8 +11,6 @@ import { LockOwners } from './lock-owners.js';
 import type { SharingWarnings } from './sharing-warnings.js';
 import type { AnyBoundary } from './transaction-boundaries.js';
 import { WaitList, type Poll } from './wait-list.js';
-
-const RESTART = Symbol('a boundary of the caller now has the key');
 
 /** The collaborators that all passes of one lock service share. */
 export interface PassContext {
@@ -33,7 +31,7 @@ export interface PassContext {
  * A "boundary" is a request or transaction that keeps ("retains") the locks of its calls until it ends. The "owners" of
  * a lock are the calls and boundaries of this process that use it. To "enter" a lock is to become one of its owners.
  */
-export class AcquirePass {
+export class AcquirePass implements SharingPass {
   /** The keys that were requested from the server. */
   readonly claimed: NamedKey[] = [];
   /** The keys for which the caller waited behind other owners in this process. */
@@ -44,7 +42,8 @@ export class AcquirePass {
   readonly parents = new Set<Scope>();
   /** Run when the pass ends. */
   readonly cleanups: (() => void)[] = [];
-  private readonly controller = new AbortController();
+  isRestarted = false;
+  cancelWait: (() => void) | undefined;
   /** The calls that wait for this pass instead of asking the server too. */
   private followers: WaitList | undefined;
   private readonly startMs: number;
@@ -55,27 +54,13 @@ export class AcquirePass {
     private readonly options: ResolvedLockOptions,
   ) {
     this.startMs = context.settings.clock.now();
-    const { signal } = options;
-    if (!signal) return;
-    // The caller's abort also aborts the pass.
-    const abort = (): void => this.controller.abort(signal.reason);
-    if (signal.aborted) abort();
-    else onceAborted(signal, abort);
-    this.cleanups.push(() => forgetAbort(signal, abort));
   }
 
-  /** Aborts on a restart, or with the caller's signal. */
-  get signal(): AbortSignal {
-    return this.controller.signal;
-  }
-
-  get isRestarted(): boolean {
-    return this.signal.reason === RESTART;
-  }
-
-  /** Aborts this pass, so that the acquisition starts a new one. */
+  /** Aborts this pass, so that the acquisition starts a new one. The caller's own abort has priority. */
   restart(): void {
-    this.controller.abort(RESTART);
+    if (this.options.signal?.aborted) return;
+    this.isRestarted = true;
+    this.cancelWait?.();
   }
 
   /** Call for a key requested from the server. Restarts if the caller can now share a lock of this process instead. */
@@ -223,15 +208,24 @@ export class AcquirePass {
   /** Waits for the rest of the caller's `wait`. Resolves with false on timeout or abort. */
   private wait(list: WaitList, poll: Poll): Promise<boolean> {
     const { clock } = this.context.settings;
-    return list.wait(poll, clock, remainingWaitMs(clock, this.startMs, this.options), this.signal);
+    const restart = new AbortController();
+    this.cancelWait = () => restart.abort();
+    if (this.isRestarted) restart.abort();
+    const aborts = new CombinedSignal([
+      restart.signal,
+      ...(this.options.signal ? [this.options.signal] : []),
+    ]);
+    this.cleanups.push(() => aborts.end());
+    return list.wait(poll, clock, remainingWaitMs(clock, this.startMs, this.options), aborts.signal);
   }
 
   /** Describes a wait in this process that timed out or was aborted. */
   private failure({ name }: NamedKey): AcquireFailure {
-    const { signal } = this;
-    const verdict: AcquireFailure['verdict'] = signal.aborted
-      ? { kind: 'aborted', reason: signal.reason as unknown }
-      : { kind: 'busy', busy: {} };
+    const { signal } = this.options;
+    const verdict: AcquireFailure['verdict'] =
+      this.isRestarted || signal?.aborted
+        ? { kind: 'aborted', reason: signal?.reason as unknown }
+        : { kind: 'busy', busy: {} };
     return { name, waitedMs: this.context.settings.clock.now() - this.startMs, verdict, heldLocally: true };
   }
 }

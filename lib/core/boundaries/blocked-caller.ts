@@ -17,6 +17,11 @@ import type { Transaction } from './transaction.js';
 /** How long a listener with an unlimited `wait` waits for an emitter that may be waiting for it. */
 const AWAITED_EMITTER_MS = 5_000;
 
+/** A finite wait ends by itself, and only `emitAsync` lets an emitter wait for its listeners. */
+export function mayDeadlockWithEmitter(caller: Caller): boolean {
+  return caller.options.waitMs === Infinity && emittersOf(caller).some(({ state }) => state !== undefined);
+}
+
 /**
  * Runs `acquire`, and fails it as busy if the caller is a listener that would wait forever for a key of its emitter.
  * The check runs every few seconds instead of at once, because the `await` may be in background work of the emitter.
@@ -34,9 +39,6 @@ export async function limitListenerWait(
   acquire: (options: ResolvedLockOptions) => Promise<AcquireResult>,
 ): Promise<AcquireResult> {
   const { options } = caller;
-  const isInEmitAsync = emittersOf(caller).some(({ state }) => state !== undefined);
-  // A finite wait ends by itself, and only `emitAsync` lets an emitter wait for its listeners.
-  if (options.waitMs !== Infinity || !isInEmitAsync) return acquire(options);
   const startMs = clock.now();
   const deadlock = new AbortController();
   let blocked: NamedKey | undefined;

@@ -8,7 +8,7 @@ import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { UsageWarnings } from '../input/usage-warnings.js';
 import { AcquirePass, type PassContext } from './acquire-pass.js';
-import { explainFailure, limitListenerWait } from './blocked-caller.js';
+import { explainFailure, limitListenerWait, mayDeadlockWithEmitter } from './blocked-caller.js';
 import { callerContext } from './caller-context.js';
 import { Caller } from './caller.js';
 import { HazardDetector } from './hazard-detector.js';
@@ -77,8 +77,11 @@ export class LeaseSharing {
     // release the locks that they kept only in case a helper had begun them.
     for (const transaction of caller.transactions) ManualTransaction.of(transaction)?.noteDirectCaller();
     this.hazards.checkCall(wanted, caller);
-    const acquire = this.runPasses.bind(this, wanted, caller);
-    const result = await limitListenerWait(service, clock, wanted, caller, acquire);
+    const result = await (mayDeadlockWithEmitter(caller)
+      ? limitListenerWait(service, clock, wanted, caller, (limited) =>
+          this.runPasses(wanted, caller, limited),
+        )
+      : this.runPasses(wanted, caller, options));
     return result instanceof HeldLease ? result : explainFailure(service, result, caller, strict);
   }
 
@@ -97,14 +100,11 @@ export class LeaseSharing {
   ): Promise<AcquireResult> {
     const { clock } = this.settings;
     const startMs = clock.now();
-    for (let { waitMs } = options; ; waitMs = remainingWaitMs(clock, startMs, options)) {
-      const pass = new AcquirePass(this.context, caller, { ...options, waitMs });
+    for (let left = options; ; left = { ...options, waitMs: remainingWaitMs(clock, startMs, options) }) {
+      const pass = new AcquirePass(this.context, caller, left);
       this.restartWhenUnambiguous(pass, wanted, caller);
       try {
-        const passOptions = { ...options, waitMs, signal: pass.signal };
-        const result = await this.acquirer.acquire(wanted, passOptions, caller.call, (key) =>
-          pass.share(key),
-        );
+        const result = await this.acquirer.acquire(wanted, left, caller.call, pass);
         if (result instanceof HeldLease) {
           // With shared locks and permits, a parallel call may have been granted the key at the same time.
           for (const { key } of pass.claimed) pass.restartIfShared(key);
