@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { afterEach, expect, it } from '@jest/globals';
-import { privateStorage, sharedStorage } from './async-storage.js';
+import { afterEach, expect, it, jest } from '@jest/globals';
+import { privateSlot, privateStorage, sharedSlot, sharedStorage } from './async-storage.js';
 
 /** Jest gives each test file new globals. */
 function startNextFile(): void {
@@ -29,4 +29,32 @@ it('a storage is shared with an older release, whichever loads first', () => {
   const older = new AsyncLocalStorage();
   Reflect.set(globalThis, key, older);
   expect(sharedStorage('sample')).toBe(older);
+});
+
+it('slots keep separate values across awaits, in one storage', async () => {
+  const [one, other] = [privateSlot<string>('sample'), privateSlot<string | undefined>('sample')];
+  const run = jest.spyOn(AsyncLocalStorage.prototype, 'run');
+  const readLater = async () => {
+    await new Promise(setImmediate);
+    return [one.getStore(), other.getStore()];
+  };
+  const reads = one.run('a', () => [
+    other.run('b', readLater),
+    other.run('b', () => one.run('c', readLater)),
+    other.run('b', () => other.run(undefined, readLater)),
+    readLater(),
+  ]);
+  const storages = new Set(run.mock.contexts);
+  run.mockRestore();
+  expect((await Promise.all([...reads, readLater()])).map(String)).toEqual(['a,b', 'c,b', 'a,', 'a,', ',']);
+  expect(storages.size).toBe(1);
+});
+
+it('a slot is shared with an older release, whichever loads first', () => {
+  const key = Symbol.for('nestjs-interlock.sample');
+  expect(sharedSlot('sample')).toBe(Reflect.get(globalThis, key));
+  startNextFile();
+  const older = new AsyncLocalStorage();
+  Reflect.set(globalThis, key, older);
+  expect(sharedSlot('sample')).toBe(older);
 });

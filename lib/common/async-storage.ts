@@ -5,28 +5,83 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/** The storage of that name, shared by all loaded copies of this package. Older releases look it up as a global. */
-export function sharedStorage<T>(name: string): AsyncLocalStorage<T> {
-  const key = Symbol.for(`nestjs-interlock.${name}`);
-  const existing = Reflect.get(globalThis, key) as AsyncLocalStorage<T> | undefined;
-  if (existing) return existing;
-  const storage = storageOfProcess<T>(key);
-  // After each file, Jest empties the objects that are values of globals, but not the results of getters.
-  Reflect.defineProperty(globalThis, key, { get: () => storage, configurable: true });
-  return storage;
+/** An async context that is only entered with `run`. All slots share one storage, so a further slot costs nothing. */
+export interface AsyncSlot<T> {
+  getStore(): T | undefined;
+  run<R, Args extends unknown[]>(store: T, body: (...args: Args) => R, ...args: Args): R;
 }
 
-/** A storage for this copy of the package alone. Call once per name, when the module loads. */
+/** The values of all slots. An array is never changed once it has been entered. */
+const slots = storageOfProcess<readonly unknown[]>(keyOf('slots'));
+/** The keys of the slots, in the order of their values. */
+const slotKeys = ofProcess<symbol[]>(keyOf('slot-keys'), () => []);
+
+class Slot<T> implements AsyncSlot<T> {
+  private readonly index: number;
+
+  constructor(key: symbol) {
+    if (!slotKeys.includes(key)) slotKeys.push(key);
+    this.index = slotKeys.indexOf(key);
+  }
+
+  getStore(): T | undefined {
+    return slots.getStore()?.[this.index] as T | undefined;
+  }
+
+  run<R, Args extends unknown[]>(store: T, body: (...args: Args) => R, ...args: Args): R {
+    const values = slots.getStore()?.slice() ?? [];
+    values[this.index] = store;
+    return slots.run(values, body, ...args);
+  }
+}
+
+/** The slot of that name, shared by all loaded copies of this package. */
+export function sharedSlot<T>(name: string): AsyncSlot<T> {
+  return shared(keyOf(name), (key) => new Slot<T>(key));
+}
+
+/** A slot for this copy of the package alone. Call once per name, when the module loads. */
+export function privateSlot<T>(name: string): AsyncSlot<T> {
+  return new Slot<T>(privateKeyOf(name));
+}
+
+/** Like {@link sharedSlot}, for a context that needs `enterWith`. */
+export function sharedStorage<T>(name: string): AsyncLocalStorage<T> {
+  return shared(keyOf(name), storageOfProcess<T>);
+}
+
+/** Like {@link privateSlot}, for a context that needs `enterWith`. */
 export function privateStorage<T>(name: string): AsyncLocalStorage<T> {
-  const counter = Symbol.for(`nestjs-interlock.${name}.copies`);
+  return storageOfProcess(privateKeyOf(name));
+}
+
+/** All releases look a context up as a global, and the first one to load creates it. */
+function shared<T>(key: symbol, create: (key: symbol) => T): T {
+  const existing = Reflect.get(globalThis, key) as T | undefined;
+  if (existing) return existing;
+  const context = create(key);
+  // After each file, Jest empties the objects that are values of globals, but not the results of getters.
+  Reflect.defineProperty(globalThis, key, { get: () => context, configurable: true });
+  return context;
+}
+
+function keyOf(name: string): symbol {
+  return Symbol.for(`nestjs-interlock.${name}`);
+}
+
+function privateKeyOf(name: string): symbol {
+  const counter = keyOf(`${name}.copies`);
   const copy = Number(Reflect.get(globalThis, counter) ?? 0) + 1;
   Reflect.set(globalThis, counter, copy);
-  return storageOfProcess(Symbol.for(`nestjs-interlock.${name}.${copy}`));
+  return keyOf(`${name}.${copy}`);
 }
 
 function storageOfProcess<T>(key: symbol): AsyncLocalStorage<T> {
-  const storage =
-    (Reflect.get(AsyncLocalStorage, key) as AsyncLocalStorage<T> | undefined) ?? new AsyncLocalStorage<T>();
-  Reflect.defineProperty(AsyncLocalStorage, key, { value: storage, configurable: true });
-  return storage;
+  return ofProcess(key, () => new AsyncLocalStorage<T>());
+}
+
+function ofProcess<T>(key: symbol, create: () => T): T {
+  const value = (Reflect.get(AsyncLocalStorage, key) as T | undefined) ?? create();
+  Reflect.defineProperty(AsyncLocalStorage, key, { value, configurable: true });
+  return value;
 }

@@ -1,8 +1,8 @@
-import type { AsyncLocalStorage } from 'node:async_hooks';
+import type { AsyncSlot } from '../../common/async-storage.js';
 import { confine, requestStorage } from '../context/scope-storage.js';
 import { Boundary } from './boundary.js';
 
-const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;
+const storage = requestStorage as AsyncSlot<RequestScope | undefined>;
 
 /** One request, message or call of `scope()`. It keeps the locks acquired with `holdUntil: 'request'` until it ends. */
 export class RequestScope extends Boundary {

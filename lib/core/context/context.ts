@@ -1,5 +1,5 @@
 /** Tracks the locks held by the current async context, for reentrancy and `currentLease()`. */
-import type { AsyncLocalStorage } from 'node:async_hooks';
+import type { AsyncSlot } from '../../common/async-storage.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { HeldLease, Lease } from '../lease/lease.js';
 import { scopeStorage } from './scope-storage.js';
@@ -31,7 +31,7 @@ export interface Scope {
   };
 }
 
-const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;
+const storage = scopeStorage as AsyncSlot<Scope | undefined>;
 
 /** Creates a scope nested in the current one, if any. */
 export function openScope(lease: HeldLease, service: object): Scope {

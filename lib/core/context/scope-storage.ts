@@ -1,5 +1,5 @@
-/** The process-wide AsyncLocalStorage instances of lock scopes, request scopes, transactions and job runs. */
-import { sharedStorage } from '../../common/async-storage.js';
+/** The process-wide async contexts of lock scopes, request scopes, transactions and job runs. */
+import { sharedSlot, sharedStorage } from '../../common/async-storage.js';
 
 /** The members of a `CallerContext` and a `RequestScope` that `detached` reads. */
 interface Caller {
@@ -14,13 +14,13 @@ interface Request {
 }
 
 /** The request scope around a caller, shared by all loaded copies of this package. */
-export const requestStorage = sharedStorage<unknown>('request-scope');
+export const requestStorage = sharedSlot<unknown>('request-scope');
 /** The lock scope around a caller, shared in the same way. */
-export const scopeStorage = sharedStorage<unknown>('context');
+export const scopeStorage = sharedSlot<unknown>('context');
 /** The transactions and the event around a caller, shared in the same way. */
 export const callerStorage = sharedStorage<Caller | undefined>('caller-context');
 /** The job run around a caller, shared in the same way. */
-export const jobRunStorage = sharedStorage<object | undefined>('runs');
+export const jobRunStorage = sharedSlot<object | undefined>('runs');
 
 /** Whether a locked call, request, transaction, listener or job run is around the caller. One that has ended counts. */
 export function hasEnclosingWork(): boolean {

@@ -1,5 +1,5 @@
 /** Carries the cause of a call through the method's decorators, which pass nothing on. */
-import { privateStorage } from '../../common/async-storage.js';
+import { privateSlot } from '../../common/async-storage.js';
 import type { CronTimer } from '../../nest/internals/cron-time-class.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 
@@ -16,7 +16,7 @@ export type Trigger =
   | { readonly timer: CronTimer }
   | { readonly job: string; readonly tick: FiredTick; readonly onStarted: () => void };
 
-const storage = privateStorage<{ trigger: Trigger | undefined }>('trigger');
+const storage = privateSlot<{ trigger: Trigger | undefined }>('trigger');
 
 export function withTrigger<T>(trigger: Trigger | undefined, call: () => T): T {
   return trigger || storage.getStore() ? storage.run({ trigger }, call) : call();

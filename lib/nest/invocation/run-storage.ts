@@ -1,4 +1,4 @@
-import type { AsyncLocalStorage } from 'node:async_hooks';
+import type { AsyncSlot } from '../../common/async-storage.js';
 import { jobRunStorage } from '../../core/context/scope-storage.js';
 
 /** Receives the return value of a guarded call. */
@@ -29,4 +29,4 @@ interface EnclosingRun extends CallListener {
 }
 
 /** The job run around the caller. */
-export const runStorage = jobRunStorage as AsyncLocalStorage<EnclosingRun | undefined>;
+export const runStorage = jobRunStorage as AsyncSlot<EnclosingRun | undefined>;

@@ -1,6 +1,6 @@
 /** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
 import type { ExecutionContext } from '@nestjs/common';
-import { sharedStorage } from '../../common/async-storage.js';
+import { sharedSlot } from '../../common/async-storage.js';
 import { inheritedLabels } from '../discovery/method-label.js';
 import { propertyOf } from '../discovery/method-property.js';
 import { hasResponseStream } from '../internals/grpc.js';
@@ -17,7 +17,7 @@ export interface HandlerCall {
   readonly property: string;
 }
 
-const storage = sharedStorage<HandlerCall>('handler-call');
+const storage = sharedSlot<HandlerCall>('handler-call');
 
 export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
   return storage.run(call, handler);

@@ -1,5 +1,5 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
-import type { AsyncLocalStorage } from 'node:async_hooks';
+import type { AsyncSlot } from '../../../common/async-storage.js';
 import { onSettled } from '../../../common/on-settled.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';
@@ -91,7 +91,7 @@ function trackBegin(original: Method<Sequelize, Promise<Tx>>): Method<Sequelize,
 
 /** The Bluebird promises of version 5 lose the async context. Other libraries' contexts stay as Sequelize sets them. */
 function inCallerContext(work: Work<Tx>): Work<Tx> {
-  const storages: AsyncLocalStorage<unknown>[] = [scopeStorage, requestStorage, callerStorage];
+  const storages: AsyncSlot<unknown>[] = [scopeStorage, requestStorage, callerStorage];
   return storages.reduce<Work<Tx>>((inner, storage) => {
     const store = storage.getStore();
     return (tx) => (storage.getStore() === store ? inner(tx) : storage.run(store, inner, tx));
