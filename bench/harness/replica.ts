@@ -23,9 +23,9 @@ const QUIETER = '--disable-warning=MaxListenersExceededWarning';
  */
 const AWAKE = '--no-memory-reducer';
 
-function startWorker(url: string): ChildProcess {
+export function startWorker(url: string, execPath = process.execPath): ChildProcess {
   const worker = fileURLToPath(new URL('./replica-worker.ts', import.meta.url));
-  return fork(worker, [url], { execArgv: [...process.execArgv, QUIETER, AWAKE] });
+  return fork(worker, [url], { execPath, execArgv: [...process.execArgv, QUIETER, AWAKE] });
 }
 
 /** A worker process that represents an application instance. Runs one task at a time. */

@@ -24,6 +24,7 @@ const RELEASE_SCENARIOS = [
   'hot-key',
   'shared-key',
   'decorator',
+  'route-free',
   'once-per-key',
   'postgres-once-per-key',
   'durable-postgres-contended',

@@ -2,6 +2,8 @@ import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 
+const NEST_PEERS = join(import.meta.dirname, '../nest-peers/node_modules');
+
 const PACKAGES = [
   'ioredis',
   'redlock',
@@ -9,6 +11,8 @@ const PACKAGES = [
   'redis-semaphore',
   '@verrou/core',
   'node-redisson',
+  'murlock',
+  '@anchan828/nest-redlock',
   'bullmq',
   'graphile-worker',
   'pg-boss',
@@ -33,7 +37,7 @@ export async function versions(): Promise<string[]> {
 
 /** Read from the folder: not every package exports its package.json. */
 async function versionOf(name: string): Promise<string | undefined> {
-  for (const folder of createRequire(import.meta.url).resolve.paths(name) ?? []) {
+  for (const folder of [...(createRequire(import.meta.url).resolve.paths(name) ?? []), NEST_PEERS]) {
     try {
       const { version } = JSON.parse(await readFile(join(folder, name, 'package.json'), 'utf8')) as {
         version: string;

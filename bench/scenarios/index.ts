@@ -19,6 +19,7 @@ import { queues } from './queues.js';
 import { onFiveNodes } from './quorum.js';
 import { readWrite } from './read-write.js';
 import { renewals } from './renewal.js';
+import { routes } from './routes.js';
 import { safety } from './safety.js';
 import { schedules } from './schedules.js';
 import { keysInTurn, sequential } from './sequential.js';
@@ -42,6 +43,7 @@ export const scenarios: readonly Scenario[] = [
   ...hotKeys,
   ...renewals,
   decorator,
+  ...routes,
   telemetry,
   start,
   startNest,

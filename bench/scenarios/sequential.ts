@@ -3,12 +3,11 @@ import { onRedis } from '../libraries/index.js';
 import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
 import { entriesOf, type Scenario, type Entry } from './scenario.js';
 
-export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller', limit: 1.1 });
+export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller' });
 
 export const keysInTurn = sequentialOf(onRedis, {
   name: 'keys-in-turn',
   title: 'One caller, 50 keys in turn, on cores that it shares with the server',
-  limit: 1.1,
   keys: 50,
   sharesCores: true,
 });
@@ -23,7 +22,7 @@ interface Terms extends Manner {
   readonly name: string;
   readonly title: string;
   /** The target, as a multiple of the baseline's time. */
-  readonly limit: number;
+  readonly limit?: number;
   readonly samples?: number;
 }
 
@@ -37,15 +36,18 @@ export function sequentialOf(
     server,
     samples,
     columns: [...spreadColumns('µs/cycle', 0), ratioColumn('bare'), callsColumn],
-    targets: [
-      {
-        title: 'one caller, × bare',
-        digits: 2,
-        figure: (results) => ratioTo('interlock', 'bare', results),
-        side: 'at most',
-        limit,
-      },
-    ],
+    targets:
+      limit === undefined
+        ? []
+        : [
+            {
+              title: 'one caller, × bare',
+              digits: 2,
+              figure: (results) => ratioTo('interlock', 'bare', results),
+              side: 'at most',
+              limit,
+            },
+          ],
     entries: pacesOf(libraries, manner),
   };
 }

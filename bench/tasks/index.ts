@@ -11,6 +11,7 @@ import { attend, fill, leave, nextBegun, pushInBulk, pushLater, pushOften, workO
 import { lockRandomKeys } from './random-keys.js';
 import { readTogether } from './readers.js';
 import { hold, letGo, renewFor } from './renewal.js';
+import { serveRoutes } from './routes.js';
 import { rush } from './rush.js';
 import { awaitRuns, startScheduler, stayIdle, storeSchedules } from './schedules.js';
 import { broadcast, heard, listen } from './signals.js';
@@ -56,6 +57,7 @@ export const tasks = {
   renewFor,
   rush,
   sent,
+  serveRoutes,
   stand,
   startIdle,
   startNest,

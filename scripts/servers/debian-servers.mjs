@@ -31,7 +31,7 @@ export async function unpackServers(groups, onFailure) {
   await unpack(join(FOLDER, 'root'), groups, onFailure);
   mkdirSync(LAUNCHERS, { recursive: true });
   const usr = join(FOLDER, 'root', 'usr');
-  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin', 'prometheus']);
+  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin', 'prometheus', 'wrk']);
   // the client loads MySQL's default authentication plugin from this folder
   const plugins = namesIn(join(usr, 'lib'))
     .map((name) => join(usr, 'lib', name, 'libmariadb3', 'plugin'))

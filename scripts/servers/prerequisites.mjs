@@ -97,7 +97,18 @@ const PREREQUISITES = {
     debian: ['libcurator-recipes-java'],
     advice: `The benchmark ${servers.CURATOR_ADVICE}.`,
   },
+  wrk: {
+    find: () => servers.findProgram('wrk'),
+    debian: ['wrk'],
+    advice: 'Install wrk (Debian, Ubuntu: apt-get install wrk; macOS: brew install wrk).',
+  },
+  'node-24': {
+    find: servers.findNode24,
+    install: () => installCondaServer('node-24'),
+    advice: 'Install micromamba so that Node.js 24 can be downloaded from conda-forge.',
+  },
   bench: packagesOf('bench'),
+  'nest-peers': packagesOf('bench/nest-peers'),
   'nest-10': packagesOf('test/nest-10'),
   brokers: packagesOf('test/brokers'),
   companions: packagesOf('test/companions'),

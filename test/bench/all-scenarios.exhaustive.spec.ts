@@ -47,6 +47,7 @@ const LEFT_OUT = [
   'postgres-burst',
   'postgres-cost',
   'import',
+  ...['free', 'busy', 'unlocked'].map((route) => `route-${route}-node-24`),
   'durable-mariadb',
   'durable-mariadb-contended',
   'durable-redis',
@@ -112,6 +113,10 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ]),
     ...renewals.map((name) => [name, everybody]),
     ['decorator', ['using', '@Locked']],
+    ...['free', 'busy', 'unlocked'].map((route) => [
+      `route-${route}`,
+      ['interlock', 'interlock, strict', 'murlock', 'nest-redlock', 'no lock'],
+    ]),
     ['telemetry', ['nobody', 'events$', 'metrics and spans']],
     ['start', everybody],
     ['start-nest', ['without locks', 'LockModule, memory', 'LockModule, redis']],

@@ -1,0 +1,81 @@
+/** HTTP routes of a Nest application on Redis, beside the other lock decorators. */
+import { findNode24 } from '../../scripts/servers/programs.mjs';
+import { ensure } from '../../scripts/servers/prerequisites.mjs';
+import { startWorker } from '../harness/replica.js';
+import { DECORATORS, type DecoratorName } from '../libraries/decorators.js';
+import { httpLoad } from '../meters/http-load.js';
+import { ratio } from '../meters/stats.js';
+import { extraColumn, extraOf, ratioTo, spreadColumns } from './columns.js';
+import type { Entry, Results, Scenario, Target } from './scenario.js';
+
+const CONNECTIONS = 32;
+const SECONDS = 2;
+/** A server needs thousands of requests until its code is optimized. */
+const WARM_UP_SECONDS = 3;
+const CPU = 'CPU µs/request';
+const P99 = 'p99 ms';
+const PEERS: readonly DecoratorName[] = ['murlock', 'nest-redlock'];
+
+const sameCostWithoutStrict: Target = {
+  title: 'CPU without strict, × with it',
+  digits: 2,
+  figure: (results) => ratio(extraOf(CPU, 'interlock', results), extraOf(CPU, 'interlock, strict', results)),
+  side: 'at most',
+  limit: 1,
+};
+
+const ROUTES = [
+  { route: 'free', title: 'a new key for each request', targets: [leadOf(1.15), sameCostWithoutStrict] },
+  { route: 'busy', title: 'four keys and 2 ms of work', targets: [leadOf(1.2)] },
+  { route: 'unlocked', title: 'no lock and 100 awaits', targets: [] },
+];
+
+/** Also on Node 24, where async context has a different cost. */
+export const routes: readonly Scenario[] = [false, true].flatMap((onNode24) =>
+  ROUTES.map(({ route, title, targets }) => ({
+    name: `route-${route}${onNode24 ? '-node-24' : ''}`,
+    title: `An HTTP route with ${title}, ${CONNECTIONS} connections${onNode24 ? ', on Node 24' : ''}`,
+    columns: [
+      ...spreadColumns('requests/s', 0),
+      { title: '× better peer', digits: 2, figure: timesBetterPeer },
+      extraColumn(CPU, 0),
+      extraColumn(P99, 0),
+    ],
+    rounds: 5,
+    targets,
+    entries: (Object.keys(DECORATORS) as DecoratorName[]).map((name) => entry(name, route, onNode24)),
+  })),
+);
+
+function timesBetterPeer(name: string, results: Results): number {
+  return Math.min(...PEERS.map((peer) => ratioTo(name, peer, results)));
+}
+
+function leadOf(limit: number): Target {
+  const figure = (results: Results): number => timesBetterPeer('interlock, strict', results);
+  return { title: 'requests/s with strict, × the better peer', digits: 2, figure, side: 'at least', limit };
+}
+
+function entry(name: DecoratorName, route: string, onNode24: boolean): Entry {
+  return {
+    name,
+    async measure(rig) {
+      await ensure(onNode24 ? ['wrk', 'node-24'] : ['wrk']);
+      if (PEERS.includes(name)) await ensure(['nest-peers']);
+      const node = onNode24 ? findNode24() : undefined;
+      const app = rig.replica({
+        name: `routes, ${name}, ${node}`,
+        server: 'redis',
+        start: (url) => startWorker(url, node),
+      });
+      const { url, served } = await app.run('serveRoutes', name);
+      if (served === 0 && !rig.quick) await httpLoad(`${url}/free`, CONNECTIONS, WARM_UP_SECONDS);
+      const before = await app.run('serveRoutes', name);
+      const { perSecond, p99Ms } = await httpLoad(`${url}/${route}`, CONNECTIONS, SECONDS);
+      const after = await app.run('serveRoutes', name);
+      const acquisitions = after.served - before.served;
+      const extra = { [CPU]: (after.cpuUs - before.cpuUs) / acquisitions, [P99]: p99Ms };
+      return { values: [perSecond], calls: 0, acquisitions, extra };
+    },
+  };
+}
