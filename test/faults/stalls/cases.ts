@@ -198,7 +198,6 @@ const MONGODB: Backend<MongodbServer> = {
   support: 'documents',
   clients: ['a MongoDB URL', 'a MongoClient'],
   maxSessions: 22,
-  maxSessionsWith: { 'a MongoClient': 202 },
   start: () => MongodbServer.startReplicated(),
   urlOf: ({ url }) => `${url}?directConnection=true`,
   stalls: {

@@ -33,7 +33,9 @@ export const CLIENTS = {
   'a MongoDB URL': (url) => mongodb(`${url}&maxPoolSize=10`),
   'a MongoClient': async (url) => {
     const { MongoClient } = await import('mongodb');
-    return mongodb(new MongoClient(url, { connectTimeoutMS: 5_000, heartbeatFrequencyMS: 2_000 }));
+    return mongodb(
+      new MongoClient(url, { maxPoolSize: 10, connectTimeoutMS: 5_000, heartbeatFrequencyMS: 2_000 }),
+    );
   },
   'a ZooKeeper URL': (url) => zookeeper(url),
   'an etcd URL': (url) => etcd(url),

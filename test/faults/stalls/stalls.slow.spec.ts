@@ -9,7 +9,7 @@ import { CASES, type StallCase } from './cases.js';
 import { CaseRun, type Observation } from './run-case.js';
 
 const PROGRAM = 'test/faults/stalls/application';
-const SAMPLE = 'PostgreSQL blocks commits|MySQL (blocks writes|stalls logins)';
+const SAMPLE = 'PostgreSQL blocks commits|MySQL blocks writes';
 /** The cases mostly wait, so this many run concurrently. */
 const GROUP_SIZE = Number(process.env['STALL_CONCURRENCY'] ?? 5);
 /** Keeps the recoveries of a group from competing for the CPU. */

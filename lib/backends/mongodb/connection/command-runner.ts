@@ -6,6 +6,7 @@ import type { MongodbSettings } from '../mongodb-settings.js';
 import { closeIdleConnections, isClosed, lacksPrimary, serversOf } from './driver-internals.js';
 import type { ChangeStream, Database, DriverClient, Session } from './driver.js';
 import { failureOf, isUnsent, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
+import { PoolQueue } from './pool-queue.js';
 import { repeatAfterStall } from './repeat-after-stall.js';
 import type { RestoreDetector } from './restore-detector.js';
 import { SUSPECT_AFTER_MS } from '../../shared/connection/stall-limit.js';
@@ -140,10 +141,14 @@ export class CommandRunner {
     const { settings } = this;
     const abort = settings.source.isSupplied ? new AbortController() : undefined;
     const sent = { sentAtMs: 0 };
+    let entered: PoolQueue | undefined;
     try {
       const client = this.client();
       if (isClosed(client)) throw closedClient(`MongoDB at ${settings.node}`, what, undefined);
       if (lacksPrimary(client)) await this.waitForPrimary(what, client);
+      const pool = settings.source.isSupplied ? PoolQueue.of(client) : undefined;
+      if (pool && !pool.tryEnter()) await this.waitForConnection(what, pool);
+      entered = pool;
       sent.sentAtMs = this.clock.now();
       if (!settings.source.isSupplied) this.closeSuspects(client, sent.sentAtMs);
       this.inFlight.add(sent);
@@ -162,7 +167,18 @@ export class CommandRunner {
         : requestError(settings.node, this.namespace, what, failureOf(error), effect);
     } finally {
       this.inFlight.delete(sent);
+      entered?.leave();
     }
+  }
+
+  private async waitForConnection(what: string, pool: PoolQueue): Promise<void> {
+    const { node, requestTimeoutMs } = this.settings;
+    if (await pool.wait(this.clock, requestTimeoutMs)) return;
+    throw new BackendError(
+      `MongoDB at ${node} did not ${what}: no connection of the pool became free within ${requestTimeoutMs} ms.`,
+      'denied',
+      { code: 'BACKEND_UNREACHABLE', node },
+    );
   }
 
   /** Connections that a firewall drops silently die together, and each would cost a caller one timeout. */
