@@ -8,8 +8,8 @@ interface Corkable {
 }
 
 /**
- * Saves system calls, which dominate the cost of a command. The first command of a period is written immediately; the
- * rest go in batches small enough that the server executes one while the next is written.
+ * Saves system calls, which dominate the cost of a command. The commands of a period go in batches small enough
+ * that the server executes one while the next is written.
  */
 export class WriteBatcher {
   private writes = 0;
@@ -26,7 +26,6 @@ export class WriteBatcher {
     if (++this.writes === 1) {
       if (this.period === 'tick') nextTick(this.endPeriod);
       else setImmediate(this.endPeriod);
-      return;
     }
     if (this.writes % BATCH_SIZE === 0) this.flush();
     if (this.corked) return;
