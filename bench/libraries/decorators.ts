@@ -38,6 +38,8 @@ async function murlock(url: string): Promise<LockDecorator> {
     MurLock: (ttlMs: number, parameter: string) => MethodDecorator;
     MurLockModule: { forRoot(options: object): DynamicModule };
   };
+  // It logs every call whatever its level, through its own copy of Nest.
+  (requirePeer('@nestjs/common') as typeof import('@nestjs/common')).Logger.overrideLogger(['error']);
   const options = { redisOptions: { url }, wait: RETRY_MS, maxAttempts: ATTEMPTS, logLevel: 'none' };
   return { imports: [MurLockModule.forRoot(options)], decorator: MurLock(TTL_MS, 'id') };
 }
