@@ -39,6 +39,8 @@ export class CommandRunner {
   /** Oldest first. */
   private readonly inFlight = new Set<{ readonly sentAtMs: number }>();
   private discovery: Promise<unknown> | undefined;
+  /** Not reactions of `discovery`, which would keep every caller that has given up. */
+  private readonly discoveryWaiters = new Set<() => void>();
 
   constructor(
     private readonly settings: MongodbSettings,
@@ -196,8 +198,17 @@ export class CommandRunner {
     this.restores.check(client);
     this.discovery ??= this.databaseOf(client)
       .command({ ping: 1 }, { ...this.options })
-      .finally(() => (this.discovery = undefined));
-    await settledWithin(this.clock, PRIMARY_WAIT_MS, this.discovery);
+      .catch(() => undefined)
+      .then(() => {
+        this.discovery = undefined;
+        return this.discoveryWaiters.forEach((wake) => wake());
+      });
+    let wake!: () => void;
+    const discovered = new Promise<void>((resolve) => {
+      this.discoveryWaiters.add((wake = resolve));
+    });
+    await settledWithin(this.clock, PRIMARY_WAIT_MS, discovered);
+    this.discoveryWaiters.delete(wake);
     if (!lacksPrimary(client)) return;
     const { node } = this.settings;
     const cause = serversOf(client).find(({ error }) => error)?.error;
