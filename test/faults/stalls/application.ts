@@ -17,7 +17,6 @@ import {
   OncePerTick,
   Sharded,
   type JobContext,
-  type Shard,
 } from '../../../lib/index.js';
 import { BarrierService, CounterService, LatchModule, LatchService } from '../../../lib/latches/index.js';
 import { Consumes, QueueModule, QueueService, type Message } from '../../../lib/queues/index.js';
@@ -100,7 +99,7 @@ class Shards {
 
   @Cron(PATTERN)
   @Sharded({ group: 'rows', shards: 2 })
-  async scan(_: readonly Shard[]): Promise<void> {
+  async scan(): Promise<void> {
     worked('@Sharded');
   }
 }

@@ -14,7 +14,8 @@ export const CLIENTS = {
   'a Redis URL': (url) => redis(url),
   'an ioredis client': async (url) => {
     const { Redis } = await import('ioredis');
-    return redis(new Redis(url, { socketTimeout: 5_000 }).on('error', ignore));
+    const options = { socketTimeout: 5_000, commandTimeout: 10_000, autoResendUnfulfilledCommands: false };
+    return redis(new Redis(url, options).on('error', ignore));
   },
   'a node-redis client': async (url) => {
     const { createClient } = await import('redis');

@@ -92,8 +92,8 @@ class Application implements AsyncDisposable {
 
   async nextReport(): Promise<Report> {
     const crash = this.exit.then(() => Promise.reject(new Error('The application has crashed.')));
-    const [report] = await Promise.race([once(this.child, 'message'), crash]);
-    return report as Report;
+    const [report] = (await Promise.race([once(this.child, 'message'), crash])) as [Report];
+    return report;
   }
 }
 
