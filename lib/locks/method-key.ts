@@ -185,7 +185,7 @@ function unknownParameterError(
   const [only, ...others] = signatures[0]?.names ?? [];
   const remedy =
     only !== undefined && others.length === 0 && !signatures[0]?.isVariadic
-      ? `For a property of ${only}, write <${only}.${text.slice(1)}. Otherwise correct the name`
+      ? `For a property of ${only}, write <${only}.${text.slice(1)}. Correct the name if it is a typo`
       : 'Correct the name';
   return new LockConfigurationError(
     `${text} in the key of the lock on ${site} names no parameter (there are: ${known}). ${remedy}; if a minifier renames parameters, mark the parameter with @KeyParam('${head}') or write its position, like <0>.`,
