@@ -14,6 +14,11 @@ export default {
   replacements: previous.replacements.filter(({ now }) => now.includes('as object')),
   changes: [
     {
+      file: 'backends/mysql/pools.spec.ts',
+      titles: ['when mysql2 cannot send a statement'],
+      internal: 'the constructor of ConnectionGate',
+    },
+    {
       file: 'testing/contract.spec.ts',
       titles: ['covers behaviour', 'begins each name with the numbers', 'neither run nor ruled out'],
       note: 'select them by `id` or `theme`',
