@@ -16,6 +16,7 @@ import {
   LockService,
   OncePerTick,
   Sharded,
+  type Shard,
   type JobContext,
 } from '../../../lib/index.js';
 import { BarrierService, CounterService, LatchModule, LatchService } from '../../../lib/latches/index.js';
@@ -99,8 +100,8 @@ class Shards {
 
   @Cron(PATTERN)
   @Sharded({ group: 'rows', shards: 2 })
-  async scan(): Promise<void> {
-    worked('@Sharded');
+  async scan(shards: readonly Shard[]): Promise<void> {
+    if (shards.length > 0) worked('@Sharded');
   }
 }
 
