@@ -175,6 +175,7 @@ export class RedisVoter implements Voter {
       const confirm = this.session?.acks?.prepare('renewed votes', key, owner);
       const digits = await this.send({
         verb: 'renew',
+        isUrgent: true,
         key: batch.length === 1 ? key : `${batch.length} locks`,
         script: renewScript,
         keys: new ScriptKeys(batch.map(({ claim }) => voteName(claim.key))),

@@ -3,6 +3,7 @@ import { Socket } from 'node:net';
 import { Redis } from 'ioredis';
 import { redis } from '../../../lib/backends/redis/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
+import { contendedBatch } from '../../support/backends/batches.js';
 import { granted, RedisFixture } from '../../support/backends/redis-fixture.js';
 
 describe('the commands of one turn of the event loop', () => {
@@ -57,6 +58,15 @@ describe('the commands of one turn of the event loop', () => {
     const renewing = backend.renew([grant]);
     expect(isHeldBack()).toBe(false);
     await Promise.all([renewing, ...claims]);
+  });
+
+  it('do not delay a batch for one key', async () => {
+    const { backend } = await fixture.connect();
+    const isHeldBack = watchWrites();
+    const claims = await sendClaims(backend);
+    const batch = contendedBatch(backend, [fixture.claim({ mode: 'shared' })], 'tryKeyBatch');
+    expect(isHeldBack()).toBe(false);
+    await Promise.all([batch, ...claims]);
   });
 
   it('do not delay a user-supplied client beyond their tick', async () => {

@@ -145,8 +145,8 @@ export class RedisConnection {
     const stream = streamOf(client);
     const notSent = notWritableError(client, stream);
     if (notSent) return this.recover(request, notSent, this.trackResend());
-    // A lone command has nothing to share a write with, and a late renewal could lose its lock.
-    if (!stream || request.verb === 'renew' || !hasPendingCommands(client)) this.writes.flush();
+    // A lone command has nothing to share a write with.
+    if (!stream || request.isUrgent || !hasPendingCommands(client)) this.writes.flush();
     else this.writes.add(stream);
     return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
   }

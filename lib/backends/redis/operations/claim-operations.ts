@@ -116,6 +116,8 @@ export class ClaimOperations {
       script: batchKeyScript,
       keys: this.lockAndFence.of(key),
       args: keyBatchArguments(entries, this.format),
+      // The server must run one batch while this process prepares the next.
+      isUrgent: true,
       parse: (replies, wasResent) =>
         entries.map((entry, nth) => {
           try {

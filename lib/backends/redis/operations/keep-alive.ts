@@ -75,6 +75,7 @@ export class KeepAlive {
       script: renewScript,
       keys: new ScriptKeys(names),
       args: leases,
+      isUrgent: true,
       parse: (reply) => Array.from(String(reply), (digit) => RENEW_OUTCOMES.get(digit) ?? 'unknown'),
     });
     return write ? write.confirmRenewal(what, grants, outcomes) : outcomes;
