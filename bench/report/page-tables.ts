@@ -49,8 +49,24 @@ function contended(heading: string, scenario: string): PageTable {
   };
 }
 
+function routes(heading: string, suffix: string): PageTable {
+  return {
+    heading,
+    columns: [
+      ['Free keys, requests/s', `route-free${suffix}`, 'requests/s'],
+      ['× better peer', `route-free${suffix}`, '× better peer'],
+      ['Busy keys, requests/s', `route-busy${suffix}`, 'requests/s'],
+      ['× better peer', `route-busy${suffix}`, '× better peer'],
+      ['p99, ms', `route-busy${suffix}`, 'p99 ms'],
+      ['Other route, CPU µs', `route-unlocked${suffix}`, 'CPU µs/request'],
+    ],
+  };
+}
+
 /** The tables of the benchmarks page, by their marker in the template. */
 export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
+  routes: routes('Node 20', ''),
+  'routes-node-24': routes('Node 24', '-node-24'),
   redis: {
     heading: 'Library',
     columns: [

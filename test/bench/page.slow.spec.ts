@@ -27,9 +27,10 @@ test('the benchmarks page matches the template and the stored results', async ()
 test('the README quotes the stored results', () => {
   const [libraries = [], ...rows] = tableOf('README.md', 'Performance').map((row) => row.slice(1));
   const quoted = [
-    ['sequential', 'µs/cycle'],
-    ['hand-off-across', 'p50 ms'],
-    ['herd-200', 'calls/acquisition'],
+    ['route-free', 'requests/s'],
+    ['route-free-node-24', 'requests/s'],
+    ['route-busy-node-24', 'requests/s'],
+    ['route-busy-node-24', 'p99 ms'],
   ] as const;
   expect(rows).toEqual(
     quoted.map(([scenario, column]) => libraries.map((name) => figureOf(stored, scenario, name, column))),
