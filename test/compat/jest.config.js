@@ -36,6 +36,8 @@ export default {
   ...config,
   // these tests mostly wait for leases and ticks
   maxWorkers: 4,
+  // over all releases, a worker would otherwise grow close to Node's heap limit
+  workerIdleMemoryLimit: '2GB',
   rootDir: join(import.meta.dirname, '../..'),
   projects: [
     ...RELEASES.flatMap(projectOf),
