@@ -9,7 +9,7 @@ export interface ScriptRequest<T = unknown> {
   readonly script: RedisScript;
   readonly keys: ScriptKeys;
   readonly args: readonly string[];
-  /** True if it must not wait to share a write with later commands. */
+  /** True if it must not wait to share a write. A late renewal, for example, could lose its lock. */
   readonly isUrgent?: boolean;
   readonly parse: (reply: unknown, wasResent: WasResent) => T | Promise<T>;
 }
