@@ -1,7 +1,7 @@
 /** Turns an HTTP client's disconnect into an AbortSignal. */
 import { HttpException } from '@nestjs/common';
 import type { HandlerCall } from './handler-call.js';
-import { isClosed, rawResponseOf } from './handler-response.js';
+import { isClosed, onClose, rawResponseOf } from './handler-response.js';
 
 /** The conventional status for "client closed request". Nest does not log an HttpException as a server error. */
 const CLIENT_CLOSED = 499;
@@ -16,6 +16,6 @@ export function disconnectSignal(call: HandlerCall): AbortSignal | undefined {
       controller.abort(new HttpException('The client disconnected while waiting for a lock.', CLIENT_CLOSED));
   };
   if (isClosed(response)) abort();
-  else response.once('close', abort);
+  else onClose(response, abort);
   return controller.signal;
 }

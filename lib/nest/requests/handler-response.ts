@@ -1,4 +1,5 @@
 /** The HTTP response of a handler. */
+import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { responseParameterOf, sendsOwnResponse } from '../internals/handler-metadata.js';
 import type { HandlerCall } from './handler-call.js';
@@ -16,6 +17,17 @@ export function rawResponseOf({ type, args }: HandlerCall): ServerResponse | und
 /** Whether nothing more can be sent. The socket knows first, and HTTP/2 has that state on its stream. */
 export function isClosed(response: ServerResponse & { readonly stream?: { destroyed: boolean } }): boolean {
   return response.destroyed || (response.stream ?? response.socket)?.destroyed === true;
+}
+
+/**
+ * Listens without using up the application's limit of listeners, above which Node warns of a leak. One `pipeline()`
+ * into the response nearly reaches that limit.
+ */
+export function onClose(response: ServerResponse, listener: () => void): void {
+  // Zero means no limit, and a test may pass a mock.
+  const limit = response instanceof EventEmitter ? response.getMaxListeners() : 0;
+  if (limit > 0) response.setMaxListeners(limit + 1);
+  response.once('close', listener);
 }
 
 /** The members that a response of Express and a reply of Fastify have in common. */

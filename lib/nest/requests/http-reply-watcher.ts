@@ -2,7 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import { isGeneratorObject } from 'node:util/types';
 import { watchCalls } from '../invocation/method-wrapper.js';
-import { FIRST_ERROR_STATUS, isClosed } from './handler-response.js';
+import { FIRST_ERROR_STATUS, isClosed, onClose } from './handler-response.js';
 import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 
 /**
@@ -35,7 +35,7 @@ export class HttpReplyWatcher implements ReplyWatcher {
     };
     for (const name of ['writeHead', 'write', 'sendFile']) watchCalls(response, 'after', name, begin);
     response.once('pipe', begin);
-    response.once('close', () => this.update('open'));
+    onClose(response, () => this.update('open'));
     watchCalls(response, 'before', 'destroy', () => this.update(isHandlers() ? 'destroyed' : 'ended'));
     watchCalls(response, 'before', 'end', () => {
       const { statusCode } = response;
