@@ -9,10 +9,10 @@ import { countServer } from '../servers/running-servers.js';
 
 /**
  * Starts the program, prints its pid and waits for stdin to close, which happens however this process exits. Then kills
- * the program and its children, even paused ones.
+ * the program and its children, even paused ones. It ignores signals to the whole process group, such as Ctrl+C.
  */
-const GUARD =
-  '"$0" "$@" >server.log 2>&1 & echo $!; cat >/dev/null; kill -9 $! $(ps -o pid= --ppid $!) 2>/dev/null; wait';
+const GUARD = `"$0" "$@" >server.log 2>&1 & trap '' INT TERM HUP; echo $!; cat >/dev/null
+kill -9 $! $(ps -o pid= --ppid $!) 2>/dev/null; wait`;
 
 const MAX_POLLS = 2_000;
 

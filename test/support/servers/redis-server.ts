@@ -22,9 +22,10 @@ const CONFIGURATION = 'redis.conf';
 
 /**
  * Starts the server, prints its pid and waits for stdin to close, which happens however this process exits. Then kills
- * the server, even a paused one.
+ * the server, even a paused one. It ignores signals to the whole process group, such as Ctrl+C.
  */
-const GUARD = '"$0" "$@" >redis.log 2>&1 & echo $!; cat >/dev/null; kill -9 $! 2>/dev/null; wait';
+const GUARD = `"$0" "$@" >redis.log 2>&1 & trap '' INT TERM HUP; echo $!; cat >/dev/null
+kill -9 $! 2>/dev/null; wait`;
 
 export interface RedisServerOptions {
   /** Default: redis-server. */
