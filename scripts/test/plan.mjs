@@ -1,6 +1,6 @@
 /** Assigns each test file to a tier and a Jest run, and finds its prerequisites. */
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join } from 'node:path';
 import picomatch from 'picomatch';
 import { root } from '../run.mjs';
 
@@ -91,15 +91,15 @@ const NEEDS_LINUX = /\/(guarded-process|clock-shim|sample-run)\.ts$/;
 
 /**
  * A test file and the support modules that it imports, directly or not.
- * @param {string} file relative to the repository root
+ * @param {string} file relative to `base`
  */
-export function modulesOf(file) {
+export function modulesOf(file, base = root) {
   const modules = new Set([file]);
   for (const module of modules) {
-    const source = readFileSync(join(root, module), 'utf8');
+    const source = readFileSync(join(base, module), 'utf8');
     for (const [, path] of source.matchAll(/^(?:import|export) (?!type )[^;']*'(\.[^']+)\.js';/gm)) {
-      const imported = relative(root, join(root, dirname(module), `${path}.ts`));
-      if (!imported.startsWith('lib/') && existsSync(join(root, imported))) modules.add(imported);
+      const imported = join(dirname(module), `${path}.ts`);
+      if (!imported.startsWith('lib/') && existsSync(join(base, imported))) modules.add(imported);
     }
   }
   return modules;

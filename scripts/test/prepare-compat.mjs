@@ -1,7 +1,7 @@
 /**
  * Prepares `.tmp/compat` for `npm run compat`. For each release, `<version>/package` is its library, built from the git
- * history, and `<version>/tests` has its tests, rewired to the current entry points. A release without a list of specs
- * also gets `<version>/checkout`, where the tests that have been edited since run on the current `lib`.
+ * history, `<version>/tests` has its tests, rewired to the current entry points, and `<version>/specs.json` selects those
+ * that have been edited since. From 0.5, they run in `<version>/checkout` instead, on the current `lib` with its internals.
  */
 import { execFileSync } from 'node:child_process';
 import {
@@ -18,11 +18,12 @@ import { pathToFileURL } from 'node:url';
 import picomatch from 'picomatch';
 import ts from 'typescript';
 import { editedRanges, markTests, selectSpecs } from '../../test/compat/edited-tests.mjs';
-import { RELEASES } from '../../test/compat/releases/index.mjs';
+import { RELEASES, releasesFrom, successorOf } from '../../test/compat/releases/index.mjs';
 import { renameTerms, reword } from '../../test/compat/releases/wording.mjs';
 import { root, run, script } from '../run.mjs';
 import { ensure } from '../servers/prerequisites.mjs';
 import { compile } from '../ts-hooks.mjs';
+import { modulesOf, tierOf } from './plan.mjs';
 
 /** @typedef {import('../../test/compat/releases/index.mjs').Release} Release */
 
@@ -56,6 +57,17 @@ const REPOSITORY_SPECS = [
   '*',
   '{bench,compat,docs,faults/{checkers,matrix,simulator},monitoring,package,sample,support}/**',
   '**/{mutants,patches,matrix,call-cost}.*',
+];
+
+/** These start servers and poll, so their assertions say nothing about the library. */
+const isInfrastructure = picomatch('test/support/{until.ts,servers/**}');
+
+/** The internals of the releases before 0.5 are gone, so only their tests of applications and the CLI can run. */
+const PROGRAM_SPECS = [
+  '{cli,e2e,jobs,once,testing}/*',
+  'console/{access,jobs}',
+  'latches/module',
+  'queues/consumes',
 ];
 
 /** Modules without a public name. A released test that imports one gets the copy of its own release. */
@@ -112,8 +124,8 @@ async function buildPackage({ version, commit, project, generator, entries }) {
   writeFileSync(marker, '');
 }
 
-/** @param {Release} release */
-function prepareTests(release) {
+/** @param {Release} release @param {boolean} willRun whether these tests are run, and not only compiled */
+function prepareTests(release, willRun) {
   const { version, commit, excluded, replacements } = release;
   const folder = join(FOLDER, version, 'tests');
   checkOut(commit, folder, 'test', 'sample', 'scripts');
@@ -121,6 +133,8 @@ function prepareTests(release) {
   const sources = readdirSync(tests, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts'))
     .map((name) => join(tests, name));
+  for (const { file, title } of excluded) removeTest(join(tests, file), title);
+  if (willRun) selectEditedTests(release, folder, PROGRAM_SPECS);
   for (const source of sources) rewireImports(source, release);
   for (const path of CURRENT_SUPPORT) {
     // the support folder of the first two releases is flat
@@ -132,10 +146,6 @@ function prepareTests(release) {
   }
   // only the working tree knows where the servers are
   for (const path of ['scripts/servers.mjs', PROGRAMS]) reexport(join(folder, path), PROGRAMS);
-  for (const { file, title, why } of excluded) {
-    removeTest(join(tests, file), title);
-    console.log(`${version}: excluded "${title}": ${why}`);
-  }
   for (const { file, before, now } of replacements)
     edit(join(tests, file), (text) => {
       if (!text.includes(before)) throw new Error(`${file} of ${version} does not contain: ${before}`);
@@ -214,39 +224,64 @@ function followMoves(text, library) {
   );
 }
 
-/** Writes the selection to `checkout/specs.json`. @param {Release} release */
-async function prepareEditedTests({ version, commit, changes = [] }) {
-  const folder = join(FOLDER, version, 'checkout');
-  checkOut(commit, folder);
+/**
+ * The tests that took the place of a release's. Each release is compared with the next one, so that a test which
+ * several releases share runs only once.
+ * @param {Release} release
+ */
+function successorTests(release) {
+  const successor = successorOf(release);
+  const base = successor ? join(FOLDER, release.version, 'successor') : root;
+  if (successor) checkOut(successor.commit, base, 'test', 'lib');
+  const units = sourcesIn(base, 'lib').filter(([path]) => path.endsWith('.spec.ts'));
+  return new Map([...sourcesIn(base, 'test'), ...units]);
+}
+
+/**
+ * Marks the edited tests in their files, and writes the selection to `specs.json`.
+ * @param {Release} release
+ * @param {string} folder has the release's `test` folder
+ * @param {readonly string[]} globs the specs that can run
+ */
+function selectEditedTests(release, folder, globs) {
+  const released = new Map(sourcesIn(folder, 'test').filter(([file]) => !isInfrastructure(file)));
+  const edits = editedRanges(released, successorTests(release));
+  const record = join(folder, 'scripts/test/durations.json');
+  const durations = existsSync(record) ? JSON.parse(readFileSync(record, 'utf8')) : {};
+  const isSampled = Boolean(process.env['INTERLOCK_SAMPLE']);
+  const listed = (release.changes ?? []).filter(({ titles }) => !titles).map(({ file }) => file);
+  const canRun = picomatch([...globs], { ignore: [...REPOSITORY_SPECS, ...listed] });
+  const candidates = [...released.keys()]
+    .filter((file) => file.endsWith('.spec.ts') && canRun(relative('test', file)))
+    .filter((file) => !isSampled || tierOf('nest-12', file) !== 'exhaustive')
+    .map((file) => ({ file, modules: modulesOf(file, folder), seconds: durations[file] ?? 0 }));
+  const selection = selectSpecs(candidates, edits, isSampled);
+  writeFileSync(join(FOLDER, release.version, 'specs.json'), JSON.stringify({ folder, selection }));
+  for (const [file, tests] of Object.entries(selection))
+    console.log(`${release.version}: runs ${tests} tests of ${file}`);
+  for (const [file, ranges] of edits) edit(join(folder, file), (text) => markTests(text, ranges));
+  return Object.keys(selection);
+}
+
+/** @param {Release} release */
+async function prepareCheckout(release) {
+  const folder = join(FOLDER, release.version, 'checkout');
+  checkOut(release.commit, folder);
   for (const path of CURRENT_PATHS) {
     rmSync(join(folder, path), { recursive: true, force: true });
     symlinkSync(join(root, path), join(folder, path));
   }
-  const released = new Map(sourcesIn(folder, 'test').map(([file, text]) => [file, reword(text)]));
-  const library = new Map(sourcesIn(root, 'lib'));
-  const current = [...sourcesIn(root, 'test'), ...[...library].filter(([path]) => path.endsWith('.spec.ts'))];
-  const edits = editedRanges(released, new Map(current));
-
+  for (const [file, text] of sourcesIn(folder, 'test')) writeFileSync(join(folder, file), reword(text));
+  const specs = selectEditedTests(release, folder, ['**']);
   /** @type {typeof import('./plan.mjs')} */
   const plan = await import(pathToFileURL(join(folder, 'scripts/test/plan.mjs')).href);
-  const durations = JSON.parse(readFileSync(join(folder, 'scripts/test/durations.json'), 'utf8'));
-  const isSampled = Boolean(process.env['INTERLOCK_SAMPLE']);
-  const listed = changes.filter(({ titles }) => !titles).map(({ file }) => file);
-  const isLeftOut = picomatch([...REPOSITORY_SPECS, ...listed].map((glob) => `test/${glob}`));
-  const candidates = [...released.keys()]
-    .filter((file) => file.endsWith('.spec.ts') && !isLeftOut(file))
-    .filter((file) => !isSampled || plan.tierOf('nest-12', file) !== 'exhaustive')
-    .map((file) => ({ file, modules: plan.modulesOf(file), seconds: durations[file] ?? 0 }));
-  const specs = selectSpecs(candidates, edits, isSampled);
-  writeFileSync(join(folder, 'specs.json'), JSON.stringify(specs));
-  for (const [file, tests] of Object.entries(specs))
-    console.log(`${version}: runs ${tests} tests of ${file}`);
-  await ensure(Object.keys(specs).flatMap((file) => plan.prerequisitesOf(file)));
+  await ensure(specs.flatMap((file) => plan.prerequisitesOf(file)));
 
-  for (const [file, text] of released) {
-    const rewired = followMoves(markTests(text, edits.get(file) ?? []), library);
+  const library = new Map(sourcesIn(root, 'lib'));
+  for (const [file, text] of sourcesIn(folder, 'test')) {
     // child processes start in the working tree, where their programs may have moved
-    writeFileSync(join(folder, file), rewired.replaceAll("ts.mjs', 'test/", `ts.mjs', '${folder}/test/`));
+    const rewired = followMoves(text, library).replaceAll("ts.mjs', 'test/", `ts.mjs', '${folder}/test/`);
+    writeFileSync(join(folder, file), rewired);
   }
 }
 
@@ -270,8 +305,9 @@ await script(async () => {
     rmSync(join(FOLDER, name, 'tests'), { recursive: true, force: true });
   for (const release of RELEASES) {
     await buildPackage(release);
-    prepareTests(release);
-    if (!release.specs) await prepareEditedTests(release);
+    const runsInCheckout = releasesFrom('0.5').includes(release.version);
+    prepareTests(release, !runsInCheckout);
+    if (runsInCheckout) await prepareCheckout(release);
   }
   await copyApplications();
 });

@@ -1,5 +1,5 @@
 /**
- * Finds the tests of a release that the working tree has edited or deleted. The others still run in the working tree.
+ * Finds the tests of a release that the next release, or the working tree, has edited or deleted. The others run there.
  * Code is compared by its syntax, wherever it is, so moves, formatting, titles and additions make no difference.
  */
 import ts from 'typescript';
@@ -17,6 +17,7 @@ const ALIASES = new Map([
   ['doubt', 'revalidate'],
   ['sideBySide', 'concurrency'],
   ['maxConcurrency', 'concurrency'],
+  ['turns', 'localHandoff'],
 ]);
 /** The time that a sampled run spends on whole specs for one edited helper, unless the fastest takes longer. */
 const SAMPLE_SECONDS = 90;
@@ -164,8 +165,8 @@ export function selectSpecs(specs, edits, isSampled) {
       .filter(({ modules }) => modules.has(module))
       .entries()) {
       total += seconds;
-      const isInSample = ranges.includes('file') && (index === 0 || total <= SAMPLE_SECONDS);
-      if (!isSampled || isInSample) selection[file] = 'all';
+      const hasTime = !isSampled || index === 0 || total <= SAMPLE_SECONDS;
+      if (ranges.includes('file') && hasTime) selection[file] = 'all';
       else if (ranges.some((range) => range !== 'file')) selection[file] ??= 'edited';
     }
   }

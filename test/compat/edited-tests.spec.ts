@@ -73,13 +73,14 @@ it('an edited module selects the specs that import it', () => {
   ];
   expect(selectSpecs(specs, new Map([['suite', ['file']]]), false)).toEqual({ fast: 'all', slow: 'all' });
   expect(selectSpecs(specs, new Map([['suite', ['file']]]), true)).toEqual({ fast: 'all' });
-  expect(selectSpecs(specs, new Map([['suite', [[0, 9]]]]), true)).toEqual({
-    fast: 'edited',
-    slow: 'edited',
-  });
+  for (const isSampled of [true, false])
+    expect(selectSpecs(specs, new Map([['suite', [[0, 9]]]]), isSampled)).toEqual({
+      fast: 'edited',
+      slow: 'edited',
+    });
 });
 
-it('a sampled run executes the edited tests, except those that are listed', () => {
+it('a run executes the edited tests, except those that are listed', () => {
   const folder = resolve('.tmp/compat/filter');
   mkdirSync(`${folder}/test`, { recursive: true });
   writeFileSync(
@@ -104,7 +105,8 @@ it('a sampled run executes the edited tests, except those that are listed', () =
 it('the upgrade notes give the reason of each listed change', () => {
   const sections = readFileSync('docs/operations/upgrading.md', 'utf8').split(/^## /m);
   const unexplained = RELEASES.flatMap(({ version, changes = [] }) => {
-    const notes = sections.find((section) => section.startsWith(`Upgrading from ${version}\n`)) ?? '';
+    const heading = `Upgrading from ${Number.parseFloat(version)}\n`;
+    const notes = sections.find((section) => section.startsWith(heading)) ?? '';
     return changes.filter(({ note, internal }) => (note ? !notes.includes(note) : !internal));
   });
   expect(unexplained).toEqual([]);

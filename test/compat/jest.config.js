@@ -11,16 +11,17 @@ const EARLIER_RELEASES = process.env['INTERLOCK_SAMPLE']
 const common = { ...nest12, testPathIgnorePatterns: ['/node_modules/'] };
 
 /** @param {import('./releases/index.mjs').Release} release @param {number} index */
-function projectOf({ version, specs }, index) {
-  const folder = join(import.meta.dirname, '../../.tmp/compat', version, specs ? 'tests' : 'checkout');
-  const selection = specs ? {} : JSON.parse(readFileSync(join(folder, 'specs.json'), 'utf8'));
-  const files = specs?.map((glob) => `test/${glob}.spec.ts`) ?? Object.keys(selection);
+function projectOf({ version }, index) {
+  const path = join(import.meta.dirname, '../../.tmp/compat', version, 'specs.json');
+  const { folder, selection } = JSON.parse(readFileSync(path, 'utf8'));
+  const files = Object.keys(selection);
   if (files.length === 0) return [];
   const changes = RELEASES.slice(index).flatMap((release) => release.changes ?? []);
-  // in a checkout, these share state with its support modules
+  // A checkout needs its own setup files, because they share state with its support modules.
+  const isCheckout = folder.endsWith('checkout');
   const setup = (nest12?.setupFilesAfterEnv ?? [])
-    .map((path) => (specs ? path : path.replace('<rootDir>', folder)))
-    .filter((path) => specs || existsSync(path));
+    .map((file) => (isCheckout ? file.replace('<rootDir>', folder) : file))
+    .filter((file) => !isCheckout || existsSync(file));
   return {
     ...common,
     displayName: version,

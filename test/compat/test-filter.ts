@@ -1,4 +1,4 @@
-/** Removes from a released spec the tests that are listed as changed, and in a sampled run those that nobody edited. */
+/** Removes from a released spec the tests that are listed as changed, and those that have not been edited. */
 import { relative } from 'node:path';
 import { expect } from '@jest/globals';
 import { addEventHandler, type getState } from 'jest-circus';
@@ -13,6 +13,10 @@ declare const RELEASED_TESTS: {
   readonly selection: Readonly<Record<string, 'all' | 'edited'>>;
   readonly changes: readonly Change[];
 };
+
+declare global {
+  function declareEdited(addTests: () => void): void;
+}
 
 const edited = new Set<Entry | undefined>();
 /** The number of `declareEdited` calls in progress. */

@@ -1,5 +1,4 @@
-import { ADDITIONS } from './additions.mjs';
-import { wordingReplacements } from './wording.mjs';
+import { ANY_DURATION } from './additions.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
@@ -15,13 +14,6 @@ export default {
     opentelemetry: 'opentelemetry/index',
     testing: 'testing/index',
   },
-  // a selection: the next release has later versions of all its tests
-  specs: [
-    'e2e/{entry-points,fail-closed,handover,interceptor-http,leader-only,results}',
-    ...(process.env['INTERLOCK_SAMPLE']
-      ? []
-      : ['e2e/{exception-filter,generators,instances,observables,once-per-tick,testing-module}']),
-  ],
   excluded: [
     {
       file: 'e2e/events.spec.ts',
@@ -54,14 +46,9 @@ export default {
       why: 'it replaces an internal method',
     },
   ],
-  replacements: [
-    ...ADDITIONS,
-    ...wordingReplacements('0.1a'),
-    // The release refused an interval, which now has ticks.
-    {
-      file: 'e2e/once-per-tick.spec.ts',
-      before: "expect(await start(Regular)).toContain('which is run by an interval');",
-      now: '',
-    },
+  replacements: [ANY_DURATION],
+  changes: [
+    { file: '{cli/command-line,e2e/{keys,module,shutdown}}.spec.ts', internal: 'the wording of messages' },
+    { file: 'e2e/health.spec.ts', internal: 'the server helpers of its own release' },
   ],
 };

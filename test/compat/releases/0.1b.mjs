@@ -1,5 +1,5 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
-import { ADDITIONS, ZERO_COUNTERS } from './additions.mjs';
+import { ANY_DURATION, ZERO_COUNTERS } from './additions.mjs';
 import { wordingReplacements } from './wording.mjs';
 
 /** @type {import('./index.mjs').Release} */
@@ -22,14 +22,6 @@ export default {
     testing: 'testing/index',
     zookeeper: 'backends/zookeeper/index',
   },
-  // health-in-trouble reads the source tree, and outage-log calls an internal constructor
-  specs: [
-    'cli/*',
-    'e2e/!(health-in-trouble|outage-log)',
-    'console/{access,jobs}',
-    'latches/module',
-    'queues/consumes',
-  ],
   excluded: [
     {
       file: 'queues/consumes.spec.ts',
@@ -84,7 +76,7 @@ export default {
   ],
   replacements: [
     ...HOLDER_DETAILS,
-    ...ADDITIONS,
+    ANY_DURATION,
     ...ZERO_COUNTERS,
     ...wordingReplacements('0.1b'),
     // The release refused an interval, which now has ticks.
@@ -114,5 +106,11 @@ export default {
     // the version number is that of the working tree
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: '`${process.cwd()}/package.json`' },
     { file: 'cli/command-line.spec.ts', before: "join(root, 'package.json')", now: "'package.json'" },
+  ],
+  changes: [
+    {
+      file: '{e2e/{health-in-trouble,outage-log},testing/{contract,manual-clock}}.spec.ts',
+      internal: 'the wording of messages',
+    },
   ],
 };

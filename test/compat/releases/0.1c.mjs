@@ -1,4 +1,4 @@
-import { ADDITIONS } from './additions.mjs';
+import { ANY_DURATION, ERROR_CODES, HANDED_OFF_TICK } from './additions.mjs';
 import previous from './0.1b.mjs';
 
 const DEFAULT_PREFIX = 'under the prefix "interlock" (the default; choose another with --prefix)';
@@ -10,14 +10,6 @@ export default {
   project: 'tsconfig.build.json',
   generator: 'scripts/embed-lua.mjs',
   entries: { ...previous.entries, mongodb: 'backends/mongodb/index' },
-  // a selection: the features that the older releases lack
-  specs: [
-    'cli/{dead-letters,jobs,mongodb}',
-    'e2e/{deferred-release,error-codes,message-handlers,nested-scopes,request-boundary,returned-streams,testing-module}',
-    'jobs/{failures,registered,schedule-changes}',
-    'queues/{consumes,handler-timeout,shutdown}',
-    'testing/{fake-timers,features}',
-  ],
   excluded: [
     {
       file: 'e2e/once-per-tick.spec.ts',
@@ -56,13 +48,9 @@ export default {
     },
   ],
   replacements: [
-    ...ADDITIONS,
-    // the test's fireOnTick() is a direct call, which warns on the instance that skips it
-    {
-      file: 'jobs/registered.spec.ts',
-      before: "apps.fire('sync', ...workers)",
-      now: "apps.fire('sync', ...workers.slice(0, 1))",
-    },
+    ANY_DURATION,
+    ...ERROR_CODES,
+    HANDED_OFF_TICK,
     // negative results name the prefix
     { file: 'cli/dead-letters.spec.ts', before: 'found in "mail"', now: `found in "mail" ${DEFAULT_PREFIX}` },
     {
@@ -92,6 +80,32 @@ export default {
       file: 'jobs/support/job-apps.ts',
       before: 'Reflect.get(nest.get(LockService),',
       now: 'Reflect.get(nest,',
+    },
+  ],
+  changes: [
+    {
+      file: '{e2e/internals,jobs/{clock-changes,next-tick,shards,tick}}.spec.ts',
+      internal: 'modules without a public name',
+    },
+    { file: 'e2e/health-in-trouble.spec.ts', internal: 'the folders of the source tree' },
+    {
+      file: '{cli/command-line,e2e/{keys,module}}.spec.ts',
+      internal: 'the columns of tables, and the lists of options in messages',
+    },
+    {
+      file: '{e2e/once-per-tick,jobs/documents}.spec.ts',
+      titles: ['rejects a job without ticks', 'leave a failed claim to the scheduler'],
+      internal: 'the wording of messages',
+    },
+    {
+      file: 'jobs/admin-actions.spec.ts',
+      titles: ['is rejected for sharded and unknown jobs'],
+      internal: 'the absence of manual runs for sharded jobs',
+    },
+    {
+      file: 'e2e/closed-client.spec.ts',
+      titles: ['during a request is reported and does not block shutdown: mongodb'],
+      note: 'To keep the shorter [default TTLs]',
     },
   ],
 };

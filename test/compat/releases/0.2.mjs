@@ -1,6 +1,6 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
 import previous from './0.1c.mjs';
-import { HANDED_OFF_TICK, INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
+import { INTERRUPTED_RUN, WITHOUT_TURNS, ZERO_COUNTERS } from './additions.mjs';
 
 /** @type {import('./index.mjs').Release} */
 export default {
@@ -9,16 +9,6 @@ export default {
   project: 'tsconfig.build.json',
   generator: 'scripts/embed-scripts.mjs',
   entries: { ...previous.entries, backend: 'spi/index' },
-  // without the tests of internals, and those that repeat a behaviour on each server or transport
-  specs: [
-    'cli/{command-line,dead-letters}',
-    'core/{deprecated-names,reentrancy,strict}',
-    'e2e/!(closed-client|copies|flood|guarantee-matrix|health|health-in-trouble|internals|outage-log|request-cost|telemetry-servers)',
-    'jobs/{admin-actions,after,failures,overlap,retries,schedule-changes,stored}',
-    'leadership/election',
-    'queues/consumes',
-    'testing/{features,stored-jobs}',
-  ],
   excluded: [
     'prints its help and version',
     'matches the output in the docs',
@@ -31,7 +21,6 @@ export default {
   replacements: [
     ...HOLDER_DETAILS,
     INTERRUPTED_RUN,
-    HANDED_OFF_TICK,
     // the list of valid options has grown
     { file: 'e2e/keys.spec.ts', before: 'atMost, locks.', now: 'atMost, locks, onUnavailable.' },
     ...ZERO_COUNTERS,
@@ -58,4 +47,5 @@ export default {
     // its own declarations refuse this value too
     { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
   ],
+  changes: [{ file: 'e2e/outage-log.spec.ts', internal: 'the wording of messages' }],
 };

@@ -1,20 +1,5 @@
 import { HANDED_OFF_TICK, WITHOUT_TURNS } from './additions.mjs';
 import previous from './0.2.mjs';
-import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
-
-/** The features that are new in this release. */
-const ADDED = [
-  'cli/once',
-  'jobs/{listener-names,one-off}',
-  'once/{decorator,interceptor,once}',
-  'single-flight/single-flight',
-  'testing/triggered-jobs',
-];
-
-/** Without the tests of internals, and those that repeat a behaviour on each server or transport. */
-const EARLIER = (previous.specs ?? []).map((glob) =>
-  glob.replace('e2e/!(', 'e2e/!(handler-transactions|transport-matrix|'),
-);
 
 /** @type {import('./index.mjs').Release} */
 export default {
@@ -23,7 +8,6 @@ export default {
   project: 'tsconfig.build.json',
   generator: 'scripts/build/embed-scripts.mjs',
   entries: previous.entries,
-  specs: [...EARLIER, ...ADDED],
   excluded: [
     ...previous.excluded.filter(({ title }) => !title.includes('doctor')),
     ...[
@@ -45,7 +29,6 @@ export default {
     },
   ],
   replacements: [
-    STUCK_AFTER_TWO_MINUTES,
     HANDED_OFF_TICK,
     // a failed attempt whose retry is dropped was never reported
     {
@@ -71,5 +54,12 @@ export default {
     { file: 'e2e/testing-module.spec.ts', before: `.toThrow('version is ""')`, now: '.not.toThrow()' },
     // the metrics carry the current version
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
+  ],
+  changes: [
+    { file: 'jobs/handler-slots.spec.ts', internal: 'the wording of messages' },
+    {
+      file: 'jobs/{record-faults,registered}.spec.ts',
+      internal: 'a fixture that calls the method in place of its timer',
+    },
   ],
 };

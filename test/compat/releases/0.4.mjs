@@ -1,16 +1,6 @@
 import previous from './0.3.mjs';
 import { STUCK_AFTER_TWO_MINUTES } from './holder-details.mjs';
 
-/** The selection of the previous release, two of whose folders have moved, without the new tests of internals. */
-const SPECS = [
-  ...(previous.specs ?? []).map((glob) =>
-    glob
-      .replace(/^(once|single-flight)\//, 'locks/$&')
-      .replace('e2e/!(', 'e2e/!(environment-values|stuck-locks|'),
-  ),
-  'jobs/{delegation,retry-delays,run-now}',
-];
-
 /** @type {import('./index.mjs').Release} */
 export default {
   version: '0.4',
@@ -22,7 +12,6 @@ export default {
     terminus: 'integrations/terminus/index',
     opentelemetry: 'integrations/opentelemetry/index',
   },
-  specs: SPECS,
   excluded: [
     ...previous.excluded.filter(({ file }) => file !== 'once/once.spec.ts'),
     ...[
@@ -46,5 +35,12 @@ export default {
     },
     // the metrics carry the current version
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
+  ],
+  changes: [
+    { file: 'e2e/stuck-locks.spec.ts', internal: 'modules without a public name' },
+    {
+      file: 'jobs/leader-handoff.spec.ts',
+      note: 'If a new leader must run every tick of a handoff, not only the latest',
+    },
   ],
 };

@@ -5,21 +5,18 @@ export const INTERRUPTED_RUN = {
   now: 'expect(warned).toEqual([expect.stringContaining(\'interrupted by the shutdown\'), `The lock "import"',
 };
 
+/** Any string is a duration to the compiler. */
+export const ANY_DURATION = {
+  file: 'types/locked.ts',
+  before: '// @ts-expect-error -- units are known',
+  now: '',
+};
+
 /**
- * Edits to the tests of every release that assert the absence of something that has been added.
+ * The response of the exception filter has a code. Since 0.2.
  * @type {import('./index.mjs').Release['replacements']}
  */
-export const ADDITIONS = [
-  INTERRUPTED_RUN,
-  // Any string is a duration to the compiler.
-  { file: 'types/locked.ts', before: '// @ts-expect-error -- units are known', now: '' },
-  // A duration that was probably meant in seconds logs a warning.
-  {
-    file: 'e2e/module.spec.ts',
-    before: "acquire('seat', { wait: 5 })",
-    now: "acquire('seat', { wait: '5ms' })",
-  },
-  // The response of the exception filter has a code.
+export const ERROR_CODES = [
   {
     file: 'e2e/exception-filter.spec.ts',
     before: 'toEqual({ statusCode, error, message })',
@@ -29,7 +26,6 @@ export const ADDITIONS = [
     ['exception-filter', 'LockTimeoutError'],
     ['leader-only', 'NotLeaderError'],
     ['messages', 'LockTimeoutError'],
-    ['messages', 'LockKeyError'],
     ['messages', 'LockUnavailableError'],
   ].map(([spec, error]) => ({
     file: `e2e/${spec}.spec.ts`,

@@ -39,7 +39,7 @@ export const HOLDER_DETAILS = [
   },
 ];
 
-/** Releases 0.3 and 0.4 called a holder without an `atMost` stuck after 10 s, which was a wrong result. */
+/** Release 0.4 called a holder without an `atMost` stuck after 10 s, which was a wrong result. */
 export const STUCK_AFTER_TWO_MINUTES = {
   file: 'e2e/holders.spec.ts',
   before: "await checkout[method]('7')",

@@ -5,6 +5,7 @@ import v02 from './0.2.mjs';
 import v03 from './0.3.mjs';
 import v04 from './0.4.mjs';
 import v05 from './0.5.mjs';
+import v06 from './0.6.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -14,7 +15,6 @@ import v05 from './0.5.mjs';
  * @property {string} project the tsconfig that compiles its library to ES modules
  * @property {string} [generator] its script that writes source files before compilation
  * @property {Readonly<Record<string, string>>} entries its entry points, and their sources in `lib`
- * @property {readonly string[]} [specs] globs of its tests that run against the current library; by default, those that have been edited since
  * @property {readonly { file: string, title: string, why: string }[]} excluded tests that rely on more than the public API
  * @property {readonly { file: string, before: string, now: string }[]} replacements edits to its tests, such as relaxed assertions on wording
  * @property {readonly Change[]} [changes] the reasons why some of its edited tests fail
@@ -26,19 +26,22 @@ import v05 from './0.5.mjs';
  * @property {string} file a glob of spec files
  * @property {readonly string[]} [titles] parts of the names that Jest prints; by default, every test
  * @property {string} [note] the words of the release's upgrade notes that describe the new behaviour
- * @property {string} [internal] instead of a note: the internal that the tests rely on, which no user can observe
+ * @property {string} [internal] instead of a note: the detail that the tests rely on, which the compatibility policy does not promise
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06];
 
-export const NEWEST = v05;
+export const NEWEST = v06;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
  * @type {readonly Release[]}
  */
 export const RELEASES = process.env['INTERLOCK_SAMPLE'] ? [v01a, NEWEST] : ALL;
+
+/** The release after this one. The newest has none. @param {Release} release */
+export const successorOf = (release) => ALL[ALL.indexOf(release) + 1];
 
 /**
  * The versions of the checked releases from `oldest` to `newest`.
