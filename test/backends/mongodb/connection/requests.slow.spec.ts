@@ -32,6 +32,14 @@ async function proxied(): Promise<[FaultProxy, string]> {
 }
 
 describe('a user-supplied client', () => {
+  it('with two connections serves the concurrent requests of two services', async () => {
+    const client = clientOf(server.url, { maxPoolSize: 2 });
+    await using one = await open(client);
+    await using other = await open(client);
+    const counts = await Promise.all(Array.from({ length: 20 }, (_, n) => increment(n % 2 ? one : other)));
+    expect(new Set(counts).size).toBe(20);
+  });
+
   it.each<MongoClientOptions>([
     { writeConcern: { w: 0 }, readConcernLevel: 'available' },
     { writeConcern: { w: 1, journal: false }, readConcernLevel: 'linearizable', useBigInt64: true },

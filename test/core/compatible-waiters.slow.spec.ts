@@ -170,6 +170,20 @@ describe('order of calls', () => {
     await rig.clock.advance(100);
   });
 
+  it('a later call that is aborted behind a slow response leaves no permits', async () => {
+    const rig = new Rig();
+    const { locks } = distant(rig, { requestMs: (nth) => (nth === 0 ? 900 : 1) });
+    const abort = new AbortController();
+    rig.watch(locks.acquire('k', { permits: 2 }));
+    rig.watch(locks.acquire('k', { permits: 2, signal: abort.signal }));
+    await rig.clock.advance(20);
+    expect(await locks.inspect('k')).toMatchObject({ holders: [{ take: 1 }] });
+    abort.abort();
+    await rig.clock.advance(20);
+    expect(await locks.inspect('k')).toBeNull();
+    await rig.clock.advance(1_000);
+  });
+
   it('a later call times out on time behind a slow response, and leaves no permits', async () => {
     const rig = new Rig();
     const { locks } = distant(rig, { requestMs: (nth) => (nth === 0 ? 900 : 1) });
