@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { etcdLeftovers } from '../support/backends/etcd-leftovers.js';
 import { EtcdServer } from '../support/servers/etcd-server.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: EtcdServer;
 

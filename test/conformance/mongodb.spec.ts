@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { mongodb } from 'nestjs-interlock/mongodb';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { mongodbLeftovers } from '../support/backends/mongodb-leftovers.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: MongodbServer;
 

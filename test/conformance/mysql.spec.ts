@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: MariadbServer;
 

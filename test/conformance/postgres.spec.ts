@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { sqlLeftovers } from '../support/backends/sql-leftovers.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: PostgresServer;
 

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { keysWithoutExpiry } from '../support/backends/keys-without-expiry.js';
 import { RedisServer } from '../support/servers/redis-server.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: RedisServer;
 let client: Redis;

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { RedisQuorum } from '../support/servers/redis-quorum.js';
+import { describeLockBackend } from './short-contract.js';
 
 describe.each([3, 5])('on %i nodes', (size) => {
   let quorum: RedisQuorum;

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { describeLockBackend } from 'nestjs-interlock/testing';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { zookeeperLeftovers } from '../support/backends/zookeeper-leftovers.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
+import { describeLockBackend } from './short-contract.js';
 
 let server: ZookeeperServer;
 

@@ -68,15 +68,25 @@ export interface ContractRun {
  * });
  */
 export function describeLockBackend(name: string, options: ContractOptions): ContractRun {
+  return describeCases(name, options, () => true);
+}
+
+/** Registers a part of the contract. Only this package's own tests use it, to run the longest cases separately. */
+export function describeCases(
+  name: string,
+  options: ContractOptions,
+  isSelected: (one: ContractCase) => boolean,
+): ContractRun {
+  const selected = runnable.filter(isSelected);
   const { describe, it } = options.runner ?? globalRunner();
   const ran = new Set<string>();
   const ruledOut = new Set<string>();
-  const applicable = runnable.filter((one) => one.appliesTo(options.traits));
+  const applicable = selected.filter((one) => one.appliesTo(options.traits));
   const ahead = new LookaheadRunner(
     applicable.map((one) => () => ContractFixture.run(options, one.run)),
     concurrencyOf(options),
   );
-  for (const { id } of runnable) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
+  for (const { id } of selected) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
   describe(`the contract of a lock backend: ${name}`, () => {
     for (const theme of new Set(applicable.map((one) => one.theme))) {
       describe(theme, () => {
@@ -91,15 +101,19 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
     }
     // A separate block, because Mocha runs a block's tests before its nested blocks.
     describe('completeness', () => {
-      it('ran every case that the traits do not rule out', () => checkComplete(ran, ruledOut));
+      it('ran every case that the traits do not rule out', () => checkComplete(selected, ran, ruledOut));
       it('leaves nothing on the server', () => checkEmpty(options));
     });
   });
   return { ran, ruledOut };
 }
 
-async function checkComplete(ran: ReadonlySet<string>, ruledOut: ReadonlySet<string>): Promise<void> {
-  const missing = runnable.map(({ id }) => id).filter((id) => !ran.has(id) && !ruledOut.has(id));
+async function checkComplete(
+  selected: readonly ContractCase[],
+  ran: ReadonlySet<string>,
+  ruledOut: ReadonlySet<string>,
+): Promise<void> {
+  const missing = selected.map(({ id }) => id).filter((id) => !ran.has(id) && !ruledOut.has(id));
   assert.deepEqual(missing, [], 'these cases were not run, and the traits do not rule them out');
 }
 

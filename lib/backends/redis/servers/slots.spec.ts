@@ -17,14 +17,12 @@ test.each(['', 'app:', '{app}:'])(
   'keeps the fencing token in the lock\'s slot with client prefix "%s"',
   (clientPrefix) => {
     const fences = new SlotFences(clientPrefix);
-    const names = new Set<string>();
-    for (let i = 0; i < 20_000; i++) {
-      const key = `shop:order:${i}`;
-      const name = fences.nameFor(key);
-      names.add(name);
-      expect(slotOf(clientPrefix + name)).toBe(slotOf(`${clientPrefix}{${key}}`));
-      if (i % 1000 === 0) expect(fences.nameFor(key)).toBe(name);
-    }
+    const keys = Array.from({ length: 20_000 }, (_, n) => `shop:order:${n}`);
+    const misplaced = keys.filter(
+      (key) => slotOf(clientPrefix + fences.nameFor(key)) !== slotOf(`${clientPrefix}{${key}}`),
+    );
+    expect(misplaced).toEqual([]);
+    const names = new Set([...keys, ...keys].map((key) => fences.nameFor(key)));
     // one for each slot that is in use
     const slots = new Set([...names].map((name) => slotOf(clientPrefix + name)));
     expect(names.size).toBe(slots.size);
