@@ -17,8 +17,12 @@ export interface PassContext {
   readonly settings: Pick<ResolvedSettings, 'clock' | 'strict'>;
   readonly acquirer: Acquirer;
   readonly warnings: SharingWarnings;
-  /** The passes that are waiting at the server, by each boundary around their caller and then by key. */
-  readonly atServer: WeakMap<AnyBoundary, Map<string, Set<AcquirePass>>>;
+}
+
+interface ServerRecord {
+  readonly byKey: Map<string, object[]>;
+  readonly key: string;
+  readonly passes: object[];
 }
 
 /**
@@ -46,6 +50,8 @@ export class AcquirePass implements SharingPass {
   cancelWait: (() => void) | undefined;
   /** The calls that wait for this pass instead of asking the server too. */
   private followers: WaitList | undefined;
+  /** The entries in the `atServer` of its caller's boundaries. */
+  private readonly records: ServerRecord[] = [];
   private readonly startMs: number;
 
   constructor(
@@ -54,6 +60,15 @@ export class AcquirePass implements SharingPass {
     private readonly options: ResolvedLockOptions,
   ) {
     this.startMs = context.settings.clock.now();
+  }
+
+  /** The passes of one service that wait at the server for the key, and whose callers are inside the boundary. */
+  static atServer(context: PassContext, boundary: AnyBoundary, key: string): AcquirePass[] {
+    return boundary.atServer?.get(key)?.filter((pass) => AcquirePass.belongsTo(context, pass)) ?? [];
+  }
+
+  private static belongsTo(context: PassContext, pass: object): pass is AcquirePass {
+    return pass instanceof AcquirePass && pass.context === context;
   }
 
   /** Aborts this pass, so that the acquisition starts a new one. The caller's own abort has priority. */
@@ -93,6 +108,10 @@ export class AcquirePass implements SharingPass {
    * entered, so that other calls get their turn. After a success, the new lease has already replaced it as their owner.
    */
   end(): void {
+    for (const { byKey, key, passes } of this.records) {
+      if (passes.length === 1) byKey.delete(key);
+      else passes.splice(passes.indexOf(this), 1);
+    }
     for (const cleanup of this.cleanups) cleanup();
     for (const owners of this.entered) owners.remove(this);
     this.followers?.wake();
@@ -173,7 +192,7 @@ export class AcquirePass implements SharingPass {
     // The server can grant read locks and permits to several calls at once, so each of those calls asks for itself.
     if (this.options.mode !== 'exclusive') return undefined;
     for (const boundary of boundaries) {
-      const [leader] = this.context.atServer.get(boundary)?.get(key) ?? [];
+      const leader = boundary.atServer?.get(key)?.find((pass) => AcquirePass.belongsTo(this.context, pass));
       // The leader's lock serves the caller only if the lock is exclusive and their common boundary will keep it.
       if (leader?.options.mode !== 'exclusive' || !leader.caller.retainers.includes(boundary)) continue;
       // The boundaries must be the same: a leader outside a boundary of the caller may be waiting for that boundary.
@@ -194,14 +213,12 @@ export class AcquirePass implements SharingPass {
   private claim(named: NamedKey): void {
     this.claimed.push(named);
     const { key } = named;
-    const { atServer } = this.context;
     for (const boundary of this.caller.possibleBoundaries) {
-      const byKey = atServer.get(boundary) ?? new Map<string, Set<AcquirePass>>();
-      const passes = byKey.get(key) ?? new Set<AcquirePass>();
-      atServer.set(boundary, byKey.set(key, passes.add(this)));
-      this.cleanups.push(() => {
-        if (passes.delete(this) && passes.size === 0) byKey.delete(key);
-      });
+      const byKey = (boundary.atServer ??= new Map<string, object[]>());
+      const passes = byKey.get(key) ?? [];
+      passes.push(this);
+      byKey.set(key, passes);
+      this.records.push({ byKey, key, passes });
     }
   }
 

@@ -8,6 +8,11 @@ import type { HeldLease } from '../lease/lease.js';
  * Other loaded copies of the package reach the public members through the async context, so their names must stay.
  */
 export abstract class Boundary {
+  /**
+   * @internal The acquisitions inside it that wait at the server, of all services, by canonical key. `AcquirePass` keeps
+   *   them here, because a WeakMap entry for each request is costly.
+   */
+  atServer: Map<string, object[]> | undefined;
   private readonly retained: HeldLease[] = [];
   /** By service, then by canonical key. */
   private holds: Map<object, Map<string, HeldLock>> | undefined;

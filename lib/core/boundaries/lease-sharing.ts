@@ -39,7 +39,7 @@ export class LeaseSharing {
     usage: UsageWarnings,
   ) {
     const warnings = new SharingWarnings(usage);
-    this.context = { settings, acquirer, warnings, atServer: new WeakMap() };
+    this.context = { settings, acquirer, warnings };
     this.hazards = new HazardDetector(service, settings, warnings);
   }
 
@@ -175,7 +175,7 @@ export class LeaseSharing {
 
   /** Restarts the boundary's other calls that wait for the key at the server, where they would wait for that boundary. */
   private recallFromServer(boundary: AnyBoundary, key: string, grantedPass: AcquirePass): void {
-    for (const pass of this.context.atServer.get(boundary)?.get(key) ?? [])
+    for (const pass of AcquirePass.atServer(this.context, boundary, key))
       if (pass !== grantedPass) pass.restartIfShared(key);
   }
 }
