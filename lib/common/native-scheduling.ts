@@ -1,9 +1,30 @@
 /**
- * Node's scheduling functions, captured at load time. Under `jest.useFakeTimers` their replacements would never deliver
- * the response of a real server.
+ * Scheduling that fake timers do not stop. Their replacements would never deliver the response of a real server.
+ *
+ * A setup file may install them before this package loads, and they also replace the exports of `node:timers` and
+ * `node:timers/promises`. They leave promises and `scheduler` alone.
  */
-import timers from 'node:timers';
+import { scheduler } from 'node:timers/promises';
 
+/** Has no substitute, so it must not be faked before this package loads. */
 export const { nextTick } = process;
-export const { queueMicrotask } = globalThis;
-export const { setImmediate } = timers;
+
+const RESOLVED = Promise.resolve();
+
+export function queueMicrotask(callback: () => void): void {
+  void RESOLVED.then(callback);
+}
+
+/** Resolves after the I/O callbacks of this turn of the event loop. */
+export function nextTurn(): Promise<void> {
+  return scheduler.yield();
+}
+
+export function setImmediate(callback: () => void): void {
+  void scheduler.yield().then(callback);
+}
+
+/** Waits in real time, for delays that are not those of a lock service's clock. Rejects if the signal aborts. */
+export function realDelay(ms: number, options?: { signal?: AbortSignal; ref?: boolean }): Promise<void> {
+  return scheduler.wait(ms, options);
+}

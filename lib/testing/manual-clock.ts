@@ -1,8 +1,7 @@
 /** A clock for tests that moves only when advanced. */
 import type { Clock, Timer } from '../common/clock.js';
+import { nextTurn, setImmediate } from '../common/native-scheduling.js';
 
-/** Captured before a test can install fake timers. */
-const realSetImmediate = setImmediate;
 /** The number of event-loop ticks that pending callbacks get to run. */
 const SETTLING_TICKS = 3;
 
@@ -52,7 +51,7 @@ export class ManualClock implements Clock {
       clear: () => void this.timers.delete(timer),
     };
     this.timers.add(timer);
-    if (!(delayMs > 0)) realSetImmediate(() => this.fire(timer));
+    if (!(delayMs > 0)) setImmediate(() => this.fire(timer));
     return timer;
   }
 
@@ -95,11 +94,7 @@ export class ManualClock implements Clock {
 
   /** Runs pending promise callbacks, immediates and zero-delay timers without advancing the clock. */
   async settle(): Promise<void> {
-    for (let turn = 0; turn < SETTLING_TICKS; turn++) {
-      await new Promise<void>((resolve) => {
-        realSetImmediate(resolve);
-      });
-    }
+    for (let turn = 0; turn < SETTLING_TICKS; turn++) await nextTurn();
   }
 
   private nextDue(untilMs: number): PendingTimer | undefined {

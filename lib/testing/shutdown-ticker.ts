@@ -1,8 +1,7 @@
 /** Advances a manual clock during shutdown, whose timeouts would otherwise never expire. */
+import { realDelay } from '../common/native-scheduling.js';
 import type { ManualClock } from './manual-clock.js';
 
-/** Captured before a test can install fake timers. */
-const realSetTimeout = setTimeout;
 /** Ten times real time: timeouts expire quickly, but in-flight work can still finish. */
 const STEP_MS = 50;
 const PAUSE_MS = 5;
@@ -19,9 +18,7 @@ export class ShutdownTicker {
   }
 
   private async tick(): Promise<false> {
-    await new Promise<void>((resolve) => {
-      realSetTimeout(resolve, PAUSE_MS);
-    });
+    await realDelay(PAUSE_MS);
     this.step = undefined;
     await this.clock.advance(STEP_MS);
     return false;

@@ -2,6 +2,7 @@
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
 import { isObservable, Observable, Subscription, takeWhile } from 'rxjs';
+import { setImmediate } from '../../common/native-scheduling.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { respondAfterRelease } from './delayed-response.js';
@@ -51,9 +52,8 @@ export class ScopedRequest {
   private extendOver(result: Observable<unknown>): Observable<unknown> {
     let end = this.scope.extend();
     // Nest subscribes within this tick, or never, as after an SSE client has disconnected.
-    const unclaimed = setImmediate(end);
+    setImmediate(end);
     return new Observable((subscriber) => {
-      clearImmediate(unclaimed);
       if (!this.scope.isOpen) {
         const scope = (this.scope = this.openScope());
         end = scope.extend();

@@ -1,5 +1,5 @@
 /** The Redis signal store. `sync.lua` documents the keys. */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { realDelay } from '../../../common/native-scheduling.js';
 import type { Clock } from '../../../common/clock.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { ChannelSubscription, MessageListener, RedisLink } from '../../../spi/server-link.js';
@@ -51,7 +51,7 @@ export class RedisSignalStore implements SignalStore {
     acks,
   }: SyncRequest): Promise<SyncResponse> {
     const isAckOnly = acks.length > 0 && added.length === 0;
-    if (isAckOnly && this.clock.now() - this.ranAtMs > BURST_MS) await sleep(ACK_DELAY_MS);
+    if (isAckOnly && this.clock.now() - this.ranAtMs > BURST_MS) await realDelay(ACK_DELAY_MS);
     const { channel, mark } = this.address;
     const args = [listener, channel, mark, String(leaseMs), flag(fetchesUnacked), String(added.length)];
     for (const { name, maxRetained } of added) args.push(String(maxRetained), name);

@@ -1,6 +1,6 @@
 /** Adapts a user-supplied node-redis cluster client to the ioredis `Cluster` interface. */
 import { EventEmitter } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { realDelay } from '../../../../common/native-scheduling.js';
 import type { Clock } from '../../../../common/clock.js';
 import { setResponseTimer, within } from '../../../../common/timeouts.js';
 import { messageOf, NotSent } from '../../redis-error.js';
@@ -132,7 +132,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   private async redirect(key: string, command: readonly string[], refusal: unknown): Promise<unknown> {
     let latest = refusal;
     for (let tries = 0; tries < MAX_REDIRECTIONS && parseRedirection(messageOf(latest)); tries++) {
-      if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await sleep(RETRY_DELAY_MS);
+      if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await realDelay(RETRY_DELAY_MS);
       // The client would otherwise queue the command indefinitely.
       const timeout = new AbortController();
       const timer = setResponseTimer(this.clock, () => timeout.abort(), REDIRECTION_TIMEOUT_MS, true);
@@ -168,7 +168,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
 
   /** Polls a client that the application is connecting, because not all versions emit an event. */
   private async emitWhenReady(): Promise<void> {
-    while (!this.isDetached && this.status === 'connecting') await sleep(CONNECT_POLL_MS);
+    while (!this.isDetached && this.status === 'connecting') await realDelay(CONNECT_POLL_MS);
     if (this.isDetached || this.status !== 'ready') return;
     await this.connectPrimaries().catch(() => undefined);
     this.emit('ready');

@@ -1,5 +1,5 @@
 /** Adapts a user-supplied node-redis Sentinel client to the ioredis interface. */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { realDelay } from '../../../../common/native-scheduling.js';
 import type { Clock } from '../../../../common/clock.js';
 import { knownOptionsOfSentinels, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisSentinel, NodeRedisSingle } from './node-redis-client.js';
@@ -75,7 +75,7 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     while (!this.isDetached && this.sentinels.isOpen) {
       found = await primaryOf<NodeRedisSingle>(this.sentinels, forceLookup).catch(() => undefined);
       if (found && (found !== this.client || rechecks-- === 0)) break;
-      await sleep(RETRY_DELAY_MS);
+      await realDelay(RETRY_DELAY_MS);
     }
     this.isSearching = false;
     if (!found || this.isDetached) return;
