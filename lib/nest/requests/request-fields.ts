@@ -52,9 +52,21 @@ function httpFields(context: ExecutionContext, warn: Warn): Lookup {
     const request = fieldsOf(context.switchToHttp().getRequest());
     if (path.length > 0) return fieldOf(request, head);
     const field = head === 'id' ? chosenIdOf(request) : fieldOf(request, head);
+    const parameter = fieldsOf(request['params'])[head];
     if (head === 'id' && field !== undefined) warn(placeholder, REQUEST_ID_PROBLEM);
-    return field ?? fieldsOf(request['params'])[head];
+    else if (hides(field, parameter)) warn(placeholder, hiddenParameterProblem(placeholder));
+    return field ?? parameter;
   };
+}
+
+/** Compares the values as a key contains them, so a field that holds the parsed parameter hides nothing. */
+function hides(field: unknown, parameter: unknown): boolean {
+  if (field === undefined || field === null || typeof parameter !== 'string') return false;
+  return (field as Partial<object>).toString?.() !== parameter;
+}
+
+function hiddenParameterProblem({ head }: Placeholder): string {
+  return `reads request.${head}, which hides the route parameter of that name and has another value. Write <params.${head}> for the parameter, or use a key function if request.${head} is intended.`;
 }
 
 function chosenIdOf(request: Fields): unknown {
