@@ -12,7 +12,7 @@ import { deadlineOf, HeldLock } from '../lease/held-lock.js';
 import { HeldLease } from '../lease/lease.js';
 import { LinkedList } from '../../common/linked-list.js';
 import type { ResolvedLockOptions } from '../input/options.js';
-import { CallRunner } from '../requests/outcome.js';
+import { CallRunner, outcomeOf } from '../requests/outcome.js';
 import { OwnerIds } from '../lease/owner.js';
 import { eventOf, type AcquireFailure, type AcquireResult } from './acquire-failure.js';
 import { RequestMonitor } from '../health/request-monitor.js';
@@ -28,6 +28,8 @@ import type { LockCall } from '../input/lock-call.js';
 
 /** The longest that a failed multi-key acquisition waits for the release of its earlier keys. */
 const ROLLBACK_MS = 40;
+/** The longest that a single attempt waits for a release that this process has announced. */
+const ANNOUNCED_RELEASE_MS = 200;
 const RESTARTED: Refused = { kind: 'aborted', reason: undefined };
 
 /** An attempt to acquire keys that the caller's context may hold. It has no AbortSignal, which is slow to create. */
@@ -157,6 +159,11 @@ export class Acquirer {
     call: LockCall,
     pass?: SharingPass,
   ): Promise<AcquireResult> {
+    const releases = options.waitMs === 0 ? this.waitQueues.announced.of(wanted) : undefined;
+    if (releases)
+      return outcomeOf(this.settings.clock, ANNOUNCED_RELEASE_MS, () => releases).then(() =>
+        this.acquireInOrder(wanted, options, call, pass),
+      );
     if (wanted.length > 1 || pass) return this.acquireInOrder(wanted, options, call, pass);
     return new Promise((resolve) => {
       this.acquireKey(wanted[0], options, call, (result) =>

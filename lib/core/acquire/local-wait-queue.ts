@@ -2,6 +2,7 @@
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
 import type { Failure } from '../requests/outcome.js';
+import { AnnouncedReleases } from './announced-releases.js';
 import { WaiterList, type Entry } from './waiter-list.js';
 
 /**
@@ -66,6 +67,8 @@ export class LocalWaitQueues {
   /** @param onContention called each time the number of waiters for a contended key doubles */
   constructor(readonly onContention: (key: string, waiting: number) => void) {}
 
+  /** @internal */
+  readonly announced = new AnnouncedReleases();
   private readonly byKey = new Map<string, LocalWaitQueue>();
   /** Ring buffer of the most recently idle queues. A reused queue may appear more than once. */
   private readonly idle: LocalWaitQueue[] = [];
@@ -228,6 +231,11 @@ export class LocalWaitQueue {
     this.held += claim.take;
     this.holder = claim;
     this.lastStatus = NO_STATUS;
+  }
+
+  /** @internal Lets single attempts wait for a release that is about to begin. */
+  announceRelease(released: Promise<unknown>): void {
+    this.registry.announced.add(this.key, released);
   }
 
   /** Records a local release or loss, and wakes the head without a server notification. */

@@ -1,4 +1,5 @@
 /** Tracks the locks held by the current async context, for reentrancy and `currentLease()`. */
+import type { Observable } from 'rxjs';
 import type { AsyncSlot } from '../../common/async-storage.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { HeldLease, Lease } from '../lease/lease.js';
@@ -28,6 +29,8 @@ export interface Scope {
     started: boolean;
     returnedObservable?: boolean;
     readonly running: Set<Promise<unknown>>;
+    /** Wraps the handler's Observable, so that the lock outlasts an inner interceptor that unsubscribes from it. */
+    readonly follow?: (source: Observable<unknown>) => Observable<unknown>;
   };
 }
 

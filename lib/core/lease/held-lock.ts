@@ -29,6 +29,8 @@ export interface WorkUnit {
 
 /** The local waiters for the same key. */
 interface LocalWaiters {
+  /** @internal */
+  announceRelease(released: Promise<unknown>): void;
   isSoleUser(holder: Claim): boolean;
   readonly isAwaited: boolean;
   freed(claim: Claim): void;
@@ -130,6 +132,11 @@ export class HeldLock implements Link<HeldLock> {
   /** Whether another caller of this process waits for the key. */
   get isAwaited(): boolean {
     return this.waitQueue?.isAwaited === true;
+  }
+
+  /** @internal Lets single attempts for the key wait for a release that is about to begin. */
+  announceRelease(released: Promise<unknown>): void {
+    this.waitQueue?.announceRelease(released);
   }
 
   /** Notifies local waiters, once, that the key is being released. */

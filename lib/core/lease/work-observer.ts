@@ -10,6 +10,8 @@ export interface WorkResult {
 export interface WorkObserver {
   /** The work has ended, or will end, before it is complete. */
   onIncomplete(): void;
+  /** Its Observable was unsubscribed before its end, by a subscriber that left on a value. Older releases lack this method. */
+  onLeftOnValue?(): void;
   /** The work has produced its result. The observers of older releases lack this method. */
   onResult?(result: WorkResult): void;
   /**

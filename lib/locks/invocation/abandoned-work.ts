@@ -1,15 +1,12 @@
-/** Decides how long a guarded Observable stays subscribed, and locked, after its request was abandoned. */
+/** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
+import { finalize, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
-import type { Lease } from '../../core/lease/lease.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
-
-/** The leases under which the Observable of a once-per-key handler runs, including that handler's own. */
-const aroundOnceHandlers = new WeakSet<Lease>();
 
 /**
  * Unsubscribing does not stop remote work, such as that of `ClientProxy.send()`; it only hides its end. Work that leads
@@ -20,15 +17,11 @@ export class AbandonedWork {
   request: HandlerCall | undefined;
   private isOverdue = false;
   private timer: Timer | undefined;
-  /** Empty unless the work is that of a once-per-key handler. */
-  private readonly scopes: readonly Scope[];
+  private readonly scopes: readonly Scope[] = enclosingScopes();
   private releaseInterceptors: (() => void) | undefined;
 
   /** Call in the async context of the lease. */
-  constructor(private readonly running: RunningCall) {
-    this.scopes = running.call.once && running.call.request ? enclosingScopes() : [];
-    for (const scope of this.scopes) aroundOnceHandlers.add(scope.lease);
-  }
+  constructor(private readonly running: RunningCall) {}
 
   /** @param values how many the source has emitted */
   isAwaited(values: number): boolean {
@@ -36,11 +29,16 @@ export class AbandonedWork {
     return request !== undefined && timer !== undefined && !isOverdue && !isStream(request, values > 1);
   }
 
-  /** Call synchronously, while the subscriber leaves. `onOverdue` is repeated until {@link onEnd}. */
-  onUnsubscribe(values: number, onOverdue: () => void): void {
-    const { call, context, lease } = this.running;
-    // The outcome of a once-per-key handler also counts after a timeout, so its other guards keep their locks too.
-    this.request = abandonment.call ?? (aroundOnceHandlers.has(lease) ? call.request : undefined);
+  /**
+   * Call synchronously, while the subscriber leaves. `onOverdue` is repeated until {@link onEnd}.
+   *
+   * @param isOnValue whether it leaves while it receives a value, as `first()` does
+   */
+  onUnsubscribe(values: number, isOnValue: boolean, onOverdue: () => void): void {
+    const { call, context } = this.running;
+    this.request = abandonment.call ?? call.request;
+    // Such a subscriber has its result. Only once-per-key work still needs its end, to count as done.
+    if (isOnValue && !call.once) return;
     if (!this.request || abandonment.isFinal || isStream(this.request, values > 0)) return;
     this.retainInterceptors();
     const giveUp = (): void => {
@@ -81,6 +79,49 @@ export class AbandonedWork {
   private get limitMs(): number {
     return this.running.call.atMostMs ?? ttlOf(this.running.lease);
   }
+}
+
+/**
+ * Stays subscribed to a handler's Observable for the lock interceptor of that call. The interceptor itself sees only the
+ * error of a timeout that lies between it and the handler.
+ */
+export function outlastInnerTimeout(source: Observable<unknown>, running: RunningCall): Observable<unknown> {
+  return new Observable((subscriber) => {
+    if (subscriber.closed) return;
+    const work = new AbandonedWork(running);
+    const stopped = new Subject<void>();
+    let values = 0;
+    let isOnValue = false;
+    let hasEnded = false;
+    const stopUnlessAwaited = (): void => {
+      if (subscriber.closed && !hasEnded && !work.isAwaited(values)) work.cut(() => stopped.next());
+    };
+    const end = (notify: () => void): void => {
+      hasEnded = true;
+      notify();
+    };
+    subscriber.add(() => {
+      if (hasEnded || isOnValue) return stopped.next();
+      work.onUnsubscribe(values, false, stopUnlessAwaited);
+      stopUnlessAwaited();
+    });
+    source
+      .pipe(
+        takeUntil(stopped),
+        finalize(() => work.onEnd()),
+      )
+      .subscribe({
+        next: (value) => {
+          values++;
+          isOnValue = true;
+          subscriber.next(value);
+          isOnValue = false;
+          stopUnlessAwaited();
+        },
+        error: (error: unknown) => end(() => subscriber.error(error)),
+        complete: () => end(() => subscriber.complete()),
+      });
+  });
 }
 
 /** An ordinary HTTP route responds with the last value. A gateway declares nothing, and sends each value. */

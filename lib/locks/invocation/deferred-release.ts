@@ -94,7 +94,8 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
     const unsubscribed = new AbortController();
     // added first, because the subscriber may unsubscribe on a synchronous first value
     subscriber.add(() => unsubscribed.abort());
-    const forward = (): Promise<void> => forwardObservable(source, subscriber, unsubscribed.signal, running);
+    const forward = (): Promise<void> =>
+      forwardObservable(source, subscriber, unsubscribed.signal, { ...running, ended: offer.ended });
     return offer.release(inScope.runInAsyncScope(forward));
   });
 }

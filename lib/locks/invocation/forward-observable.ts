@@ -2,10 +2,16 @@
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
 import { currentScope, runAsSubscriber } from '../../core/context/context.js';
+import { HeldLease } from '../../core/lease/lease.js';
 import { FollowedSource, markFinished } from '../../nest/invocation/followed-source.js';
 import { AbandonedWork } from './abandoned-work.js';
 import type { RunningCall } from './guarded-call.js';
 import { awaitStreamRead } from './returned-stream.js';
+
+interface ForwardedCall extends RunningCall {
+  /** Settles when the lock has been released. */
+  readonly ended: Promise<unknown>;
+}
 
 /**
  * Resolves when the source has completed or been unsubscribed, and the Promises that it emitted have settled: a
@@ -19,7 +25,7 @@ export function forwardObservable(
   source: Observable<unknown>,
   subscriber: Subscriber<unknown>,
   unsubscribed: AbortSignal,
-  running?: RunningCall,
+  running?: ForwardedCall,
   untilFirstValue = false,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
@@ -30,6 +36,8 @@ export function forwardObservable(
     const followed = new FollowedSource(source);
     let hasEnded = false;
     let isCut = false;
+    let isOnValue = false;
+    let hasLeftOnValue = false;
     let values = 0;
     let last: unknown;
     const unsettled = new Set<Promise<unknown>>();
@@ -50,26 +58,34 @@ export function forwardObservable(
       if (unsettled.size === 0) finish();
       else Promise.all(unsettled).then(finish).catch(reject);
     };
+    // `firstValueFrom` resumes its caller before the release, and that caller may want the key again.
+    const announceRelease = (): void => {
+      if (!(running?.lease instanceof HeldLease) || scope?.handler || unsettled.size > 0) return;
+      for (const hold of running.lease.holdsByKey.values()) hold.announceRelease(running.ended);
+    };
     const cutShort = (): void => {
       if (hasEnded) return;
       isCut = true;
       if (abandoned?.request) abandoned.cut(() => ended.next());
       else ended.next();
-      if (followed.isFinished) markFinished(subscriber);
+      if (followed.isFinished) return markFinished(subscriber);
+      if (hasLeftOnValue) observer?.onLeftOnValue?.();
       // The handler behind an interceptor may continue, so `trackHandler` judges it.
-      else if (!scope?.handler) observer?.onIncomplete();
+      if (!scope?.handler) observer?.onIncomplete();
     };
     const end = (): void => {
       if (!unsubscribed.aborted || abandoned?.isAwaited(values)) return;
       const isGivenUp = abandoned?.request && scope?.handler?.returnedObservable;
       if (untilFirstValue && values === 0 && !isGivenUp) return;
+      announceRelease();
       // `firstValueFrom` leaves just before a source with one value completes
       if (observer) void Promise.resolve().then(cutShort);
       else cutShort();
     };
     unsubscribed.addEventListener('abort', () => {
       if (hasEnded) return;
-      abandoned?.onUnsubscribe(values, end);
+      hasLeftOnValue = isOnValue;
+      abandoned?.onUnsubscribe(values, isOnValue, end);
       end();
     });
     // `takeUntil`, because the subscriber may leave on a synchronous value, before a Subscription exists
@@ -78,7 +94,9 @@ export function forwardObservable(
         values++;
         last = value;
         if (isPromise(value)) watch(value);
+        isOnValue = true;
         runAsSubscriber(scope, () => subscriber.next(value));
+        isOnValue = false;
         end();
       },
       error: (error: Error) => afterWork(() => reject(error)),
@@ -89,6 +107,7 @@ export function forwardObservable(
           const read = running && awaitStreamRead(last, running);
           // the stream's reader starts only after completion
           if (read) runAsSubscriber(scope, () => subscriber.complete());
+          else announceRelease();
           resolve(read);
         }),
     });

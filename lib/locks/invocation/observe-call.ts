@@ -4,6 +4,7 @@ import { currentScope } from '../../core/context/context.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
 import { runAsHandler } from '../../nest/requests/handler-call.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { outlastInnerTimeout } from './abandoned-work.js';
 import { forwardObservable } from './forward-observable.js';
 import type { GuardedCall } from './guarded-call.js';
 
@@ -30,7 +31,7 @@ export function observeCall(
             isObservable(result) ? result : from([result]),
             subscriber,
             unsubscribed.signal,
-            lease && { context, lease, call },
+            lease && { context, lease, call, ended },
             lease && isUncancellable,
           );
     const body = async (lease: Lease): Promise<void> => {
@@ -38,7 +39,11 @@ export function observeCall(
       if (subscriber.closed) return observer?.onIncomplete();
       const running = new Set<Promise<unknown>>();
       const scope = currentScope();
-      if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
+      if (scope && call.handler) {
+        const follow = (source: Observable<unknown>): Observable<unknown> =>
+          outlastInnerTimeout(source, { context, lease, call });
+        scope.handler = { method: call.handler, started: false, running, follow };
+      }
       try {
         // Nest subscribes outside the handler's async context, in which a further decorator finds the request.
         const request = call.handler ? undefined : call.request;
@@ -55,7 +60,8 @@ export function observeCall(
     };
     // emits undefined too, because Nest treats an empty Observable as an error
     const answers = mapAnswers(call, async (answer) => relay(await answer));
-    runUntil(unsubscribed.signal, { ...call, ...answers, body }).then(
+    const ended = runUntil(unsubscribed.signal, { ...call, ...answers, body });
+    ended.then(
       () => subscriber.complete(),
       (error: unknown) => subscriber.error(error),
     );

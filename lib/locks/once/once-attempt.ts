@@ -7,9 +7,16 @@ import { contextTransactions, watchUsedTransactions, type OpenTransaction } from
 
 /**
  * `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed.
- * `rolled-back`: its own transaction seemed to commit, and did not.
+ * `rolled-back`: its own transaction seemed to commit, and did not. `left-on-value`: it is incomplete because its
+ * subscriber took a value for the result.
  */
-export type AttemptOutcome = 'done' | ReplyFailure | 'interrupted' | 'unknown' | 'rolled-back';
+export type AttemptOutcome =
+  | 'done'
+  | ReplyFailure
+  | 'interrupted'
+  | 'unknown'
+  | 'rolled-back'
+  | 'left-on-value';
 
 export interface AttemptListener {
   /** The work has returned, or one more of its transactions has committed, and others are still open. */
@@ -32,6 +39,7 @@ export class OnceAttempt implements WorkObserver {
   private readonly share: HeldLease;
   private usedTransactions: () => OpenTransaction[];
   private failure: Exclude<AttemptOutcome, 'done'> | undefined;
+  private wasLeftOnValue = false;
   /** The last call of the handler behind an interceptor. An inner interceptor may retry it. */
   private handler: { hasSucceeded: boolean } | undefined;
 
@@ -58,7 +66,11 @@ export class OnceAttempt implements WorkObserver {
   }
 
   onIncomplete(): void {
-    this.failure ??= 'failed';
+    this.failure ??= this.wasLeftOnValue ? 'left-on-value' : 'failed';
+  }
+
+  onLeftOnValue(): void {
+    this.wasLeftOnValue = true;
   }
 
   onResult(result: WorkResult): void {

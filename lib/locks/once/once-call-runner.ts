@@ -121,7 +121,8 @@ export class OnceCallRunner extends LockedCallRunner {
   /** Marks or frees the key, and resolves with whether the marker is confirmed. Never rejects. */
   private async conclude(outcome: AttemptOutcome, lease: HeldLease, marker: Marker): Promise<boolean> {
     if (outcome !== 'done') {
-      if (outcome !== 'failed') this.warnUnmarked(marker, WHY_UNMARKED[outcome]);
+      if (outcome === 'left-on-value') this.warnOfFirstValue(marker);
+      else if (outcome !== 'failed') this.warnUnmarked(marker, WHY_UNMARKED[outcome]);
       await lease[Symbol.asyncDispose]();
       return false;
     }
@@ -137,6 +138,14 @@ export class OnceCallRunner extends LockedCallRunner {
       if (why !== undefined) this.warnUnmarked(marker, why);
     });
     return false;
+  }
+
+  private warnOfFirstValue({ call: { site } }: Marker): void {
+    this.refusals.warnOnce(
+      `left on a value ${site}`,
+      () =>
+        `The subscriber of ${site} left after a value and before the Observable completed, as firstValueFrom() does. The call is not recorded as done, so a duplicate repeats its work. Use lastValueFrom() instead.`,
+    );
   }
 
   private warnUnmarked({ key, call }: Marker, why: string): void {

@@ -4,6 +4,7 @@ import type { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { isObservable } from 'rxjs';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { confine } from '../../core/context/scope-storage.js';
+import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { guardsOf } from '../discovery/guard-record.js';
 import { hasLockInterceptors, lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { propertyOf } from '../discovery/method-property.js';
@@ -13,7 +14,7 @@ import { prototypesReaching } from '../requests/boundary-demand.js';
 import { adoptCarriedTransactions } from '../requests/carried-transactions.js';
 import { runAsHandler, type HandlerCall } from '../requests/handler-call.js';
 import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
-import { trackHandler } from '../requests/handler-tracking.js';
+import { followedByInterceptor, trackHandler } from '../requests/handler-tracking.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
 import { nestLogSink } from '../logging/log-sink.js';
 import { holdBackUndefined } from './rpc-replies.js';
@@ -141,10 +142,12 @@ function usesOncePerKey(prototype: object): boolean {
 }
 
 function isGuarded(
-  { prototype, method }: HandlerCall,
+  { prototype, method, property: name }: HandlerCall,
   interceptors: readonly NestInterceptor[] = [],
 ): boolean {
-  const isDecorated = guardsOf(prototype).some(({ property }) => Reflect.get(prototype, property) === method);
+  const isDecorated = guardsOf(prototype).some(
+    ({ property }) => property === name || Reflect.get(prototype, property) === method,
+  );
   return isDecorated || interceptors.some(lockInterceptorOptions);
 }
 
@@ -177,9 +180,14 @@ function patch(consumer: Consumer): Hosts {
     const onError = request && ((error: unknown) => request.fail(error));
     const follow: typeof execute = (chain, last) => {
       if (request && type === 'http') adoptCarriedTransactions(args);
+      if (!chain?.length) return execute(chain, () => thenInSameTick(last(), onResult, onError));
+      // An interceptor that times out drops the handler's result, as a transport does whose client has left.
+      const reported: Handler = () =>
+        thenInSameTick(last(), (value) =>
+          needsSubscriber(value) ? reportAbandonment(call, followedByInterceptor(method, value)) : value,
+        );
       // With interceptors, the handler starts only when Nest subscribes to this result.
-      if (chain?.length) return execute(chain, last).then(onResult, onError);
-      return execute(chain, () => thenInSameTick(last(), onResult, onError));
+      return execute(chain, reported).then(onResult, onError);
     };
     return request ? request.start(handler, follow) : confine(() => follow(interceptors, handler));
   };
@@ -193,7 +201,7 @@ function patch(consumer: Consumer): Hosts {
 function thenInSameTick(
   promise: Promise<unknown>,
   onResult: (value: unknown) => unknown,
-  onError: ((error: unknown) => Promise<never>) | undefined,
+  onError?: (error: unknown) => Promise<never>,
 ): Promise<unknown> {
   const then = (resolve: (value: unknown) => void, reject: (error: unknown) => void): Promise<void> =>
     promise.then((value) => resolve(onResult(value)), onError).catch(reject);

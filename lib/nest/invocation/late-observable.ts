@@ -1,48 +1,48 @@
-/** Supports methods that return an Observable when the compiler emits no return type metadata. */
+/** Supports methods that return an Observable without declaring it in their metadata. */
 import { concatAll, defer, isObservable, Observable, of } from 'rxjs';
 
 /** RxJS's interop key. */
 const OBSERVABLE = (Reflect.get(Symbol, 'observable') ?? '@@observable') as PropertyKey;
 
-/** Whether the declared return type is Observable; undefined without metadata, as with esbuild (tsx, vitest). */
+/**
+ * Whether the method returns an Observable; undefined unless it is async or declares a Promise or an Observable. The
+ * metadata of an inferred type says nothing, and esbuild (tsx, Vitest) emits none.
+ */
 export function returnsObservable(
   method: object,
   target: object,
   property: string | symbol,
 ): boolean | undefined {
-  if (Reflect.getMetadata('design:returntype', target, property) === Observable) return true;
-  const isKnown =
-    Reflect.hasMetadata('design:type', target, property) ||
-    Object.prototype.toString.call(method) === '[object AsyncFunction]';
+  const type: unknown = Reflect.getMetadata('design:returntype', target, property);
+  if (type === Observable) return true;
+  const isKnown = type === Promise || Object.prototype.toString.call(method) === '[object AsyncFunction]';
   return isKnown ? false : undefined;
 }
 
-/** A Promise that can also be used as an Observable. */
-class LateObservable extends Promise<unknown> {
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
-  }
-
-  subscribe(...args: readonly unknown[]): unknown {
-    const values: { subscribe(...args: readonly unknown[]): unknown } = this.observe();
-    return values.subscribe(...args);
-  }
-
-  pipe(...operators: readonly unknown[]): unknown {
-    const values: { pipe(...operators: readonly unknown[]): unknown } = this.observe();
-    return values.pipe(...operators);
-  }
-
-  observe(): Observable<unknown> {
-    // the error belongs to the subscriber, which may subscribe later
-    this.catch(() => undefined);
-    return defer(() => this.then((result) => (isObservable(result) ? result : of(result)))).pipe(concatAll());
-  }
+function observe(this: Promise<unknown>): Observable<unknown> {
+  // the error belongs to the subscriber, which may subscribe later
+  this.catch(() => undefined);
+  return defer(() => this.then((result) => (isObservable(result) ? result : of(result)))).pipe(concatAll());
 }
 
-Reflect.defineProperty(LateObservable.prototype, OBSERVABLE, { value: LateObservable.prototype.observe });
+function forwarding(name: 'subscribe' | 'pipe'): PropertyDescriptor {
+  function value(this: Promise<unknown>, ...args: readonly unknown[]): unknown {
+    const values: Record<typeof name, (...args: never[]) => unknown> = observe.call(this);
+    return values[name](...(args as never[]));
+  }
+  return { value, configurable: true, writable: true };
+}
 
-/** The same result, for callers who may expect an Observable. */
+const OBSERVABLE_MEMBERS: PropertyDescriptorMap = {
+  subscribe: forwarding('subscribe'),
+  pipe: forwarding('pipe'),
+  [OBSERVABLE]: { value: observe, configurable: true, writable: true },
+};
+
+/**
+ * Lets callers use the Promise of a call as an Observable too. It remains a plain Promise: awaiting a subclass takes more
+ * microtasks, during which a hot Observable could emit.
+ */
 export function lateObservable(result: Promise<unknown>): Promise<unknown> {
-  return new LateObservable((resolve) => resolve(result));
+  return Object.defineProperties(result, OBSERVABLE_MEMBERS);
 }

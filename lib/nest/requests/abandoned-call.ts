@@ -1,6 +1,6 @@
-/** Tells a transport that drops a result, because its client has left, from any other subscriber or reader. */
+/** Tells a transport or an interceptor that drops a result, after a disconnect or a timeout, from any other subscriber or reader. */
 import { StreamableFile } from '@nestjs/common';
-import { Observable, takeWhile } from 'rxjs';
+import { Observable, Subject, takeUntil } from 'rxjs';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { HandlerCall } from './handler-call.js';
 
@@ -29,23 +29,25 @@ export function abandon({ call, isFinal }: Abandonment, unsubscribe: () => void)
   }
 }
 
-/** Passes the result of a handler and its interceptors through, and reports if the transport drops it. */
+/** Passes the result of a handler or of its interceptors through, and reports if its subscriber drops it. */
 export function reportAbandonment(call: HandlerCall, result: unknown): unknown {
   if (result instanceof StreamableFile) returnedFiles.add(Object(result.getStream()) as object);
   if (!needsSubscriber(result)) return result;
   return new Observable((subscriber) => {
+    if (subscriber.closed) return;
     let unfinished: HandlerCall | undefined = call;
     const end = (notify: () => void): void => {
       unfinished = undefined;
       notify();
     };
-    // `takeWhile` lets the subscriber stop a synchronous source.
-    const subscription = result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
+    const dropped = new Subject<void>();
+    // Added first, because the subscriber may leave on a synchronous value.
+    subscriber.add(() => abandon({ call: unfinished, isFinal: abandonment.isFinal }, () => dropped.next()));
+    result.pipe(takeUntil(dropped)).subscribe({
       next: (value) =>
         subscriber.next(value instanceof StreamableFile ? reportAbandonment(call, value) : value),
       error: (error: unknown) => end(() => subscriber.error(error)),
       complete: () => end(() => subscriber.complete()),
     });
-    return () => abandon({ call: unfinished }, () => subscription.unsubscribe());
   });
 }

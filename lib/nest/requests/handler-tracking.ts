@@ -35,6 +35,12 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
   return observers.length === 0 ? result : reportOutcome(result, observers);
 }
 
+/** Lets the innermost lock interceptor of the handler follow its Observable. Call in the handler's async context. */
+export function followedByInterceptor(method: unknown, source: Observable<unknown>): Observable<unknown> {
+  const scope = enclosingScopes().find(({ handler }) => handler?.method === method);
+  return scope?.handler?.follow?.(source) ?? source;
+}
+
 /** A handler has succeeded when it has returned, and an Observable that needs a subscriber has run to its end. */
 function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserver[]): Promise<unknown> {
   let succeed: () => void;
