@@ -8,14 +8,15 @@ import { DOUBLES } from '../runtime/test-doubles.js';
 import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
 import { runnerOf, type GuardRunner } from './guard-runner.js';
 
-const adapted = new WeakMap<RuntimeOwner, ServiceRuntime>();
+/** By runner, because each token of an instrumented lock service has its own proxy. */
+const adapted = new WeakMap<object, ServiceRuntime>();
 
 /** Returns the same runtime on each call for a service; undefined for a mock. */
 export function runtimeOfOldRelease(locks: RuntimeOwner): ServiceRuntime | undefined {
-  const known = adapted.get(locks);
-  if (known) return known;
   const runner = runnerOf(locks);
   if (!runner) return undefined;
+  const known = adapted.get(runner);
+  if (known) return known;
   const context = contextOfOldRelease(runner);
   const runtime = {
     context,
@@ -25,7 +26,7 @@ export function runtimeOfOldRelease(locks: RuntimeOwner): ServiceRuntime | undef
     jobTelemetry: {},
     jobs: createJobTracker(context, runner.work),
   };
-  adapted.set(locks, runtime);
+  adapted.set(runner, runtime);
   return runtime;
 }
 

@@ -31,7 +31,8 @@ export class LibraryHooks {
   onModuleInit(): void {
     this.install();
     onLateInstances(this.providers.modules, (instances) => {
-      const found = this.trackTransactions(instances.map(candidateOf));
+      const targets = isInstrumented(this.providers.modules) ? instances.map(unwrapProvider) : instances;
+      const found = this.trackTransactions(targets.map(candidateOf));
       // A client of Prisma 8 has no class, so each one must be wrapped.
       if (found.has('Prisma') && hasClasslessClients()) return true;
       // A lazy module may have loaded further libraries and drivers.

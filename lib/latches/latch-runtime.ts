@@ -39,12 +39,14 @@ const BACKOFF = { initialMs: 50, maxMs: 500 };
 const TIMEOUT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 const DEFAULT_ROUTE: LaneRoute = { lane: 'latches' };
 
-const runtimes = new WeakMap<LockService, LatchRuntime>();
+/** By context, because each token of an instrumented lock service has its own proxy. */
+const runtimes = new WeakMap<object, LatchRuntime>();
 
 /** Returns the runtime shared by the latch, barrier and counter services of one lock service. */
 export function latchRuntimeOf(locks: LockService): LatchRuntime {
-  const runtime = runtimes.get(locks) ?? new LatchRuntime(runtimeOf(locks).context);
-  runtimes.set(locks, runtime);
+  const { context } = runtimeOf(locks);
+  const runtime = runtimes.get(context) ?? new LatchRuntime(context);
+  runtimes.set(context, runtime);
   return runtime;
 }
 

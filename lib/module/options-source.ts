@@ -17,8 +17,11 @@ import { checkOptions, MAX_VERSION_LENGTH, type LockModuleOptions } from './modu
  */
 export class OptionsSource implements CompanionSettings {
   private readonly id = randomUUID();
-  /** One per application: tests start several from one `forRoot` call. */
-  private readonly services = new WeakSet<object>();
+  /**
+   * One per application: tests start several from one `forRoot` call. A runtime identifies its service even if Nest's
+   * `instrument` option has replaced that with a proxy.
+   */
+  private readonly runtimes = new WeakSet<object>();
 
   constructor(
     private readonly create: () => LockModuleOptions | Promise<LockModuleOptions>,
@@ -50,7 +53,7 @@ export class OptionsSource implements CompanionSettings {
 
   /** The options that a service was created from; undefined if a test has replaced it. */
   settingsOf(service: LockService): LockModuleOptions | undefined {
-    return this.services.has(service) ? this.options : undefined;
+    return this.runtimes.has(service[RUNTIME]) ? this.options : undefined;
   }
 
   async createService(name: string | undefined): Promise<LockService> {
@@ -58,7 +61,7 @@ export class OptionsSource implements CompanionSettings {
     const settings = checkOptions(options);
     const service = new LockService(options.backend ?? memory(), settings, name);
     service[RUNTIME].context.startupWaits?.begin();
-    this.services.add(service);
+    this.runtimes.add(service[RUNTIME]);
     return service;
   }
 

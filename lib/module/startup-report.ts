@@ -4,6 +4,7 @@ import { mayContainSecret } from '../common/redact.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';
+import { providerIdentity } from '../nest/internals/instrumented-providers.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockModuleOptions } from './module-options.js';
@@ -49,7 +50,7 @@ function checkSettings(context: RuntimeContext, settings: LockModuleOptions): vo
   const input = inputWarningsOf(context);
   const { leadership = {}, prefix, identity } = settings;
   input.checkDurations('the locks', settings);
-  const ofBackend = writtenOptionsOf(settings.backend);
+  const ofBackend = writtenOptionsOf(settings.backend && providerIdentity(settings.backend));
   input.checkDurations('the backend', ofBackend ?? { lockDelay: context.traits.lockDelayMs });
   if (prefix === undefined && isBlank(ofBackend?.keyPrefix))
     context.log.warn(

@@ -1,4 +1,5 @@
 import { LockConfigurationError, quote } from '../../common/errors.js';
+import { providerIdentity, targetOf } from '../../nest/internals/instrumented-providers.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { JobDefinition } from './job-definition.js';
 
@@ -30,7 +31,7 @@ export class JobRegistry {
 
   /** Returns the job of a decorated method. An older release names the property only in `site`, after the class. */
   jobOf({ self, site, property }: ScheduledCall): JobDefinition | undefined {
-    const job = this.methods.get(self)?.get(property ?? site.slice(site.indexOf('.') + 1));
+    const job = this.methods.get(targetOf(self))?.get(property ?? site.slice(site.indexOf('.') + 1));
     return job && this.enabled.has(job.name) ? job : undefined;
   }
 
@@ -39,8 +40,9 @@ export class JobRegistry {
     if (this.get(job.name)?.plan.isRegistered) throw nameInUse(job.name);
     if (isDisabled) this.disabled.set(job.name, this.disabled.get(job.name) ?? job);
     else if (!this.enabled.has(job.name)) this.set(job);
-    const methods = this.methods.get(instance) ?? new Map<string | symbol, JobDefinition>();
-    this.methods.set(instance, methods.set(property, job));
+    const identity = providerIdentity(instance);
+    const methods = this.methods.get(identity) ?? new Map<string | symbol, JobDefinition>();
+    this.methods.set(identity, methods.set(property, job));
   }
 
   /**

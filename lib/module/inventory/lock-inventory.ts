@@ -14,6 +14,7 @@ import {
   isLockServiceToken,
   lockServiceToken,
 } from '../../nest/tokens/lock.tokens.js';
+import { providerIdentity } from '../../nest/internals/instrumented-providers.js';
 import { ANY_CRON, scheduleOf } from '../../nest/internals/schedule.js';
 import { fieldResolverWarnings } from './field-resolvers.js';
 import { skippedEnhancerWarnings } from './skipped-enhancers.js';
@@ -178,7 +179,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
 
   private *classes(): Iterable<GuardedClass> {
     const classes = new Map<unknown, GuardedClass>();
-    const home = [...this.providers].find(({ instance }) => instance === this)?.module;
+    const home = [...this.providers].find(({ instance }) => this.isSelf(instance))?.module;
     for (const { module, prototype, instance, isStatic } of this.providers) {
       const type: unknown = prototype && Reflect.get(prototype, 'constructor');
       if (!prototype || typeof type !== 'function') continue;
@@ -187,10 +188,17 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
       const known: GuardedClass = classes.get(type) ?? { type, guards, instances: [] };
       classes.set(type, known);
       if (!isStatic || typeof instance !== 'object' || instance === null) continue;
-      known.instances.push(instance);
+      // An alias must list the same object as its provider.
+      const identity = providerIdentity(instance);
+      known.instances.push(known.instances.find((one) => providerIdentity(one) === identity) ?? instance);
       if (home && (module === home || module.imports.has(home))) this.supply(instance);
     }
     yield* classes.values();
+  }
+
+  /** Compares a field, because the provider may be a proxy of this object. */
+  private isSelf(instance: unknown): boolean {
+    return instance instanceof LockInventory && instance.providers === this.providers;
   }
 
   /** Injects services into a factory-created instance, which Nest does not do. */

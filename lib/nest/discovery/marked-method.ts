@@ -1,6 +1,7 @@
 /** Marks, discovers and calls feature handlers, such as `@Consumes` and `@OnSignal` methods. */
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
 import { LockConfigurationError } from '../../common/errors.js';
+import { providerIdentity } from '../internals/instrumented-providers.js';
 import { refuseClass } from '../invocation/guarded-method.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
@@ -83,10 +84,12 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
   const seen = new Set<unknown>();
   for (const provider of providers) {
     const { prototype, instance, isStatic } = provider;
-    const identity = isStatic ? instance : prototype;
-    if (!prototype || typeof identity !== 'object' || identity === null || seen.has(identity)) continue;
-    seen.add(identity);
-    for (const [mark, level] of recordsOf<Mark<T>>(feature, prototype)) {
+    const host = isStatic ? instance : prototype;
+    if (!prototype || typeof host !== 'object' || host === null) continue;
+    const marks = [...recordsOf<Mark<T>>(feature, prototype)];
+    if (marks.length === 0 || seen.has(providerIdentity(host))) continue;
+    seen.add(providerIdentity(host));
+    for (const [mark, level] of marks) {
       const { property, note } = mark;
       const guards = guardsOf(prototype).filter((guard) => guard.property === property);
       const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);

@@ -40,3 +40,12 @@ export function unwrapProvider(instance: unknown): unknown {
 export function targetOf<T extends object>(instance: T): T {
   return (targets.get(instance) as T | undefined) ?? instance;
 }
+
+/**
+ * Like {@link targetOf}, for a provider that may not have been unwrapped yet. An alias (`useExisting`) is a second proxy
+ * around the first. Call it at startup, outside a trace.
+ */
+export function providerIdentity<T extends object>(instance: T): T {
+  unwrapProvider(instance);
+  return targetOf(instance);
+}

@@ -2,6 +2,7 @@
 import { ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { classOf, isObject } from '../../common/reflection.js';
 import type { Wrapper } from './dependency-graph.js';
+import { providerIdentity } from './instrumented-providers.js';
 
 /** Returns whether it wants the provider's later instances too. They are usually like the first. */
 type Listener = (instances: readonly unknown[]) => boolean;
@@ -29,7 +30,7 @@ const finished = new WeakSet<Wrapper>();
  * their consumers get them. An application has one listener.
  */
 export function onLateInstances(modules: ModulesContainer, listener: Listener): void {
-  listeners.set(modules, listener);
+  listeners.set(providerIdentity(modules), listener);
   const moduleRef: unknown = modules.values().next().value?.providers.get(ModuleRef)?.instance;
   const injector: Injector | undefined = classOf((moduleRef as { injector?: object } | undefined)?.injector);
   const instantiate = injector?.instantiateClass;
