@@ -35,8 +35,12 @@ export function canonicalKey(prefix: string, key: unknown): string {
   if (PLAIN.test(key)) return `${prefix}:${key}`;
   // utf16le, not utf8: lone surrogates would all become one replacement character
   const digest = createHash('sha256').update(Buffer.from(key, 'utf16le')).digest('hex');
-  const readable = key.slice(0, READABLE_LENGTH).replace(/[^A-Za-z0-9_.:/@-]/g, '_');
-  return `${prefix}:${readable}~${digest}`;
+  return `${prefix}:${readablePart(key)}~${digest}`;
+}
+
+/** The beginning of a key's shortened form. */
+export function readablePart(key: string): string {
+  return key.slice(0, READABLE_LENGTH).replace(/[^A-Za-z0-9_.:/@-]/g, '_');
 }
 
 /** @throws LockKeyError if the key is not a non-empty string */

@@ -35,7 +35,7 @@ import { rejecting } from '../common/rejecting.js';
 import { optionNames } from '../common/option-names.js';
 import { RootClock } from '../common/root-clock.js';
 import { OnceMarkers } from './server/once-markers.js';
-import { ServerLocks } from './server/server-locks.js';
+import { ServerLocks, unmatchedKeysText } from './server/server-locks.js';
 import { resolveSettings, type LockSettings, type ResolvedSettings } from './input/settings.js';
 import type { LockTracer } from './telemetry/tracer.js';
 import { needsReader, needsSubscriber } from './lease/lazy-result.js';
@@ -58,6 +58,8 @@ export class Locks {
 
   protected readonly settings: ResolvedSettings;
   protected readonly events: LockEvents;
+  /** Identifies the service in lock scopes. With Nest's `instrument` option, `this` is a proxy in a traced call. */
+  private readonly unproxied: object = this;
   private readonly usageWarnings: UsageWarnings;
   private readonly input: InputWarnings;
   private readonly callSites: CallSiteSampler;
@@ -125,7 +127,14 @@ export class Locks {
     this.adoption = new Adoption(backend, this.settings, this.life, this.acquirer);
     const { prefix } = this.settings;
     const onEvicted = (key: string): void => this.acquirer.held.revalidate((claim) => claim.key === key);
-    this.onServer = new ServerLocks(backend, this.life, this.settings, this.acquirer.monitor, onEvicted);
+    this.onServer = new ServerLocks(
+      backend,
+      this.life,
+      this.settings,
+      this.acquirer.monitor,
+      onEvicted,
+      () => this.acquirer.held.all,
+    );
     this.markers = new OnceMarkers(backend, this.life, this.acquirer.limiters, prefix, onEvicted);
   }
 
@@ -279,7 +288,8 @@ export class Locks {
 
   /**
    * Lists the held keys that start with `prefix`, in no particular order. Long or unusual keys appear in a
-   * shortened form that `inspect` and `forceRelease` also accept.
+   * shortened form that `inspect` and `forceRelease` also accept. If the prefix goes beyond the readable part of that form,
+   * the key is listed once its holder has reported its name; until then, a warning names it.
    *
    * A server that also stores other data may need a full scan. `callTimeout` limits each response, not the
    * scan.
@@ -288,7 +298,9 @@ export class Locks {
    * @throws LockUnavailableError if a request failed
    */
   list(prefix = ''): AsyncGenerator<LockInfo, void, undefined> {
-    return this.onServer.list(prefix);
+    return this.onServer.list(prefix, (keys) =>
+      this.usageWarnings.once(`unmatched ${prefix}`, unmatchedKeysText(prefix, keys)),
+    );
   }
 
   /**
@@ -386,7 +398,7 @@ export class Locks {
     options: ResolvedLockOptions,
     body: (lease: Lease) => Promise<T> | T,
   ): Promise<T> {
-    const scope = openScope(lease, this);
+    const scope = openScope(lease, this.unproxied);
     try {
       if (!this.work.admit(lease, true)) throw refusalOf(lease);
       lease.assertFresh();
@@ -413,7 +425,7 @@ export class Locks {
 
   /** @internal Runs the body in the scope of a lease without ending the lease. */
   async within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T> {
-    const scope = openScope(lease, this);
+    const scope = openScope(lease, this.unproxied);
     try {
       return await runInScope(scope, body);
     } finally {
@@ -504,6 +516,7 @@ export class Locks {
         this.events.alert({ type: 'backend-error', error: asError(error) });
         this.nodes.suspect();
       },
+      stillUnreachable: (message) => this.events.log?.error?.(message),
       opened: () => this.acquirer.open(),
       close: () => {
         this.nodes.stop();

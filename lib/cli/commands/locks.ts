@@ -17,6 +17,7 @@ import type {
 import { STUCK_ADVICE } from '../../core/holders/stuck-lock-log.js';
 import type { Locks } from '../../core/locks.js';
 import { identityOf } from '../../core/lease/owner.js';
+import { unmatchedKeysText } from '../../core/server/server-locks.js';
 import { msText, table, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { modeText, waitingText } from '../mode-text.js';
@@ -24,12 +25,13 @@ import { modeText, waitingText } from '../mode-text.js';
 export async function ls(locks: Locks, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject } = call;
   const found: LockInfo[] = [];
-  for await (const lock of locks.list(subject)) found.push(lock);
+  let unmatched: readonly string[] = [];
+  for await (const lock of locks.onServer.list(subject ?? '', (keys) => (unmatched = keys))) found.push(lock);
   found.sort((a, b) => (a.key < b.key ? -1 : 1));
   const which = subject ? ` starting with ${quote(subject)}` : '';
-  io.print(found, () =>
-    found.length === 0 ? `No locks${which} have holders or waiters ${underPrefix(call)}.` : listText(found),
-  );
+  const none = `No locks${which} ${unmatched.length > 0 ? 'are known to ' : ''}have holders or waiters ${underPrefix(call)}.`;
+  io.print(found, () => (found.length === 0 ? none : listText(found)));
+  if (unmatched.length > 0) io.note(unmatchedKeysText(subject ?? '', unmatched));
   return 0;
 }
 

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockInfo } from '../../core/holders/lock-info.js';
 import { identityOf } from '../../core/lease/owner.js';
 import type { Locks } from '../../core/locks.js';
+import { unmatchedKeysText } from '../../core/server/server-locks.js';
 import type { CommandCall } from '../command-line.js';
 import type { CommandIo } from '../command-io.js';
 import { Interruption } from '../interruption.js';
@@ -25,11 +26,16 @@ export async function watch(
 ): Promise<number> {
   const interruption = new Interruption();
   let before = new Map<string, LockSummary>();
+  let hasNoted = false;
+  const noteOnce = (keys: readonly string[]): void => {
+    if (!hasNoted) io.note(unmatchedKeysText(subject ?? '', keys));
+    hasNoted = true;
+  };
   await locks.start();
   interruption.abortAfter(forMs);
   do {
     try {
-      const now = await readLocks(locks, subject);
+      const now = await summarizeAll(locks.onServer.list(subject ?? '', noteOnce));
       printChanges(before, now, io);
       before = now;
     } catch (error) {
@@ -41,9 +47,9 @@ export async function watch(
   return 0;
 }
 
-async function readLocks(locks: Locks, prefix: string | undefined): Promise<Map<string, LockSummary>> {
+async function summarizeAll(locks: AsyncIterable<LockInfo>): Promise<Map<string, LockSummary>> {
   const seen = new Map<string, LockSummary>();
-  for await (const snapshot of locks.list(prefix)) seen.set(snapshot.key, summarize(snapshot));
+  for await (const snapshot of locks) seen.set(snapshot.key, summarize(snapshot));
   return seen;
 }
 

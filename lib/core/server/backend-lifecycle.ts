@@ -18,6 +18,8 @@ const REFUSED_RETRY_MS = 10_000;
 const MIN_BACKGROUND_ATTEMPT_MS = 30_000;
 /** The last connection attempt starts this long before `startTimeout` expires. */
 const LAST_ATTEMPT_MS = 100;
+/** Well below the 5 s after which Jest ends the hook that starts an application. */
+const UNREACHABLE_MS = 2_000;
 /** Leaves no time for retries. */
 const SINGLE_ATTEMPT = 0;
 
@@ -32,6 +34,8 @@ interface StartProgress {
 export interface BackendLifecycleHost extends Pick<BackendContext, 'revalidate' | 'report'> {
   /** @internal */
   readonly limiters: RequestLimiters;
+  /** @internal Called once in a start whose attempts keep failing. */
+  stillUnreachable(message: string): void;
   /** Called when the backend is ready. */
   opened(): void;
   /** Stops everything that uses the backend. Bounded; never rejects. */
@@ -223,6 +227,7 @@ export class BackendLifecycle {
     const { backend, context } = this;
     const { clock } = this.settings;
     const untilMs = clock.now() + retryForMs;
+    let reportAtMs = clock.now() + UNREACHABLE_MS;
     for (let retries = 0; ; retries++) {
       try {
         return await backend.start(context);
@@ -233,6 +238,13 @@ export class BackendLifecycle {
         if (!isRetryable || this.stopping || progress.retry?.isLast || leftMs <= 0) throw error;
         progress.retry = { error, isLast: delayMs === leftMs };
         if (retries === 0) context.report(error);
+        // The first failure is only a warning, which Nest's testing logger drops.
+        if (clock.now() >= reportAtMs) {
+          reportAtMs = Infinity;
+          this.host.stillUnreachable(
+            `The lock server (${backend.traits.name}) cannot be reached, so startup is waiting for it: ${error.message.replace(/\.$/, '')}. Start the server, or correct its address.`,
+          );
+        }
         await sleep(clock, delayMs);
       }
     }

@@ -1,33 +1,46 @@
 import type { HolderSnapshot, KeySummary, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 import { quote } from '../../common/errors.js';
-import { candidateKeys, isOnceKey, listedKey, serverKey } from '../../common/key.js';
+import { candidateKeys, isOnceKey, listedKey, listedName, serverKey } from '../../common/key.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import { deadlockOf, type ClusterView, type Snapshots } from '../holders/cluster-view.js';
 import { evictHolder, resolveForceReleaseOptions } from '../holders/force-release.js';
 import { VIEW_MAX_AGE_MS, type HolderMonitor } from '../holders/holder-monitor.js';
 import { inspectKeys } from '../holders/inspect-keys.js';
+import type { HeldLock } from '../lease/held-lock.js';
 import type { ForceReleaseOptions, LockContention, LockInfo, StuckLock } from '../holders/lock-info.js';
 import { holdLimitMs, type ReportedBlocker, type ReportedHold } from '../holders/report-formats.js';
 import type { ResolvedSettings } from '../input/settings.js';
+import { KeyPrefix } from './key-prefix.js';
 
 /** The console pauses after each page, so a page must hold more than one key. */
 const STEPS_PER_PAGE = 100;
 const MAX_STUCK = 100;
+const MAX_NAMED_KEYS = 5;
 
 /** Adds the published details to a snapshot whose key is as `list` returns it. */
 type Describe = (snapshot: LockSnapshot) => LockInfo;
+
+/** @param keys shortened keys that may start with the prefix, but were not listed */
+export function unmatchedKeysText(prefix: string, keys: readonly string[]): string {
+  const named = keys.slice(0, MAX_NAMED_KEYS).join(', ') + (keys.length > MAX_NAMED_KEYS ? ', …' : '');
+  return `Shortened keys that may start with ${quote(prefix)} are not listed, because no holder has reported their full names, which takes a few seconds: ${named}. Try again, or use a shorter prefix.`;
+}
 
 /** Inspects, lists and force-releases the locks on the server, regardless of their holder. */
 export class ServerLocks {
   private readonly prefix: string;
 
-  /** @param evicted called for each key that was, or may have been, evicted */
+  /**
+   * @param evicted called for each key that was, or may have been, evicted
+   * @param ownHolds returns the locks that this service holds
+   */
   constructor(
     private readonly backend: LockBackend,
     private readonly lifecycle: BackendLifecycle,
     private readonly settings: ResolvedSettings,
     private readonly monitor: HolderMonitor,
     private readonly evicted: (key: string) => void,
+    private readonly ownHolds: () => readonly HeldLock[],
   ) {
     this.prefix = settings.prefix;
   }
@@ -43,7 +56,36 @@ export class ServerLocks {
     return found && { ...found, key };
   }
 
-  async *list(prefix: string): AsyncGenerator<LockInfo, void, undefined> {
+  /** @param onUnmatched called at the end with the shortened keys that may start with the prefix, if there are any */
+  async *list(
+    prefix: string,
+    onUnmatched: (keys: readonly string[]) => void,
+  ): AsyncGenerator<LockInfo, void, undefined> {
+    const wanted = new KeyPrefix(prefix);
+    const unmatched: string[] = [];
+    let ownNames: ReadonlyMap<string, string> | undefined;
+    for await (const lock of this.listStored(wanted.stored)) {
+      const { key, name } = lock;
+      const isMatch =
+        wanted.matches(key, name) ?? wanted.matches(key, (ownNames ??= this.ownNames()).get(key));
+      if (isMatch) yield lock;
+      else if (isMatch === undefined) unmatched.push(key);
+    }
+    if (unmatched.length > 0) onUnmatched(unmatched);
+  }
+
+  /** The keys of this service as callers wrote them, including those that are too young for a report. */
+  private ownNames(): ReadonlyMap<string, string> {
+    return new Map(
+      this.ownHolds().map(({ grant, name }) => {
+        const key = listedKey(this.prefix, grant.claim.key);
+        return [key, listedName(key, name)];
+      }),
+    );
+  }
+
+  /** Lists the keys whose stored form starts with the prefix. */
+  private async *listStored(prefix: string): AsyncGenerator<LockInfo, void, undefined> {
     const { clock } = this.settings;
     let describe: Describe | undefined;
     let describedAtMs = 0;

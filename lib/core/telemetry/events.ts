@@ -182,6 +182,8 @@ export interface EventLog {
   allWell(): void;
   /** Reports unsafe usage. */
   warn?(message: string): void;
+  /** @internal Reports a problem that keeps the application from starting. */
+  error?(message: string): void;
   listenerThrew(error: unknown): void;
   /** Called after the last event. */
   close(): void;

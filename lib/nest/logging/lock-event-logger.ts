@@ -117,6 +117,10 @@ export class LockEventLogger implements EventLog {
     else this.logger.warn(message);
   }
 
+  error(message: string): void {
+    this.logger.error(message);
+  }
+
   allWell(): void {
     this.outage.end();
   }
