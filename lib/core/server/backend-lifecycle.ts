@@ -242,10 +242,11 @@ export class BackendLifecycle {
         if (clock.now() >= reportAtMs) {
           reportAtMs = Infinity;
           this.host.stillUnreachable(
-            `The lock server (${backend.traits.name}) cannot be reached, so startup is waiting for it: ${error.message.replace(/\.$/, '')}. Start the server, or correct its address.`,
+            `The lock server (${backend.traits.name}) is unavailable, so startup is waiting for it: ${error.message}`,
           );
         }
         await sleep(clock, delayMs);
+        if (this.stopping) throw error;
       }
     }
   }

@@ -1,5 +1,5 @@
 /** Reads and observes the timers of `@nestjs/schedule`. */
-import { setImmediate } from 'node:timers/promises';
+import { nextTurn } from '../../common/native-scheduling.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import {
   awaitsRunsAtShutdown,
@@ -159,7 +159,7 @@ export class SchedulerTimers {
 
   /** Continues a call that was made while {@link isMounting} in the next event-loop turn, as any other tick of its timer. */
   async afterMounting<T>(schedule: CronSchedule, call: () => Promise<T>): Promise<T> {
-    await setImmediate();
+    await nextTurn();
     const timer = this.timersOf(schedule).find(({ lastExecution }) => lastExecution);
     return withTrigger(timer && { timer }, call);
   }

@@ -10,8 +10,9 @@ const started = new WeakSet<object>();
 
 /**
  * Subscribes at once if the work has begun: a connectable source, as from `ClientProxy.emit()`, runs by itself, and a
- * once-per-key handler has done a part of its work although Nest may never subscribe. The first subscriber receives what
- * it has missed.
+ * handler has done a part of its work although Nest may never subscribe. That counts for once-per-key work, and for a
+ * synchronous handler, whose request can have been abandoned only because it waited for its lock. The first subscriber
+ * receives what it has missed.
  *
  * @param guarded the source under its lock
  * @param offerMs how long the first subscriber may take
@@ -19,10 +20,11 @@ const started = new WeakSet<object>();
 export function startIfRunning(
   source: Observable<unknown>,
   guarded: Observable<unknown>,
-  { context, lease, call: { once, request } }: RunningCall,
+  { context, lease, call: { once, request, isUntyped } }: RunningCall,
   offerMs: number,
 ): Observable<unknown> {
-  if (!hasConnectableSource(source) && !started.has(source) && !(once && request)) return guarded;
+  const isHandlerWork = request && (once ?? isUntyped);
+  if (!hasConnectableSource(source) && !started.has(source) && !isHandlerWork) return guarded;
   let missed: ReplaySubject<unknown> | undefined = new ReplaySubject();
   let sink: Observer<unknown> = missed;
   const early = guarded.subscribe({
