@@ -129,9 +129,20 @@ test.each(
   ]);
 });
 
-test("a guard's field precedes the route parameter", async () => {
+test("a guard's field precedes the route parameter, with one warning", async () => {
   const post = await serve({ name: 'Express', fields: { tenant: 'ours' } }, ':tenant', '<tenant>');
-  expect([await post('theirs'), log.warn]).toEqual(['ours', []]);
+  expect([await post('theirs'), await post('others')]).toEqual(['ours', 'ours']);
+  expect(log.warn).toEqual([
+    expect.stringMatching(/^<tenant> in the key of Seats.buy reads request.tenant, .* Write <params.tenant>/),
+  ]);
+});
+
+test.each([
+  ['equals the route parameter', ':tenant', 7],
+  ['hides no route parameter', ':other', 8],
+])("a guard's field that %s causes no warning", async (_name, route, tenant) => {
+  const post = await serve({ name: 'Express', fields: { tenant } }, route, '<tenant>');
+  expect([await post('7'), log.warn]).toEqual([String(tenant), []]);
 });
 
 test('startup reports a route parameter that a field of every request hides', async () => {

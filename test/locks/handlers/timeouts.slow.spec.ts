@@ -1,0 +1,154 @@
+/** Work that continues after a timeout interceptor has responded. A Subject stands for a remote service. */
+import { describe, expect, test } from '@jest/globals';
+import { UseInterceptors } from '@nestjs/common';
+import {
+  BehaviorSubject,
+  first,
+  Subject,
+  takeUntil,
+  type MonoTypeOperatorFunction,
+  type Observable,
+} from 'rxjs';
+import { Locked, LockInterceptor, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
+import { provideLocks } from 'nestjs-interlock/testing';
+import { until } from '../../support/gate.js';
+import { variants } from '../../support/variants.js';
+import { log, outcomeOf } from '../once/transport-table.js';
+import { EVENT, EXPRESS, GATEWAY, HTTP, MESSAGE, serveHandler, type Carrier } from '../once/transports.js';
+
+const TTL_MS = 30_000;
+const hour = { within: '1h' } as const;
+const CARRIERS = [...HTTP, MESSAGE, EVENT, GATEWAY];
+const lockInterceptor = UseInterceptors(LockInterceptor.on('k'));
+const onceInterceptor = UseInterceptors(OncePerKeyInterceptor.on('k', hour));
+
+const piping = (operator: MonoTypeOperatorFunction<unknown>): MethodDecorator =>
+  UseInterceptors({ intercept: (_, next) => next.handle().pipe(operator) });
+
+interface Setup {
+  readonly name: string;
+  readonly decorators: (interceptor: MethodDecorator) => MethodDecorator[];
+  readonly isObservable?: false;
+  readonly isOnce?: true;
+}
+
+const SETUPS: readonly Setup[] = [
+  { name: '@Locked', decorators: (other) => [other, Locked('k')] },
+  { name: '@Locked on an async method', decorators: (other) => [other, Locked('k')], isObservable: false },
+  { name: 'LockInterceptor after it', decorators: (other) => [other, lockInterceptor] },
+  { name: 'LockInterceptor before it', decorators: (other) => [lockInterceptor, other] },
+  { name: '@OncePerKey', decorators: (other) => [other, OncePerKey('k', hour)], isOnce: true },
+  { name: 'OncePerKeyInterceptor after it', decorators: (other) => [other, onceInterceptor], isOnce: true },
+  { name: 'OncePerKeyInterceptor before it', decorators: (other) => [onceInterceptor, other], isOnce: true },
+];
+
+async function begin(carrier: Carrier, { decorators, isObservable }: Setup) {
+  const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+  const handler = { isObservable: isObservable ?? true, run: () => remote };
+  const app = await serveHandler(carrier, handler, decorators(piping(takeUntil(deadline))));
+  const sent = app.client.send();
+  await until(() => remote.observed);
+  const timeOut = async (): Promise<boolean | undefined> => {
+    deadline.error(new Error('timeout'));
+    await app.clock.settle();
+    return sent;
+  };
+  return { ...app, remote, timeOut };
+}
+
+describe.each(SETUPS.map((setup, index) => ({ ...setup, index })))('a timeout with $name', (setup) => {
+  test.each(variants(CARRIERS, setup.index % CARRIERS.length))(
+    'responds at once on $name, and the work keeps its key until it ends',
+    async (carrier) => {
+      const { remote, timeOut, locks, clock } = await begin(carrier, setup);
+      expect(await timeOut()).not.toBe(true);
+      await clock.advance(TTL_MS - 1);
+      expect([remote.observed, locks.gauges.held]).toEqual([true, 1]);
+      remote.next('paid');
+      remote.complete();
+      await clock.settle();
+      expect([locks.gauges.held, await outcomeOf(locks)]).toEqual([0, setup.isOnce ? 'done' : 'free']);
+      expect(log.warn).toEqual([]);
+    },
+  );
+
+  test('gives up work that never ends after one TTL, with one warning', async () => {
+    const { remote, timeOut, locks, clock } = await begin(EXPRESS, setup);
+    await timeOut();
+    await clock.advance(TTL_MS);
+    expect([remote.observed, locks.gauges.held, await outcomeOf(locks)]).toEqual([false, 0, 'free']);
+    expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
+  });
+
+  test('ends a stream at once', async () => {
+    const { remote, timeOut, locks } = await begin(GATEWAY, setup);
+    remote.next('tick');
+    await timeOut();
+    expect([remote.observed, locks.gauges.held, log.warn]).toEqual([false, 0, []]);
+  });
+});
+
+test.each(SETUPS.filter(({ isOnce }) => !isOnce))(
+  'an interceptor that takes the first value of an endless Observable ends the lock of $name',
+  async ({ decorators, isObservable }) => {
+    const price = new BehaviorSubject(7);
+    const handler = { isObservable: isObservable ?? true, run: () => price };
+    const { client, locks, clock } = await serveHandler(EXPRESS, handler, decorators(piping(first())));
+    expect(await client.send()).toBe(true);
+    await clock.settle();
+    expect([price.observed, locks.gauges.held]).toEqual([false, 0]);
+  },
+);
+
+test.each([
+  ['an interceptor keeps', true],
+  ['the handler itself releases', false],
+])("a timeout in %s the lock of a service's Observable", async (_name, isIntercepted) => {
+  const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+  class Payments {
+    @Locked('k')
+    charge(): Observable<string> {
+      return remote;
+    }
+  }
+  const payments = new Payments();
+  const run = () => (isIntercepted ? payments.charge() : payments.charge().pipe(takeUntil(deadline)));
+  const interceptor = piping(takeUntil(isIntercepted ? deadline : new Subject()));
+  const { client, locks, clock } = await serveHandler(
+    EXPRESS,
+    { isObservable: true, run },
+    [interceptor],
+    {},
+  );
+  provideLocks(payments, locks);
+  const sent = client.send();
+  await until(() => remote.observed);
+  deadline.error(new Error('timeout'));
+  expect(await sent).toBe(false);
+  await clock.settle();
+  expect(locks.gauges.held).toBe(Number(isIntercepted));
+  remote.complete();
+});
+
+test.each(variants(CARRIERS))(
+  'on $name, a handler with an inferred return type that times out in the wait queue keeps its lock',
+  async (carrier) => {
+    const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+    const Inferred: MethodDecorator = (target, property) =>
+      Reflect.defineMetadata('design:returntype', undefined, target, property);
+    const decorators = [Inferred, piping(takeUntil(deadline)), Locked('k')];
+    const { client, locks, clock, calls } = await serveHandler(carrier, { run: () => remote }, decorators);
+    const holder = await locks.acquire('k');
+    const sent = client.send();
+    await until(() => locks.gauges.waiting === 1);
+    deadline.error(new Error('timeout'));
+    await sent;
+    await holder.release();
+    await until(() => calls.count === 1);
+    await clock.advance(TTL_MS - 1);
+    expect(locks.gauges.held).toBe(1);
+    remote.complete();
+    await clock.settle();
+    expect([locks.gauges.held, log.warn]).toEqual([0, []]);
+  },
+);
