@@ -16,9 +16,9 @@ export type { RequestKey };
 /**
  * Holds a lock while a handler runs, for keys that come from the request rather than its arguments.
  * It works on HTTP, GraphQL, RPC and WebSocket handlers, after the guards and before the pipes, until the handler's
- * result is complete. Unsubscribing (a timeout, a closed SSE connection) cancels the wait, or ends the
- * handler's Observable and its lock. A Promise cannot be cancelled, so its lock is held until it settles. A request
- * whose HTTP client disconnects leaves the wait queue, and its handler does not run.
+ * result is complete. After a timeout or a disconnect, a stream ends with its lock, and other work keeps the lock until
+ * it ends. A request that times out, or whose HTTP client disconnects, leaves the wait queue, and its handler does not
+ * run.
  *
  * In a template, `<params.id>`, `<query.name>`, `<body.order.id>`, `<headers.name>` read the HTTP request,
  * `<data.id>` reads a message, `<args.id>` and `<parent.id>` read a GraphQL resolver's arguments and parent, and

@@ -431,21 +431,17 @@ describe('a timeout in an outer interceptor', () => {
     expect(stage.leases[0]?.signal.aborted).toBe(false);
   });
 
-  test('ends an Observable and releases its lock', async () => {
-    const { locks, get } = await start();
-    expect((await get('/cut-off-stream')).status).toBe(500);
-    await until(() => isFree(locks, 'stream'));
-    expect(stage.stream.observed).toBe(false);
-  });
-
-  test('releases the lock of an undeclared Observable when it emits', async () => {
-    const { locks, get } = await start();
-    expect((await get('/cut-off-unknown')).status).toBe(500);
-    expect(await locks.tryAcquire('stream')).toBeNull();
-    stage.stream.next('first');
-    await until(() => isFree(locks, 'stream'));
-    expect(stage.stream.observed).toBe(false);
-  });
+  test.each(['/cut-off-stream', '/cut-off-unknown'])(
+    'keeps the lock of %s until its Observable ends',
+    async (path) => {
+      const { locks, get } = await start();
+      expect((await get(path)).status).toBe(500);
+      stage.stream.next('first');
+      expect(await locks.tryAcquire('stream')).toBeNull();
+      stage.stream.complete();
+      await until(() => isFree(locks, 'stream'));
+    },
+  );
 
   test('removes waiters from the queue without running them', async () => {
     const { locks, post } = await start();
