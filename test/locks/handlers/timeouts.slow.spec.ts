@@ -7,7 +7,7 @@ import {
   Subject,
   takeUntil,
   type MonoTypeOperatorFunction,
-  type Observable,
+  Observable,
 } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';

@@ -14,7 +14,7 @@ import {
   NEVER,
   of,
   switchMap,
-  type Observable,
+  Observable,
 } from 'rxjs';
 import { LeaderOnly, Locked, LockModule, LockService, memory, OncePerKey } from 'nestjs-interlock';
 import { closeLater } from '../../support/apps/http-app.js';
