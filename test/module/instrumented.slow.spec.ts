@@ -1,7 +1,15 @@
 /** Applications with Nest's `instrument` option, in which every provider is a proxy and an alias is a second one. */
 import { describe, expect, test } from '@jest/globals';
-import { Controller, Injectable, Module, Post, UseInterceptors, type ModuleMetadata } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import {
+  Controller,
+  Injectable,
+  Module,
+  Post,
+  Scope,
+  UseInterceptors,
+  type ModuleMetadata,
+} from '@nestjs/common';
+import { ModulesContainer, NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import {
   JobService,
@@ -16,6 +24,7 @@ import {
 } from 'nestjs-interlock';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { latchRuntimeOf } from '../../lib/latches/latch-runtime.js';
+import { onLateInstances } from '../../lib/nest/internals/late-instances.js';
 import { closeLater } from '../support/apps/http-app.js';
 import { proxyingInstrument } from '../support/apps/instrument.js';
 import { recordLog } from '../support/apps/log-recorder.js';
@@ -88,6 +97,16 @@ test('the listeners of a provider with an alias are called once', async () => {
 test('both tokens of the lock service share one runtime of latches', async () => {
   const { app } = await start({});
   expect(latchRuntimeOf(app.get(LockService)) === latchRuntimeOf(app.get(lockServiceToken()))).toBe(true);
+});
+
+test('the search for database clients receives the instances of a request-scoped provider', async () => {
+  @Injectable({ scope: Scope.REQUEST })
+  class Tenant {}
+  const { app } = await start({ providers: [Tenant] });
+  const found: unknown[] = [];
+  onLateInstances(app.get(ModulesContainer), (instances) => found.push(...instances) > 0);
+  await app.resolve(Tenant);
+  expect(found).toEqual([expect.any(Tenant)]);
 });
 
 describe.each([true, false])('with a trace: %s', (isActive) => {

@@ -1,14 +1,7 @@
 /** Work that continues after a timeout interceptor has responded. A Subject stands for a remote service. */
 import { describe, expect, test } from '@jest/globals';
 import { UseInterceptors } from '@nestjs/common';
-import {
-  BehaviorSubject,
-  first,
-  Subject,
-  takeUntil,
-  type MonoTypeOperatorFunction,
-  Observable,
-} from 'rxjs';
+import { BehaviorSubject, first, Subject, takeUntil, type MonoTypeOperatorFunction, Observable } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';
 import { until } from '../../support/gate.js';
