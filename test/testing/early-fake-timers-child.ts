@@ -8,7 +8,7 @@ setTimeout(() => process.exit(1), 60_000);
 const handle = { ref: () => handle, unref: () => handle, hasRef: () => false, refresh: () => handle };
 const stopped = { setTimeout: () => handle, setInterval: () => handle, setImmediate: () => handle };
 const cleared = { clearTimeout() {}, clearInterval() {}, clearImmediate() {} };
-const never = (): Promise<never> => new Promise(() => undefined);
+const never = (): Promise<never> => Promise.race([]);
 Object.assign(globalThis, stopped, cleared, { queueMicrotask() {} });
 Object.assign(timers, stopped, cleared);
 Object.assign(timerPromises, { setTimeout: never, setImmediate: never });

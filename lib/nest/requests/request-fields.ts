@@ -62,7 +62,8 @@ function httpFields(context: ExecutionContext, warn: Warn): Lookup {
 /** Compares the values as a key contains them, so a field that holds the parsed parameter hides nothing. */
 function hides(field: unknown, parameter: unknown): boolean {
   if (field === undefined || field === null || typeof parameter !== 'string') return false;
-  return (field as Partial<object>).toString?.() !== parameter;
+  const value: { toString?: () => unknown } = field;
+  return value.toString?.() !== parameter;
 }
 
 function hiddenParameterProblem({ head }: Placeholder): string {

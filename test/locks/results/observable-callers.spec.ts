@@ -133,7 +133,7 @@ describe('once-per-key work', () => {
 
     @OncePerKey('pay', hour)
     piped(): Observable<unknown> {
-      return this.charge().pipe(map(String));
+      return this.charge().pipe(map((count) => `charge ${count}`));
     }
 
     @OncePerKey('pay', hour)
