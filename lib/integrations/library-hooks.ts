@@ -1,3 +1,4 @@
+import { lookBehindWrappers } from '../core/holders/lock-source.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
 import { onLateInstances } from '../nest/internals/late-instances.js';
@@ -17,6 +18,7 @@ export class LibraryHooks {
     private readonly providers: NestProviders,
     private readonly isStrict: boolean,
   ) {
+    if (isInstrumented(providers.modules)) lookBehindWrappers();
     // the microservices of a hybrid application can listen before onModuleInit
     this.install();
   }

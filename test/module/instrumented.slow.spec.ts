@@ -117,6 +117,13 @@ describe.each([true, false])('with a trace: %s', (isActive) => {
     expect(await locks.using('k', () => locks.using('k', { wait: 0 }, () => 'nested'))).toBe('nested');
   });
 
+  test('a warning names the caller, and not a wrapper of the lock service', async () => {
+    const { app, trace } = await start({});
+    trace.isActive = isActive;
+    await app.get(LockService).using('order:undefined', () => undefined);
+    expect(log.warn).toEqual([expect.stringContaining('instrumented.slow.spec')]);
+  });
+
   test('a handler is known by its property, whatever another decorator has named its function', async () => {
     const Renamed = (): MethodDecorator => (_target, _property, descriptor) =>
       void Object.defineProperty(descriptor.value, 'name', { value: 'wrapper' });

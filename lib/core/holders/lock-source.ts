@@ -2,6 +2,8 @@ import type { TimeLimit } from './time-limit.js';
 
 /** Two frames, because the first is often a helper. Each further one costs time on every acquisition. */
 const FRAMES = 2;
+/** Room for the tracing wrappers of a provider and of its alias. */
+const WRAPPER_FRAMES = 16;
 const FOREIGN_FRAME = /node_modules|node:|<anonymous>\)$|\(index \d+\)$|[\\/]core[\\/]locks\.[cm]?[jt]s:/;
 
 /** OpenTelemetry keeps these stable, so that every loaded version of its API finds the active span. */
@@ -93,11 +95,18 @@ export class LockSource {
   }
 }
 
+let capturedFrames = FRAMES;
+
+/** Call if an application reaches its lock service through wrappers, whose frames would otherwise hide the caller. */
+export function lookBehindWrappers(): void {
+  capturedFrames = FRAMES + WRAPPER_FRAMES;
+}
+
 /** Has no frames if the method is not running. */
 function callersOf(method: EntryPoint): Trace {
   const trace = {};
   const limit = Error.stackTraceLimit;
-  Reflect.set(Error, 'stackTraceLimit', FRAMES);
+  Reflect.set(Error, 'stackTraceLimit', capturedFrames);
   Error.captureStackTrace(trace, method);
   Reflect.set(Error, 'stackTraceLimit', limit);
   return trace;
@@ -110,7 +119,7 @@ function framesOf(trace: Trace | undefined): string[] {
       .split('\n')
       .filter((line) => /^\s+at .*:\d+/.test(line));
     const own = frames.filter((frame) => !FOREIGN_FRAME.test(frame));
-    return own.length > 0 ? own : frames.slice(0, 1);
+    return own.length > 0 ? own.slice(0, FRAMES) : frames.slice(0, 1);
   } catch {
     // The application's `Error.prepareStackTrace` has thrown.
     return [];

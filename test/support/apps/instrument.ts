@@ -1,7 +1,13 @@
 /** A value for Nest's `instrument` option that treats providers as `@nestjs/observe` does. */
+import { runInThisContext } from 'node:vm';
 import type { NestApplicationOptions } from '@nestjs/common';
 
 type Method = (...args: unknown[]) => unknown;
+
+/** Its frames appear in a stack as those of an installed package. */
+const forwarding = runInThisContext('(method, receiver) => (...args) => method.apply(receiver(), args)', {
+  filename: '/node_modules/instrument/index.js',
+}) as (method: Method, receiver: () => object) => Method;
 
 /** @param isTraced whether a method that is called now gets the proxy as `this`, instead of the provider itself */
 export function proxyingInstrument(
@@ -34,7 +40,7 @@ function isMethod(value: unknown): value is Method {
 }
 
 function wrapperOf(method: Method, receiver: () => object): Method {
-  const wrapper: Method = (...args) => method.apply(receiver(), args);
+  const wrapper = forwarding(method, receiver);
   for (const key of Reflect.getMetadataKeys(method) as unknown[])
     Reflect.defineMetadata(key, Reflect.getMetadata(key, method), wrapper);
   return Object.defineProperties(wrapper, { name: { value: method.name }, length: { value: method.length } });
