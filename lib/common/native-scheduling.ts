@@ -2,7 +2,7 @@
  * Scheduling that fake timers do not stop. Their replacements would never deliver the response of a real server.
  *
  * A setup file may install them before this package loads, and they also replace the exports of `node:timers` and
- * `node:timers/promises`. They leave promises and `scheduler` alone.
+ * `node:timers/promises`. They leave promises and the class of `scheduler` alone.
  */
 import { scheduler } from 'node:timers/promises';
 
@@ -26,5 +26,6 @@ export function setImmediate(callback: () => void): void {
 
 /** Waits in real time, for delays that are not those of a lock service's clock. Rejects if the signal aborts. */
 export function realDelay(ms: number, options?: { signal?: AbortSignal; ref?: boolean }): Promise<void> {
-  return scheduler.wait(ms, options);
+  // The mock timers of `node:test` replace `wait` on the object.
+  return (Object.getPrototypeOf(scheduler) as typeof scheduler).wait.call(scheduler, ms, options);
 }

@@ -299,7 +299,7 @@ export class Locks {
    */
   list(prefix = ''): AsyncGenerator<LockInfo, void, undefined> {
     return this.onServer.list(prefix, (keys) =>
-      this.usageWarnings.once(`unmatched ${prefix}`, unmatchedKeysText(prefix, keys)),
+      this.usageWarnings.once('unmatched keys', unmatchedKeysText(prefix, keys)),
     );
   }
 

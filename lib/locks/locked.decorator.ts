@@ -121,7 +121,6 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
         keys: () => keyFactory(args, self),
         options: schedule && lock.wait === undefined ? withJobWait(lock, isClaimed) : lock,
         atMostMs,
-        isUntyped: declared.isObservable === undefined,
         jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
         body: () => invoke(declared, method, self, args),
         request: currentHandlerCall(site, property),

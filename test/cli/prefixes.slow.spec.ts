@@ -75,6 +75,7 @@ describe('before a holder has reported its keys', () => {
     const [holder, reader] = pair();
     await holder.acquire('sms:+49151');
     expect([await listed(reader, 'sms:+49'), await listed(reader, 'sms:+49')]).toEqual([[], []]);
+    await listed(reader, 'sms:+491');
     expect(log.warn).toEqual([expect.stringContaining(stored('sms:+49151'))]);
   });
 

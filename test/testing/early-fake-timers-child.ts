@@ -12,6 +12,7 @@ const never = (): Promise<never> => Promise.race([]);
 Object.assign(globalThis, stopped, cleared, { queueMicrotask() {} });
 Object.assign(timers, stopped, cleared);
 Object.assign(timerPromises, { setTimeout: never, setImmediate: never });
+Object.assign(timerPromises.scheduler, { wait: never });
 syncBuiltinESMExports();
 
 await import('reflect-metadata');

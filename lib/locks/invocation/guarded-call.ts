@@ -70,8 +70,6 @@ export interface GuardedCall {
   readonly keys: () => Keys;
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;
-  /** Whether the method is not `async`, and declares neither a Promise nor an Observable. */
-  readonly isUntyped?: boolean;
   readonly body: (lease: Lease) => unknown;
   /** Returns the call's result, or throws, when the key is busy. */
   readonly whenBusy: (error: LockTimeoutError) => unknown;

@@ -10,9 +10,8 @@ const started = new WeakSet<object>();
 
 /**
  * Subscribes at once if the work has begun: a connectable source, as from `ClientProxy.emit()`, runs by itself, and a
- * handler has done a part of its work although Nest may never subscribe. That counts for once-per-key work, and for a
- * synchronous handler, whose request can have been abandoned only because it waited for its lock. The first subscriber
- * receives what it has missed.
+ * once-per-key handler has done a part of its work although Nest may never subscribe. The first subscriber receives what
+ * it has missed.
  *
  * @param guarded the source under its lock
  * @param offerMs how long the first subscriber may take
@@ -20,11 +19,10 @@ const started = new WeakSet<object>();
 export function startIfRunning(
   source: Observable<unknown>,
   guarded: Observable<unknown>,
-  { context, lease, call: { once, request, isUntyped } }: RunningCall,
+  { context, lease, call: { once, request } }: RunningCall,
   offerMs: number,
 ): Observable<unknown> {
-  const isHandlerWork = request && (once ?? isUntyped);
-  if (!hasConnectableSource(source) && !started.has(source) && !isHandlerWork) return guarded;
+  if (!hasConnectableSource(source) && !started.has(source) && !(once && request)) return guarded;
   let missed: ReplaySubject<unknown> | undefined = new ReplaySubject();
   let sink: Observer<unknown> = missed;
   const early = guarded.subscribe({

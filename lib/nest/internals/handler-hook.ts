@@ -5,11 +5,10 @@ import { isObservable } from 'rxjs';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { confine } from '../../core/context/scope-storage.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { guardsOf, type GuardRecord } from '../discovery/guard-record.js';
+import { guardsOf } from '../discovery/guard-record.js';
 import { hasLockInterceptors, lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { propertyOf } from '../discovery/method-property.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
-import { returnsObservable } from '../invocation/late-observable.js';
 import { reportAbandonment } from '../requests/abandoned-call.js';
 import { prototypesReaching } from '../requests/boundary-demand.js';
 import { adoptCarriedTransactions } from '../requests/carried-transactions.js';
@@ -53,8 +52,8 @@ const selective = new WeakSet<ModulesContainer>();
 const lockUsers = new WeakSet<object>();
 /** The prototypes for which `lockUsers` has been determined. Any other may reach a lock. */
 const analysed = new WeakSet<object>();
-/** By prototype: whether one of its guards must know the request that it serves. */
-const callUsers = new WeakMap<object, boolean>();
+/** By prototype: whether it has a method with `@OncePerKey`. */
+const onceUsers = new WeakMap<object, boolean>();
 
 /**
  * Observes the requests of an application by wrapping Nest's InterceptorsConsumer, once per process, and only if request
@@ -134,17 +133,12 @@ const UNSUPPORTED_NEST =
   "Could not observe request handlers on this version of Nest: holdUntil: 'request' needs locks.scope(), and a timeout interceptor must come before LockInterceptor. Upgrade nestjs-interlock.";
 
 function usesOncePerKey(prototype: object): boolean {
-  return guardsOf(prototype).some(({ kind }) => kind === 'once-per-key');
-}
-
-/** `@OncePerKey` judges the reply, and `@Locked` subscribes to an undeclared Observable that Nest may have dropped. */
-function needsHandlerCall(prototype: object): boolean {
-  const isUndeclared = ({ kind, property }: GuardRecord): boolean =>
-    kind === 'locked' &&
-    returnsObservable(Reflect.get(prototype, property) as object, prototype, property) === undefined;
-  if (!callUsers.has(prototype))
-    callUsers.set(prototype, usesOncePerKey(prototype) || guardsOf(prototype).some(isUndeclared));
-  return callUsers.get(prototype) === true;
+  if (!onceUsers.has(prototype))
+    onceUsers.set(
+      prototype,
+      guardsOf(prototype).some(({ kind }) => kind === 'once-per-key'),
+    );
+  return onceUsers.get(prototype) === true;
 }
 
 function isGuarded(
@@ -166,7 +160,7 @@ function patch(consumer: Consumer): Hosts {
     const prototype = (Object.getPrototypeOf(instance ?? {}) ?? Object.prototype) as object;
     const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
     // An async context has a cost, so only the decorators that use the call get one.
-    const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || needsHandlerCall(prototype);
+    const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || usesOncePerKey(prototype);
     const run = isCallNeeded ? () => runAsHandler(call, next) : next;
     const handler = interceptors?.length ? () => trackHandler(method, run) : run;
     const isScoped =

@@ -19,30 +19,38 @@ export function returnsObservable(
   return isKnown ? false : undefined;
 }
 
-function observe(this: Promise<unknown>): Observable<unknown> {
-  // the error belongs to the subscriber, which may subscribe later
-  this.catch(() => undefined);
-  return defer(() => this.then((result) => (isObservable(result) ? result : of(result)))).pipe(concatAll());
+function observe(promise: Promise<unknown>): Observable<unknown> {
+  // The error belongs to the subscriber, which may subscribe later.
+  promise.catch(() => undefined);
+  const values = (): Promise<Observable<unknown>> =>
+    Promise.prototype.then.call(promise, (result) => (isObservable(result) ? result : of(result))) as Promise<
+      Observable<unknown>
+    >;
+  return defer(values).pipe(concatAll());
 }
-
-function forwarding(name: 'subscribe' | 'pipe'): PropertyDescriptor {
-  function value(this: Promise<unknown>, ...args: readonly unknown[]): unknown {
-    const values: Record<typeof name, (...args: never[]) => unknown> = observe.call(this);
-    return values[name](...(args as never[]));
-  }
-  return { value, configurable: true, writable: true };
-}
-
-const OBSERVABLE_MEMBERS: PropertyDescriptorMap = {
-  subscribe: forwarding('subscribe'),
-  pipe: forwarding('pipe'),
-  [OBSERVABLE]: { value: observe, configurable: true, writable: true },
-};
 
 /**
- * Lets callers use the Promise of a call as an Observable too. It remains a plain Promise: awaiting a subclass takes more
- * microtasks, during which a hot Observable could emit.
+ * Has no constructor of its own. Awaiting a subclass of Promise takes more microtasks, during which a hot Observable
+ * could emit.
  */
+const LATE_OBSERVABLE = {
+  __proto__: Promise.prototype,
+  subscribe(this: Promise<unknown>, ...args: never[]): unknown {
+    return observe(this).subscribe(...args);
+  },
+  pipe(this: Promise<unknown>, ...operators: []): unknown {
+    return observe(this).pipe(...operators);
+  },
+  [OBSERVABLE](this: Promise<unknown>): unknown {
+    return observe(this);
+  },
+  // A tracing wrapper gives its caller `result.then(…)`, so that Promise needs these members too.
+  then(this: Promise<unknown>, ...callbacks: Parameters<Promise<unknown>['then']>): Promise<unknown> {
+    return lateObservable(Promise.prototype.then.apply(this, callbacks));
+  },
+};
+
+/** Lets callers use the Promise of a call as an Observable too. */
 export function lateObservable(result: Promise<unknown>): Promise<unknown> {
-  return Object.defineProperties(result, OBSERVABLE_MEMBERS);
+  return Object.setPrototypeOf(result, LATE_OBSERVABLE) as Promise<unknown>;
 }

@@ -124,7 +124,7 @@ test.each([
 });
 
 test.each(variants(CARRIERS))(
-  'on $name, a handler with an inferred return type that times out in the wait queue keeps its lock',
+  'on $name, a handler with an inferred return type that times out in the wait queue starts no cold work',
   async (carrier) => {
     const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
     const Inferred: MethodDecorator = (target, property) =>
@@ -138,10 +138,9 @@ test.each(variants(CARRIERS))(
     await sent;
     await holder.release();
     await until(() => calls.count === 1);
-    await clock.advance(TTL_MS - 1);
-    expect(locks.gauges.held).toBe(1);
-    remote.complete();
     await clock.settle();
-    expect([locks.gauges.held, log.warn]).toEqual([0, []]);
+    expect(remote.observed).toBe(false);
+    await clock.advance(1_000);
+    expect([remote.observed, locks.gauges.held]).toEqual([false, 0]);
   },
 );

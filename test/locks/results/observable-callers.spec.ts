@@ -61,6 +61,13 @@ describe.each([
     expect(await lastValueFrom(service.reserve('d'))).toBe('d');
   });
 
+  test('runs its Observable behind a tracing wrapper, which chains the result', async () => {
+    const { service } = await start(Stock);
+    const result = service.reserve('a') as unknown as Promise<unknown>;
+    const traced = result.then((value) => value).catch((error: Error) => Promise.reject(error));
+    expect(await lastValueFrom(forkJoin([traced]))).toEqual(['a']);
+  });
+
   test('still returns a plain Promise of any other result', async () => {
     const { service } = await start(Stock);
     const result = service.count('a');
