@@ -13,5 +13,16 @@ export default {
     ...edit,
     file: edit.file.replace(/^e2e\/(.+)\.spec/, 'module/$1.e2e.slow.spec'),
   })),
-  changes: [],
+  changes: [
+    {
+      file: 'locks/bare-placeholders.slow.spec.ts',
+      titles: ["a guard's field precedes the route parameter"],
+      note: 'logs one warning when a request field hides a route parameter',
+    },
+    {
+      file: 'locks/handlers/interceptor-http.e2e.spec.ts',
+      titles: ['ends an Observable and releases its lock', 'releases the lock of an undeclared Observable'],
+      note: "A handler's Observable keeps its lock after a timeout interceptor has responded",
+    },
+  ],
 };
