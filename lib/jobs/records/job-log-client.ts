@@ -34,6 +34,8 @@ import { UnreportedState, type UnreportedEntry } from './state/unreported-state.
 const MAX_TAIL_LENGTH = 4_000;
 /** The base of an output log is large, so it is rewritten less often. */
 const MAX_OUTPUT_TAIL_LENGTH = 24_000;
+/** The server accepts one snapshot per compaction, so only about this many instances offer one with their heartbeat. */
+const SNAPSHOT_OFFERS = 8;
 const OUTPUT = `${UNLISTED}output:`;
 const CONTROL = `${UNLISTED}control:`;
 const MAX_CLEAR_ATTEMPTS = 5;
@@ -210,7 +212,7 @@ export class JobLogClient {
     const positions = [...this.positionsOf(jobs), this.changeLog.position];
     await this.exchange(
       'exchange instance heartbeats',
-      appendOf(this.replicaLog, entry),
+      appendOf(this.replicaLog, entry, this.mayOfferSnapshot() ? MAX_TAIL_LENGTH : Infinity),
       positions,
       'unqueued',
     );
@@ -283,6 +285,12 @@ export class JobLogClient {
   /** The change has been made, and instances also find it without this hint, only later. */
   private async announce(job: string): Promise<void> {
     await this.addChange({ type: 'changed', job }).catch(() => undefined);
+  }
+
+  private mayOfferSnapshot(): boolean {
+    const { replicas, nowMs } = this;
+    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, nowMs)).length;
+    return live <= SNAPSHOT_OFFERS || Math.random() * live < SNAPSHOT_OFFERS;
   }
 
   private forgetLog(log: string): void {
