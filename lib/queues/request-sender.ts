@@ -61,6 +61,9 @@ export class RequestSender {
     const requestId = { sender: this.name, number: this.requests };
     const policy = { clock, backoff: BACKOFF, budgetMs: 2 * limitMs, signal: closed };
     const send: Send<T> = () => {
+      // Shutdown still sends the queued requests, but no handler is left for the messages that a receive would take.
+      if (closed.aborted && this.route.lane === 'receives')
+        return Promise.resolve(unsent(closed.reason as Error));
       this.wasSent = true;
       return calls.outcome(() => request(requestId), limitMs);
     };

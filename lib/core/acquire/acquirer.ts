@@ -137,7 +137,7 @@ export class Acquirer {
     if (this.state === 'new') this.state = 'open';
   }
 
-  /** Rejects waiters, releases held locks and drains pending cleanups, in bounded time. */
+  /** Rejects waiters, releases held locks, and drains pending cleanups and the features' requests, in bounded time. */
   async close(): Promise<void> {
     const { clock, shutdownTimeoutMs } = this.settings;
     const endMs = clock.now() + shutdownTimeoutMs;
@@ -148,6 +148,8 @@ export class Acquirer {
     this.context.heartbeat.stop();
     await this.held.close(endMs);
     if (withdrawal) await withdrawal;
+    const drained = this.limiters.drainLanes(endMs);
+    if (drained) await drained;
     this.limiters.close();
     this.calls.stop();
   }

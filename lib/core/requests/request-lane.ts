@@ -70,13 +70,17 @@ export class RequestLane {
   private readonly waitingByGroup = new Map<string | undefined, WaitingRequest[]>();
   /** How much more of the slots' recent time went to successes than to failures. */
   private creditMs = 0;
+  private readonly idleListeners: (() => void)[] = [];
 
   constructor(
     name: LaneName,
     private readonly context: Pick<KeyLimiterContext, 'clock' | 'calls' | 'server' | 'onCongestion'>,
   ) {
+    const onIdle = (): void => {
+      while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
+    };
     this.limiter = new KeyLimiter(
-      { ...context, batching: undefined, onIdle: () => undefined },
+      { ...context, batching: undefined, onIdle },
       FULL_WIDTH_LANES.has(name) ? 1 : SLOT_SHARE,
       'of this kind',
     );
@@ -103,6 +107,14 @@ export class RequestLane {
       const waiting = this.waitingByGroup.get(group);
       if (waiting) waiting.push(request);
       else this.enter(group, [request], sinceMs);
+    });
+  }
+
+  /** Resolves when nothing is queued or in flight; undefined if nothing is now. */
+  flush(): Promise<void> | undefined {
+    if (this.limiter.isIdle) return undefined;
+    return new Promise((resolve) => {
+      this.idleListeners.push(resolve);
     });
   }
 

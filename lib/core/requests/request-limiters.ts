@@ -1,5 +1,6 @@
 /** Keeps one request limiter per lock server, one per key that has concurrent requests, and the features' lanes. */
 import type { Clock } from '../../common/clock.js';
+import { finishedWithin } from '../../common/timeouts.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { maxConcurrencyOf } from '../../spi/renamed-members.js';
 import { RequestLimiter, type Limiter } from './request-limiter.js';
@@ -124,6 +125,15 @@ export class RequestLimiters {
   noteOutage(error: Error, anyKey: string): void {
     this.of(anyKey);
     for (const limiter of this.byServer.values()) limiter.noteOutage(error);
+  }
+
+  /** Lets the features' requests complete, until `endMs` at the latest. Undefined if there is nothing to wait for. */
+  drainLanes(endMs: number): Promise<unknown> | undefined {
+    const leftMs = endMs - this.clock.now();
+    const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
+    const pending = lanes.flatMap((lane) => lane.flush() ?? []);
+    if (pending.length === 0 || leftMs <= 0) return undefined;
+    return finishedWithin(this.clock, leftMs, Promise.all(pending));
   }
 
   close(): void {
