@@ -65,11 +65,11 @@ export async function createOwnPool(
     ...withoutLockSettings(options),
     ...(connectionLimit !== undefined && { connectionLimit }),
   });
-  const isUnset = (option: string): boolean =>
-    options[option] === undefined && !parametersOf(url).has(option);
-  if (isUnset('connectTimeout'))
+  // The URL is often the application's, and its `connectTimeout` may be longer than a lease.
+  if (options['connectTimeout'] === undefined)
     onEachSocket(coreOf(pool), (socket, connection) => limitLogin(socket, connection, clock));
-  if (isUnset('allowPublicKeyRetrieval')) allowLocalKeyRetrieval(coreOf(pool));
+  const option = 'allowPublicKeyRetrieval';
+  if (options[option] === undefined && !parametersOf(url).has(option)) allowLocalKeyRetrieval(coreOf(pool));
   return pool;
 }
 
@@ -79,4 +79,9 @@ function limitLogin(socket: Duplex, connection: CoreConnection, clock: Clock): v
   const timer = setResponseTimer(clock, onTimeout, RESPONSE_TIMEOUT_MS);
   connection.once('connect', () => timer.clear());
   socket.once('close', () => timer.clear());
+  // mysql2 leaves the socket of a refused login open, and listens only for a connection's first error.
+  connection.on('error', () => {
+    timer.clear();
+    socket.destroy();
+  });
 }

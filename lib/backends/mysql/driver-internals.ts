@@ -7,8 +7,14 @@ import type { CoreConnection, KnownMysqlOptions, MysqlConnection, MysqlPool } fr
 export interface CorePool {
   getConnection(callback: (error: unknown, connection: CoreConnection | undefined) => void): void;
   readonly config?: KnownMysqlOptions & { readonly connectionConfig?: object };
-  readonly _allConnections?: { readonly length: number; get(nth: number): CoreConnection | undefined };
-  readonly _freeConnections?: { readonly length: number };
+  readonly _allConnections?: ConnectionList;
+  /** The most recently used one comes last. */
+  readonly _freeConnections?: ConnectionList;
+}
+
+interface ConnectionList {
+  readonly length: number;
+  get(nth: number): CoreConnection | undefined;
 }
 
 export function coreOf(pool: MysqlPool): CorePool {
@@ -30,11 +36,30 @@ export function hasIdleConnection({ _freeConnections: free }: CorePool): boolean
   return Boolean(free?.length);
 }
 
+/** Closes all idle connections but the most recently used one. */
+export function closeIdleSurplus({ _freeConnections: free }: CorePool): void {
+  const surplus = Array.from({ length: (free?.length ?? 0) - 1 }, (_, nth) => free?.get(nth));
+  for (const connection of surplus) if (connection) destroyConnection(connection);
+}
+
+/** Fails the statement in flight, without waiting for the server. */
+export function abortStatement(connection: CoreConnection, reason: Error): void {
+  ignoreErrors(connection);
+  connection.stream?.destroy(reason);
+}
+
+/** A pool listens only for a connection's first error, so a second one would be an uncaught exception. */
+function ignoreErrors(connection: CoreConnection): void {
+  connection.on('error', () => undefined);
+}
+
 /** Closes a connection immediately. `destroy()` alone waits for the server, which may be unresponsive. */
 export function destroyConnection(connection: CoreConnection | MysqlConnection): void {
   const core = 'connection' in connection ? (connection.connection as CoreConnection) : connection;
   connection.destroy();
-  if ('stream' in core) core.stream?.destroy();
+  if (!('stream' in core)) return;
+  ignoreErrors(core);
+  core.stream?.destroy();
 }
 
 /** Returns the pool's sockets, including those still connecting. */

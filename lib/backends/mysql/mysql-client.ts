@@ -37,6 +37,7 @@ export interface CoreConnection {
   /** The ID of the server's session. */
   readonly threadId?: number | null;
   once(event: 'connect', listener: () => void): unknown;
+  on(event: 'error', listener: () => void): unknown;
   query: Send;
   execute: Send;
   release(): void;

@@ -1,16 +1,19 @@
 /** Runs one statement on a pooled MySQL connection, with a timeout. */
 import type { Clock, Timer } from '../../common/clock.js';
 import { noResponse, setResponseTimer } from '../../common/timeouts.js';
-import type { ConnectionGate } from '../shared/sql/connection-gate.js';
+import type { ConnectionGate, Purpose } from '../shared/sql/connection-gate.js';
 import type { DeadConnections } from '../shared/sql/dead-connections.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import { send, type CoreConnection, type MysqlQuery, type MysqlReading } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { COMMIT, ROLLBACK } from '../../storage/sql/mysql/fragments.js';
-import { destroyConnection } from './driver-internals.js';
+import { abortStatement, destroyConnection } from './driver-internals.js';
 
 /** After this long without a response, the request fails and its connection is closed. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
+
+const READ_TABLE_WAIT = 'SELECT @@SESSION.lock_wait_timeout';
+const setTableWait = (seconds: number): string => `SET SESSION lock_wait_timeout = ${seconds}`;
 
 /** A statement, and how it is sent. */
 export interface MysqlStatement extends MysqlQuery {
@@ -21,8 +24,12 @@ export interface MysqlStatement extends MysqlQuery {
    * before it resolves.
    */
   readonly fresh?: boolean;
-  /** Exempts the statement from the session limit of the {@link ConnectionGate}. */
-  readonly isSessionCheck?: boolean;
+  /**
+   * Sets `lock_wait_timeout` for the duration of a CALL. Replaces `fresh`, because the procedures begin and end their own
+   * transactions.
+   */
+  readonly tableWaitS?: number;
+  readonly purpose?: Purpose | undefined;
 }
 
 /** The pool, and the initialization of its new connections. */
@@ -60,13 +67,14 @@ export class MysqlRequest {
       this.reject = reject;
     });
     this.timer = setResponseTimer(context.clock, this.onTimeout, RESPONSE_TIMEOUT_MS);
+    const blocking = context.dead.takeBlocking();
     // The error makes mysql2 fail the blocking request, which then leaves the gate.
-    context.dead.takeBlocking()?.stream?.destroy(new Error('no response, so the connection was replaced'));
+    if (blocking) abortStatement(blocking, new Error('no response, so the connection was replaced'));
     context.gate.enter(this);
   }
 
-  get isSessionCheck(): boolean {
-    return this.statement.isSessionCheck === true;
+  get purpose(): Purpose | undefined {
+    return this.statement.purpose;
   }
 
   readonly onFailure = (reason: unknown): void => {
@@ -103,7 +111,8 @@ export class MysqlRequest {
     const { statement } = this;
     this.isSent = true;
     try {
-      if (statement.fresh) this.sendInOwnTransaction(connection);
+      if (statement.tableWaitS) this.sendWithTableWait(connection, statement.tableWaitS);
+      else if (statement.fresh) this.sendInOwnTransaction(connection);
       else
         send(
           connection,
@@ -127,6 +136,22 @@ export class MysqlRequest {
       if (error) this.onResponse(error, rows);
     });
     connection.query({ sql: COMMIT }, (error) => this.onResponse(error, result));
+  }
+
+  /** The connection returns to the pool only after its setting has been restored. */
+  private sendWithTableWait(connection: CoreConnection, limitS: number): void {
+    const { reading } = this.context;
+    connection.query({ sql: READ_TABLE_WAIT, rowsAsArray: true, ...reading }, (failure, settings) => {
+      if (this.isSettled) return;
+      if (failure) return this.fail(new NotSent(failure));
+      const savedS = Number((settings as unknown[][])[0]?.[0]);
+      let response: [error: unknown, rows: unknown] = [undefined, undefined];
+      connection.query({ sql: setTableWait(Math.min(savedS, limitS)) }, () => undefined);
+      connection.query({ ...this.statement, ...reading }, (error, rows) => (response = [error, rows]));
+      connection.query({ sql: setTableWait(savedS) }, (error) =>
+        this.onResponse(error ?? response[0], response[1]),
+      );
+    });
   }
 
   private readonly onResponse = (error: unknown, rows: unknown): void => {
@@ -163,8 +188,11 @@ export class MysqlRequest {
       connection.release();
     }
     const { gate, clock } = this.context;
-    if (!isUnanswered) return gate.leave();
-    gate.leave({ id: connection.threadId ?? 0, sentAtMs: this.sentAtMs, closedAtMs: clock.now() });
+    if (!isUnanswered) return gate.leave(undefined, this.purpose);
+    gate.leave(
+      { id: connection.threadId ?? 0, sentAtMs: this.sentAtMs, closedAtMs: clock.now() },
+      this.purpose,
+    );
   }
 
   private settle(): void {

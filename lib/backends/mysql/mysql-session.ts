@@ -27,6 +27,8 @@ import {
 } from '../shared/sql/sql-request.js';
 import { closePool, checkOutWithin, concurrencyOf } from '../shared/sql/pool.js';
 import { createOwnPool } from './connection-config.js';
+import { lockWaitLimitMs } from '../shared/sql/wait-limit.js';
+import { withLockWaitLimit } from './lock-waits.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {
   isReadOnly,
@@ -54,6 +56,7 @@ import { findRunning } from './running-sessions.js';
 import { READS_COMMITTED, TRY_NAMED_LOCK, wakeSql } from './wakeup-sql.js';
 import { checkDatabase } from './start-check.js';
 import {
+  closeIdleSurplus,
   coreOf,
   destroyConnection,
   hasIdleConnection,
@@ -72,12 +75,10 @@ const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
 /** The procedure works entry by entry, while the requests of other processes wait for the key's row. */
 const KEY_BATCH_SIZE = 32;
-/** Below the response timeout, so that a statement behind a table lock ends without effect and frees its session. */
-const TABLE_WAIT_S = 4;
-/** Runs once per owned connection, for the fast path. On other connections, the procedures apply these themselves. */
-const SET_UP = [
+/** Runs once per owned connection. On other connections, each statement or procedure applies what it needs. */
+const setUpStatements = (tableWaitS: number): readonly string[] => [
   `SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED),
-    lock_wait_timeout = CAST(LEAST(@@SESSION.lock_wait_timeout, ${TABLE_WAIT_S}) AS SIGNED)`,
+    lock_wait_timeout = CAST(LEAST(@@SESSION.lock_wait_timeout, ${tableWaitS}) AS SIGNED)`,
   READS_COMMITTED,
 ];
 
@@ -97,6 +98,8 @@ export class MysqlSession implements SqlSession {
   private readonly core: CorePool;
   private readonly requestContext: RequestContext;
   private names: MysqlNames;
+  private isMariadb = false;
+  private readonly lockWaitS: number;
   private readonly procedures: ProcedureCaller;
   private readonly updates: RowUpdates;
   private readonly withRetries: RetryingCall;
@@ -110,6 +113,7 @@ export class MysqlSession implements SqlSession {
   ) {
     this.core = coreOf(pool);
     this.names = settings.names;
+    this.lockWaitS = Math.ceil(lockWaitLimitMs(context) / 1_000);
     const options = optionsOf(this.core);
     const { host = 'localhost', port = 3306, socketPath, resetOnRelease = false } = options;
     this.address = socketPath || `${host}:${port}`;
@@ -129,7 +133,9 @@ export class MysqlSession implements SqlSession {
         (name) => this.query({ sql: TRY_NAMED_LOCK, values: [name] }),
       );
     }
-    const setUp = keepsSessionState ? { statements: SET_UP, done: new WeakSet() } : undefined;
+    const setUp = keepsSessionState
+      ? { statements: setUpStatements(this.lockWaitS), done: new WeakSet() }
+      : undefined;
     const dead = new DeadConnections<CoreConnection>(
       context.clock,
       concurrencyOf(options.connectionLimit),
@@ -188,7 +194,7 @@ export class MysqlSession implements SqlSession {
       nameOf: (part) => namedIn(this.names, part),
       ask: ({ what, text, values }) =>
         this.withRetries(what, async () =>
-          firstColumn(await this.read(text, values), text.startsWith('CALL ')),
+          firstColumn(await this.runFeatureStatement(text, values), text.startsWith('CALL ')),
         ),
     };
   }
@@ -317,6 +323,7 @@ export class MysqlSession implements SqlSession {
       size: concurrencyOf(optionsOf(this.core).connectionLimit),
       maxWaitMs: RESPONSE_TIMEOUT_MS,
       findRunning: (sessions) => findRunning((statement) => this.query(statement), sessions),
+      owned: this.connect && { closeIdleSurplus: () => closeIdleSurplus(this.core) },
       hasIdle: () => hasIdleConnection(this.core),
       checkOut: ({ onConnection, onFailure }) =>
         this.core.getConnection((error, connection) =>
@@ -340,6 +347,16 @@ export class MysqlSession implements SqlSession {
     return this.query({ sql, values: [...values], rowsAsArray: true, fresh });
   }
 
+  private runFeatureStatement(sql: string, values: readonly unknown[]): Promise<unknown> {
+    const statement: MysqlStatement = { sql, values: [...values], rowsAsArray: true, purpose: 'feature' };
+    if (this.requestContext.setUp) return this.query(statement);
+    return this.query({
+      ...statement,
+      fresh: true,
+      ...withLockWaitLimit(sql, this.lockWaitS, this.isMariadb),
+    });
+  }
+
   private query(query: MysqlStatement): Promise<unknown> {
     return new MysqlRequest(this.requestContext, query).result;
   }
@@ -350,7 +367,8 @@ export class MysqlSession implements SqlSession {
       const query: MysqlConnection['query'] = (given) =>
         connection.query({ ...given, ...this.requestContext.reading });
       const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
-      const { schema, version } = await within(this.clock, START_LIMIT_MS, check);
+      const { schema, version, isMariadb } = await within(this.clock, START_LIMIT_MS, check);
+      this.isMariadb = isMariadb;
       // Other users of a shared connection may change its default database.
       this.database = schema;
       this.names = namesIn(this.connect ? this.names.schema : schema, this.names.name, version);

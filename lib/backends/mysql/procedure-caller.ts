@@ -41,7 +41,8 @@ export class ProcedureCaller {
     const values = zipArrays(parameters);
     const sql = (this.statements[procedure] ??=
       `CALL ${procedureName(this.names, procedure)}(${values.map(placeholderOf).join(', ')})`);
-    return procedureReply(await this.query({ sql, values })) ?? '';
+    const purpose = procedure === 'renew' || procedure === 'renew_guarded' ? 'renewal' : 'lock';
+    return procedureReply(await this.query({ sql, values, purpose })) ?? '';
   }
 
   isAvailable(procedure: BatchProcedure): boolean {

@@ -14,7 +14,7 @@ export async function findRunning(
 ): Promise<readonly AbandonedSession[]> {
   try {
     const sql = `${RUNNING} AND id IN (${sessions.map(({ id }) => id).join(', ')})`;
-    const rows = (await query({ sql, rowsAsArray: true, isSessionCheck: true })) as [unknown][];
+    const rows = (await query({ sql, rowsAsArray: true, purpose: 'sessionCheck' })) as [unknown][];
     const running = new Set(rows.map(([id]) => Number(id)));
     return sessions.filter(({ id }) => running.has(id));
   } catch (error) {

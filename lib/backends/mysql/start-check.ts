@@ -17,13 +17,13 @@ const MIGRATION_LOCK_TIMEOUT_S = 10;
  * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to older
  * procedures if the current ones can be neither used nor installed.
  *
- * @returns the names to use, qualified with their database
+ * @returns the names to use, qualified with their database, and the kind of server
  */
 export async function checkDatabase(
   connection: Queryable,
   server: string,
   { names, create }: ResolvedMysqlSettings,
-): Promise<MysqlNames> {
+): Promise<MysqlNames & { readonly isMariadb: boolean }> {
   const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
     throw new BackendError(`${server} cannot be used: ${why}.`, certainty, { code });
   };
@@ -66,7 +66,7 @@ export async function checkDatabase(
     throw error;
   });
   await checkPrivileges(connection, names);
-  return namesIn(where, names.name, usable.version);
+  return { ...namesIn(where, names.name, usable.version), isMariadb: kind === 'MariaDB' };
 }
 
 /** Undefined if no version is complete and `create` is false. A user sees only the procedures that it may execute. */

@@ -8,7 +8,7 @@ import { redact } from '../../common/redact.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
 import type { AbandonedSession } from '../shared/sql/abandoned-sessions.js';
-import { ConnectionGate } from '../shared/sql/connection-gate.js';
+import { ConnectionGate, type Purpose } from '../shared/sql/connection-gate.js';
 import { closePool, concurrencyOf } from '../shared/sql/pool.js';
 import {
   hasIdleClient,
@@ -21,7 +21,7 @@ import {
   type PostgresPool,
   type PostgresPoolClient,
 } from './postgres-client.js';
-import { checkOut, NO_DRIVER_TIMEOUT, trackedClientClass } from './own-pool.js';
+import { checkOut, closeIdleSurplus, NO_DRIVER_TIMEOUT, trackedClientClass } from './own-pool.js';
 import {
   isCancelledReplication,
   isLostStatement,
@@ -83,7 +83,12 @@ export class PostgresConnections {
       spares: own ? 0 : SPARE_CONNECTIONS,
       maxWaitMs: connectLimitMs,
       findRunning: (sessions) =>
-        this.using((connection) => findRunning(connection, clock, sessions), RESPONSE_TIMEOUT_MS, true),
+        this.using(
+          (connection) => findRunning(connection, clock, sessions),
+          RESPONSE_TIMEOUT_MS,
+          'sessionCheck',
+        ),
+      owned: own ? { closeIdleSurplus: () => closeIdleSurplus(pool) } : undefined,
       hasIdle: () => this.shared?.hasIdle() ?? hasIdleClient(pool),
       checkOut: ({ onConnection, onFailure }) => void this.checkOut().then(onConnection, onFailure),
       isAtLimit: (reason) => refusalOf(reason) === 'connections',
@@ -135,14 +140,13 @@ export class PostgresConnections {
    * Runs `work` on a pooled connection, which is closed afterwards unless it is known to be reusable.
    *
    * @param limitMs the timeout of `work`; default none
-   * @param isSessionCheck exempts `work` from the session limit of the {@link ConnectionGate}
    */
   async using<T>(
     work: (connection: PostgresPoolClient) => Promise<T>,
     limitMs?: number,
-    isSessionCheck = false,
+    purpose?: Purpose,
   ): Promise<T> {
-    const connection = await this.borrow(isSessionCheck);
+    const connection = await this.borrow(purpose);
     let broken = false;
     let abandoned: AbandonedSession | undefined;
     const onError = (): void => {
@@ -174,7 +178,7 @@ export class PostgresConnections {
       if (broken) this.dead.onClosed(connection);
       else this.dead.onAnswered(connection);
       connection.release(broken);
-      this.gate.leave(abandoned);
+      this.gate.leave(abandoned, purpose);
     }
   }
 
@@ -201,13 +205,13 @@ export class PostgresConnections {
     await closePool(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streamsOf(this.clients));
   }
 
-  private borrow(isSessionCheck: boolean): Promise<PostgresPoolClient> {
+  private borrow(purpose: Purpose | undefined): Promise<PostgresPoolClient> {
     const blocking = this.dead.takeBlocking();
     if (blocking) destroySocket(blocking);
     return new Promise((onConnection, reject) => {
       const onFailure = (reason: unknown): void =>
         reject(reason instanceof NotSent ? reason : new NotSent(reason));
-      this.gate.enter({ onConnection, onFailure, isSessionCheck });
+      this.gate.enter({ onConnection, onFailure, purpose });
     });
   }
 

@@ -131,12 +131,13 @@ export function setIdleTimeout(pool: PostgresPool, timeoutMs: () => number): voi
 export interface PostgresWire {
   readonly stream: { cork?(): void; uncork?(): void };
   /** The text of each prepared statement, by name. */
-  readonly parsedStatements: Readonly<Record<string, string>>;
+  readonly parsedStatements: Record<string, string>;
   /** The statements being prepared; absent in older versions of pg. */
   readonly submittedNamedStatements?: Record<string, string>;
   parse(statement: { readonly name: string; readonly text: string }): void;
-  bind(values: { readonly statement: string; readonly values: readonly string[] }): void;
+  bind(values: { readonly statement: string; readonly values: readonly (string | null)[] }): void;
   execute(portal: object): void;
+  close(statement: { readonly type: 'S'; readonly name: string }): void;
   sync(): void;
 }
 
@@ -147,13 +148,13 @@ type Callback = (error: Error | undefined, rows: readonly string[]) => void;
  * pg-cursor does, because pg's own query requests a row description each time, which costs more than the result.
  */
 export class PreparedQuery {
-  private readonly rows: string[] = [];
+  protected rows: string[] = [];
 
   /** @param callback wrapped by pg when a query timeout is set */
   constructor(
     readonly name: string,
     readonly text: string,
-    private readonly values: readonly string[],
+    private readonly values: readonly (string | null)[],
     readonly query_timeout: number,
     public callback: Callback,
   ) {}
@@ -164,9 +165,11 @@ export class PreparedQuery {
     const { stream, parsedStatements, submittedNamedStatements = {} } = wire;
     stream.cork?.();
     try {
-      if ((parsedStatements[name] ?? submittedNamedStatements[name]) === undefined) {
+      const isParsed = (parsedStatements[name] ?? submittedNamedStatements[name]) !== undefined;
+      this.submitPrelude?.(wire, isParsed);
+      if (!isParsed) {
         wire.parse({ name, text });
-        submittedNamedStatements[name] = text;
+        if (name !== '') submittedNamedStatements[name] = text;
       }
       wire.bind({ statement: name, values });
       wire.execute({});
@@ -176,6 +179,8 @@ export class PreparedQuery {
     }
     return null;
   }
+
+  protected submitPrelude?(wire: PostgresWire, isParsed: boolean): void;
 
   handleDataRow({ fields }: { readonly fields: readonly string[] }): void {
     this.rows.push(fields[0] ?? '');
@@ -197,6 +202,44 @@ export class PreparedQuery {
   handleEmptyQuery(): void {}
 
   handlePortalSuspended(): void {}
+}
+
+/**
+ * Runs after another statement in the same round trip and implicit transaction, so that a transaction pooler keeps the
+ * two together, and local settings end with them. With the name '', it is not kept prepared.
+ */
+export class QueryWithPrelude extends PreparedQuery {
+  private isInPrelude = true;
+  /** Set if this query prepares its statement. */
+  private preparingOn: PostgresWire | undefined;
+
+  constructor(
+    private readonly prelude: string,
+    ...query: ConstructorParameters<typeof PreparedQuery>
+  ) {
+    super(...query);
+  }
+
+  protected override submitPrelude(wire: PostgresWire, isParsed: boolean): void {
+    wire.parse({ name: '', text: this.prelude });
+    wire.bind({ statement: '', values: [] });
+    wire.execute({});
+    if (isParsed || this.name === '') return;
+    this.preparingOn = wire;
+    // An earlier attempt may have failed after it had prepared the statement.
+    wire.close({ type: 'S', name: this.name });
+  }
+
+  override handleCommandComplete(): void {
+    if (this.isInPrelude) this.rows = [];
+    this.isInPrelude = false;
+  }
+
+  override handleError(error: Error): void {
+    // pg has taken the prelude's confirmation for that of the statement, which may not exist.
+    if (this.preparingOn) Reflect.deleteProperty(this.preparingOn.parsedStatements, this.name);
+    super.handleError(error);
+  }
 }
 
 /** A client that accepts custom queries. */

@@ -4,7 +4,13 @@ import { setResponseTimer } from '../../common/timeouts.js';
 import { checkOutWithin } from '../shared/sql/pool.js';
 import { loginTimeout } from '../shared/sql/stalled-logins.js';
 import { abortConnect, requestConnection } from './driver-internals.js';
-import type { PostgresClient, PostgresModule, PostgresPool, PostgresPoolClient } from './postgres-client.js';
+import {
+  idleCountOf,
+  type PostgresClient,
+  type PostgresModule,
+  type PostgresPool,
+  type PostgresPoolClient,
+} from './postgres-client.js';
 
 /** The pool option that leaves connect timeouts to this file. */
 export const NO_DRIVER_TIMEOUT = { connectionTimeoutMillis: 0 } as const;
@@ -30,6 +36,15 @@ export function trackedClientClass(
       });
     }
   };
+}
+
+/** Closes all idle connections but one. */
+export function closeIdleSurplus(pool: PostgresPool): void {
+  for (let surplus = idleCountOf(pool) - 1; surplus > 0; surplus--)
+    pool.connect().then(
+      (connection) => connection.release(true),
+      () => undefined,
+    );
 }
 
 /** Limits the wait for a free or new connection. */

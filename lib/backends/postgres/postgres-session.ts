@@ -24,7 +24,9 @@ import { PostgresNotifier } from '../../storage/sql/postgres/notifier.js';
 import { STEADY_PLANS } from '../../storage/sql/postgres/planner-settings.js';
 import type { PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.js';
-import { SET_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
+import { limitLockWaits, SET_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
+import type { Purpose } from '../shared/sql/connection-gate.js';
+import { lockWaitLimitMs, MAX_LOCK_WAIT_MS } from '../shared/sql/wait-limit.js';
 import {
   type BatchRow,
   claimColumns,
@@ -180,14 +182,18 @@ export class PostgresSession implements SqlSession {
       creates: create,
       listen: (mail) => this.hints.openSubscription(this.channel, mail),
       nameOf: (part) => namedIn(names, part),
-      ask: (step) => this.ask(step),
+      // DDL may consist of several statements, which cannot follow a prelude.
+      ask: (step) => this.ask(step, DDL.test(step.text) ? 'lock' : 'feature'),
       notify: this.notifier.notify,
     };
   }
 
-  private ask({ what, text, values, name = '' }: SqlStep): Promise<readonly string[]> {
+  private ask(
+    { what, text, values, name = '' }: SqlStep,
+    purpose: Purpose = 'lock',
+  ): Promise<readonly string[]> {
     const sql = DDL.test(text) ? createPrivately(this.settings.names, text) : text;
-    const statement = { name, text: sql, isCall: isFunctionCall(text) };
+    const statement = { name, text: sql, isCall: isFunctionCall(text), purpose };
     return this.runner.withRetries(what, () => this.runner.send(statement, values));
   }
 
@@ -335,6 +341,8 @@ export class PostgresSession implements SqlSession {
       return isPooled;
     });
     this.runner.prepares = !pooled;
+    if (!this.isLimited)
+      this.runner.featurePrelude = limitLockWaits(lockWaitLimitMs(this.context), MAX_LOCK_WAIT_MS);
     const direct = await directTarget(settings.listen, source, this.context);
     const target = direct ?? (pooled ? undefined : poolTarget(connections));
     // Startup has timed out, so a connection opened now would leak.

@@ -2,7 +2,7 @@
 import { retrying, type RetryingCall } from '../shared/sql/sql-error.js';
 import type { SqlValue } from '../shared/sql/sql-request.js';
 import { RESPONSE_TIMEOUT_MS, type PostgresConnections } from './connections.js';
-import { acceptsCustomQueries, noQueryTimeout, PreparedQuery } from './driver-internals.js';
+import { acceptsCustomQueries, noQueryTimeout, PreparedQuery, QueryWithPrelude } from './driver-internals.js';
 import { isConflict, isLostStatement, refusalOf } from './postgres-error.js';
 import type { Statement } from './statements.js';
 
@@ -11,6 +11,8 @@ export class StatementRunner {
   prepares = true;
   /** Whether every connection has our planner settings. */
   isSteady = false;
+  /** Precedes each statement of a feature. Undefined if every connection has our lock timeout. */
+  featurePrelude: string | undefined;
   /** Repeats a call whose statement had no effect, and converts the final error to a `BackendError`. */
   readonly withRetries: RetryingCall;
 
@@ -28,28 +30,36 @@ export class StatementRunner {
 
   /** Returns the first column of the result. Rejects with the driver's error. */
   send(statement: Statement, given: readonly (SqlValue | null)[]): Promise<readonly string[]> {
-    const { name, text, isCall = false } = statement;
-    return this.connections.using(async (connection) => {
-      // Without our planner settings, a plan cached while a table was small would keep scanning all of it.
-      const isPrepared = this.prepares && name !== '' && (this.isSteady || isCall);
-      if (isPrepared && acceptsCustomQueries(connection) && given.every(isScalar)) {
-        const values = given.map(String);
-        return new Promise((resolve, reject) => {
-          const step = new PreparedQuery(name, text, values, noQueryTimeout(connection), (error, answers) =>
-            error ? reject(error) : resolve(answers),
-          );
-          connection.query(step);
+    const { name, text, isCall = false, purpose } = statement;
+    const prelude = purpose === 'feature' ? this.featurePrelude : undefined;
+    return this.connections.using(
+      async (connection) => {
+        // Without our planner settings, a plan cached while a table was small would keep scanning all of it.
+        const isPrepared = this.prepares && name !== '' && (this.isSteady || isCall);
+        if ((isPrepared || prelude) && acceptsCustomQueries(connection) && given.every(isScalar)) {
+          const values = given.map((value) => (value === null ? null : String(value)));
+          const timeout = noQueryTimeout(connection);
+          return new Promise((resolve, reject) => {
+            const onEnd: PreparedQuery['callback'] = (error, rows) => (error ? reject(error) : resolve(rows));
+            connection.query(
+              prelude
+                ? new QueryWithPrelude(prelude, isPrepared ? name : '', text, values, timeout, onEnd)
+                : new PreparedQuery(name, text, values, timeout, onEnd),
+            );
+          });
+        }
+        const { rows } = await connection.query({
+          text,
+          values: [...given],
+          rowMode: 'array',
+          query_timeout: noQueryTimeout(connection),
+          ...(isPrepared && { name }),
         });
-      }
-      const { rows } = await connection.query({
-        text,
-        values: [...given],
-        rowMode: 'array',
-        query_timeout: noQueryTimeout(connection),
-        ...(isPrepared && { name }),
-      });
-      return (rows as [string][]).map(([first]) => first);
-    }, RESPONSE_TIMEOUT_MS);
+        return (rows as [string][]).map(([first]) => first);
+      },
+      RESPONSE_TIMEOUT_MS,
+      purpose,
+    );
   }
 }
 
@@ -59,6 +69,6 @@ export function arrayLiteral(values: readonly (string | number | boolean)[]): st
   return `{${JSON.stringify(values).slice(1, -1)}}`;
 }
 
-function isScalar(value: SqlValue | null): value is Exclude<SqlValue, readonly unknown[]> {
-  return typeof value !== 'object';
+function isScalar(value: SqlValue | null): boolean {
+  return value === null || typeof value !== 'object';
 }

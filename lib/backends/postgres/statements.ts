@@ -1,5 +1,6 @@
 /** The PostgreSQL statement for each lock request. */
 import { createHash } from 'node:crypto';
+import type { Purpose } from '../shared/sql/connection-gate.js';
 import type { FastVerb } from '../shared/sql/fast-path.js';
 import { MICROS } from '../../storage/sql/postgres/timestamps.js';
 import { WITH_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
@@ -15,6 +16,7 @@ export interface Statement {
   readonly text: string;
   /** Whether it only calls a stored function, so that its plan does not depend on the size of a table. */
   readonly isCall?: boolean;
+  readonly purpose?: Purpose;
 }
 
 /** An eviction takes several statements, which `eviction.ts` builds. */
@@ -90,7 +92,8 @@ export function rowStatementsOf({ lock }: PostgresNames): Readonly<Record<'page'
 function named<Verb extends string>(texts: Readonly<Record<Verb, string>>): Record<Verb, Statement> {
   const statements = Object.entries<string>(texts).map(([verb, text]) => {
     const hash = createHash('sha256').update(text).digest('hex').slice(0, 12);
-    return [verb, { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text) }];
+    const purpose = verb === 'renew' ? 'renewal' : 'lock';
+    return [verb, { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text), purpose }];
   });
   return Object.fromEntries(statements) as Record<Verb, Statement>;
 }

@@ -4,3 +4,6 @@ export const TRANSIENT_REFUSALS = {
   offline: 'it is in offline mode: wait for the maintenance to end, or turn offline_mode off',
   starting: 'it is starting up or shutting down',
 } as const;
+
+/** The reason for a statement that has reached its limit while waiting for a row or table. */
+export const BLOCKED_REFUSAL = 'another transaction has locked the row of the lock: end that transaction';

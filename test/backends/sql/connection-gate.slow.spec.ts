@@ -56,7 +56,7 @@ class Fixture {
   private async send(isSessionCheck: boolean): Promise<void> {
     const { clock, gate } = this;
     const id = await new Promise<number>((onConnection, onFailure) => {
-      gate.enter({ onConnection, onFailure, isSessionCheck });
+      gate.enter({ onConnection, onFailure, purpose: isSessionCheck ? 'sessionCheck' : 'lock' });
     });
     const isBlocked =
       this.state === 'blocks everything' || (this.state === 'blocks writes' && !isSessionCheck);
@@ -94,15 +94,15 @@ describe('the connection gate', () => {
   });
 
   it.each(['blocks everything', 'stalls logins'] as const)(
-    'tries one connection every 8 s while the server %s',
+    'tries one connection at a time, without backoff, while the server %s',
     async (state) => {
       const self = new Fixture(state);
       await self.run(40);
       self.checkouts = 1_000;
       await self.run(80);
-      expect(self.checkouts).toBe(1_010);
+      expect(self.checkouts).toBe(1_000 + 80_000 / TIMEOUT_MS);
       self.heal();
-      await self.run(9);
+      await self.run(6);
       expect(self.pending).toBe(0);
     },
   );

@@ -1,6 +1,5 @@
 import { Backoff } from '../../../common/backoff.js';
 import type { Clock, Timer } from '../../../common/clock.js';
-import { STALLED_ATTEMPTS } from './stalled-logins.js';
 
 const CHECK_DELAYS = { initialMs: 250, maxMs: 1_000 };
 
@@ -23,10 +22,8 @@ export type SessionCheck = (sessions: readonly AbandonedSession[]) => Promise<re
 export class AbandonedSessions {
   private readonly sessions = new Set<AbandonedSession>();
   private readonly delays = new Backoff(CHECK_DELAYS);
-  private readonly stalledChecks = new Backoff(STALLED_ATTEMPTS);
   /** Set until the check that it starts has ended. */
   private timer: Timer | undefined;
-  private hasOverflowed = false;
   private isClosed = false;
 
   /**
@@ -47,7 +44,6 @@ export class AbandonedSessions {
   add(session: AbandonedSession): void {
     if (this.isClosed) return;
     if (this.count < this.limit) this.sessions.add(session);
-    else this.hasOverflowed = true;
     if (this.timer) return;
     this.delays.reset();
     this.checkAfter(this.delays.nextMs());
@@ -66,15 +62,11 @@ export class AbandonedSessions {
   private async check(): Promise<void> {
     const startedAtMs = this.clock.now();
     const checked = [...this.sessions];
-    this.hasOverflowed = false;
     const running = await this.findRunning(checked).catch(() => undefined);
     if (running) {
       for (const session of checked) if (!running.includes(session)) this.sessions.delete(session);
-      this.stalledChecks.reset();
       this.onChecked();
     }
-    // A check that stalls leaves a session of its own behind.
-    const backoff = this.hasOverflowed ? this.stalledChecks : this.delays;
-    this.checkAfter(Math.max(0, startedAtMs + backoff.nextMs() - this.clock.now()));
+    this.checkAfter(Math.max(0, startedAtMs + this.delays.nextMs() - this.clock.now()));
   }
 }

@@ -5,6 +5,10 @@ import { StalledLogins } from './stalled-logins.js';
 
 /** How often one more connection is tried while the server is at its limit. */
 const PROBE_INTERVAL_MS = 1_000;
+/** An owned pool opens this many connections on demand. */
+const BASE_CONNECTIONS = 2;
+/** It opens one more each time that requests have waited this long. Usually an open one is free sooner than a login. */
+const GROWTH_INTERVAL_MS = 50;
 
 /** Each follows the name of the server. */
 const WARNINGS = {
@@ -14,13 +18,23 @@ const WARNINGS = {
     'is still running statements that have timed out, so no more are sent until they end. Look for a backup, a table lock, a full disk or a missing synchronous standby.',
 };
 
+/**
+ * The purpose of a checkout.
+ *
+ * - `lock`: a request on the lock tables.
+ * - `renewal`: goes first, and does not wait for the pool to grow.
+ * - `sessionCheck`: the statement of {@link GatedPool.findRunning}. Like a renewal, and exempt from the session limit.
+ * - `feature`: a statement on other tables. It leaves a connection and a session to the locks.
+ */
+export type Purpose = 'lock' | 'renewal' | 'sessionCheck' | 'feature';
+
 /** The callbacks of one checkout, of which exactly one is called. */
 export interface Checkout<Connection> {
   /** Call {@link ConnectionGate.leave} after returning the connection. */
   readonly onConnection: (connection: Connection) => void;
   readonly onFailure: (reason: unknown) => void;
-  /** True for the statement of {@link GatedPool.findRunning}, which goes first and is exempt from the session limit. */
-  readonly isSessionCheck?: boolean;
+  /** Default `lock`. */
+  readonly purpose?: Purpose | undefined;
 }
 
 export interface GatedPool<Connection> {
@@ -30,6 +44,8 @@ export interface GatedPool<Connection> {
   /** A request that has waited this long for its turn fails. */
   readonly maxWaitMs: number;
   readonly findRunning: SessionCheck;
+  /** Undefined for a user-supplied pool, whose connections are the application's to open and close. */
+  readonly owned?: OwnedPool | undefined;
   checkOut(checkout: Checkout<Connection>): void;
   /** Whether a checkout needs no login. */
   hasIdle(): boolean;
@@ -37,6 +53,11 @@ export interface GatedPool<Connection> {
   isAtLimit(reason: unknown): boolean;
   /** @param problem a sentence without its subject, the server */
   warn(problem: string): void;
+}
+
+export interface OwnedPool {
+  /** Closes all idle connections but one. */
+  closeIdleSurplus(): void;
 }
 
 interface Waiter<Connection> {
@@ -49,24 +70,31 @@ interface Waiter<Connection> {
  * them past their timeout and open a connection for each.
  *
  * - Connections in use and {@link AbandonedSessions} together stay within twice the pool's size.
+ * - Features cannot use up either limit, so their blocked tables do not stop locks and renewals.
+ * - An owned pool grows slowly, because all instances meet a tick together and share the server's connection limit.
  * - While logins time out, {@link StalledLogins} limits the new ones.
  * - While the server refuses new connections, requests share the open ones. A request fails only if it was refused while
- *   no other one was using a connection.
+ *   no other one was using a connection. An owned pool then returns its surplus to the server once it is idle.
  */
 export class ConnectionGate<Connection> {
   /** Checkouts that are connecting or connected. */
   private active = 0;
+  private activeFeatures = 0;
   private readonly maxActive: number;
   private readonly maxSessions: number;
   private readonly waiting: Waiter<Connection>[] = [];
   private readonly abandoned: AbandonedSessions;
   private readonly logins: StalledLogins;
   private loginTimer: Timer | undefined;
+  private growthTimer: Timer | undefined;
+  /** True while the growth timer admits a request. */
+  private mayGrow = false;
   /** The number of connections that the server accepts. */
   private limit = Infinity;
   private probeAtMs = 0;
   private wasRefused = false;
   private refusal: unknown;
+  private shouldShrink = false;
   private readonly reported = new Set<keyof typeof WARNINGS>();
 
   constructor(
@@ -81,21 +109,28 @@ export class ConnectionGate<Connection> {
 
   enter(checkout: Checkout<Connection>): void {
     if (this.waiting.length === 0 && this.mayCheckOut(checkout)) return this.checkOut(checkout);
-    this.enqueue(checkout, checkout.isSessionCheck);
+    this.enqueue(checkout, isUrgent(checkout));
     this.admit();
   }
 
-  /** @param abandoned the connection's session, if it was closed with a statement unanswered */
-  leave(abandoned?: AbandonedSession): void {
+  /**
+   * @param abandoned the connection's session, if it was closed with a statement unanswered
+   * @param purpose that of the checkout
+   */
+  leave(abandoned?: AbandonedSession, purpose?: Purpose): void {
     if (abandoned) this.abandoned.add(abandoned);
     this.active--;
+    if (purpose === 'feature') this.activeFeatures--;
     this.admit();
+    if (this.shouldShrink && this.active === 0) this.shrink();
   }
 
   /** Fails the waiting requests, and clears the timers. */
   close(): void {
     this.abandoned.close();
     this.loginTimer?.clear();
+    this.growthTimer?.clear();
+    this.shouldShrink = false;
     for (const { checkout, timer } of this.waiting.splice(0)) {
       timer.clear();
       checkout.onFailure(new Error('the backend has stopped'));
@@ -116,25 +151,68 @@ export class ConnectionGate<Connection> {
   }
 
   private admit(): void {
-    for (let next = this.waiting[0]; next && this.mayCheckOut(next.checkout); next = this.waiting[0]) {
-      this.waiting.shift();
+    for (let next = this.takeNext(); next; next = this.takeNext()) {
       next.timer.clear();
       this.checkOut(next.checkout);
     }
   }
 
-  private mayCheckOut({ isSessionCheck }: Checkout<Connection>): boolean {
+  /** Removes the first waiter that may proceed. It passes only those that a limit on their purpose holds back. */
+  private takeNext(): Waiter<Connection> | undefined {
+    const at = this.waiting.findIndex(({ checkout }) => this.mayCheckOut(checkout));
+    return at < 0 ? undefined : this.waiting.splice(at, 1)[0];
+  }
+
+  private mayCheckOut(checkout: Checkout<Connection>): boolean {
     if (this.limit !== Infinity) this.raiseLimit();
-    if (this.active >= Math.min(this.maxActive, this.limit)) return false;
-    if (this.active + this.abandoned.count >= this.maxSessions && !isSessionCheck) return false;
+    if (!this.hasRoomFor(checkout)) return false;
+    if (!this.mayGrow && this.needsGrowth() && !isUrgent(checkout)) {
+      this.growthTimer ??= setResponseTimer(this.clock, this.grow, GROWTH_INTERVAL_MS, true);
+      return false;
+    }
     return !this.needsStalledLogin() || this.mayLogIn();
+  }
+
+  private hasRoomFor({ purpose }: Checkout<Connection>): boolean {
+    const maxActive = Math.min(this.maxActive, this.limit);
+    if (this.active >= maxActive) return false;
+    if (purpose === 'sessionCheck') return true;
+    const sessions = this.active + this.abandoned.count;
+    if (purpose !== 'feature') return sessions < this.maxSessions;
+    // With a single connection, one slow statement would delay all features.
+    return sessions < this.maxFeatureSessions && this.activeFeatures < Math.max(2, maxActive - 1);
+  }
+
+  private get maxFeatureSessions(): number {
+    return this.maxSessions - 1;
+  }
+
+  private needsGrowth(): boolean {
+    return this.pool.owned !== undefined && this.active >= BASE_CONNECTIONS && !this.pool.hasIdle();
+  }
+
+  /** The timer outlives an empty queue, because a steady load that needs one more connection empties it all the time. */
+  private readonly grow = (): void => {
+    this.growthTimer = undefined;
+    this.mayGrow = true;
+    const next = this.takeNext();
+    this.mayGrow = false;
+    if (!next) return;
+    next.timer.clear();
+    this.checkOut(next.checkout);
+    this.admit();
+  };
+
+  private shrink(): void {
+    this.shouldShrink = false;
+    this.pool.owned?.closeIdleSurplus();
   }
 
   private needsStalledLogin(): boolean {
     return this.logins.isStalled && !this.pool.hasIdle();
   }
 
-  /** During a backoff, also schedules the next admission. */
+  /** During a delay, also schedules the next admission. */
   private mayLogIn(): boolean {
     const delayMs = this.logins.delayMs(this.active);
     if (delayMs <= 0) return true;
@@ -148,6 +226,7 @@ export class ConnectionGate<Connection> {
     const isAttempt = this.needsStalledLogin();
     if (isAttempt) logins.onAttempt();
     this.active++;
+    if (checkout.purpose === 'feature') this.activeFeatures++;
     this.pool.checkOut({
       onConnection: (connection) => {
         if (isAttempt) logins.onAttemptEnded();
@@ -160,7 +239,7 @@ export class ConnectionGate<Connection> {
         logins.onFailure(reason);
         const canShare = limit > 1 && this.pool.isAtLimit(reason);
         if (canShare) this.requeue(checkout, limit, reason);
-        this.leave();
+        this.leave(undefined, checkout.purpose);
         if (!canShare) checkout.onFailure(reason);
       },
     });
@@ -171,6 +250,7 @@ export class ConnectionGate<Connection> {
     this.refusal = refusal;
     this.limit = Math.max(1, Math.min(this.limit, triedLimit - 1, this.active - 1));
     this.wasRefused = true;
+    this.shouldShrink = true;
     this.probeAtMs = this.clock.now() + PROBE_INTERVAL_MS;
     this.enqueue(checkout, true);
   }
@@ -186,7 +266,7 @@ export class ConnectionGate<Connection> {
 
   private onChecked(): void {
     const { count } = this.abandoned;
-    if (count >= this.maxSessions) this.report('blocked');
+    if (count >= this.maxFeatureSessions) this.report('blocked');
     if (count === 0) this.reported.delete('blocked');
     this.admit();
   }
@@ -196,4 +276,8 @@ export class ConnectionGate<Connection> {
     this.reported.add(warning);
     this.pool.warn(WARNINGS[warning]);
   }
+}
+
+function isUrgent({ purpose }: Pick<Checkout<unknown>, 'purpose'>): boolean {
+  return purpose === 'renewal' || purpose === 'sessionCheck';
 }

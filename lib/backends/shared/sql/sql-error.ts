@@ -3,13 +3,13 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
 import type { SqlKind } from '../../../storage/sql/dialect.js';
-import { TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
+import { BLOCKED_REFUSAL, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { loginProblemOf, PASSWORD_FUNCTION_FAILED } from './login-error.js';
 
 /** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
   ...TRANSIENT_REFUSALS,
-  busyRow: 'another transaction has locked the row of the lock: end that transaction',
+  busyRow: BLOCKED_REFUSAL,
   cancelled: 'the statement was cancelled, or took longer than the statement_timeout',
   conflict: 'it repeatedly conflicted with another transaction',
   database: 'there is no such database',

@@ -1,10 +1,9 @@
-import { Backoff } from '../../../common/backoff.js';
 import type { Clock } from '../../../common/clock.js';
 import { noResponse } from '../../../common/timeouts.js';
 import { messageOf, NotSent } from './sql-error.js';
 
-/** The time from the start of one attempt to the next, while each may leave a session on a stalled server. */
-export const STALLED_ATTEMPTS = { initialMs: 1_000, maxMs: 8_000 };
+/** The time from the start of one attempt to the next. It does not grow, because leases run out during the delay. */
+const ATTEMPT_INTERVAL_MS = 1_000;
 
 /** The messages of our own timers, of pg's `connectionTimeoutMillis` and of mysql2's `connectTimeout`. */
 const TIMED_OUT = /^no response within|due to connection timeout|^timeout expired|^connect ETIMEDOUT$/;
@@ -20,13 +19,12 @@ export function loginTimeout(socket: object | undefined, limitMs: number): Error
 
 /**
  * Limits new connections while logins time out, because each may keep waiting on the server, which cannot be asked about
- * them. After as many as the pool's size, one login runs at a time, with backoff, until one is answered.
+ * them. After as many as the pool's size, one login runs at a time, until one is answered.
  */
 export class StalledLogins {
   private timeouts = 0;
   private attempts = 0;
   private nextAtMs = -Infinity;
-  private readonly backoff = new Backoff(STALLED_ATTEMPTS);
 
   constructor(
     private readonly clock: Clock,
@@ -50,7 +48,7 @@ export class StalledLogins {
   /** Call for a login that starts while {@link isStalled}. */
   onAttempt(): void {
     this.attempts++;
-    if (this.timeouts >= this.poolSize) this.nextAtMs = this.clock.now() + this.backoff.nextMs();
+    if (this.timeouts >= this.poolSize) this.nextAtMs = this.clock.now() + ATTEMPT_INTERVAL_MS;
   }
 
   /** @param failure undefined after a success */
@@ -59,7 +57,6 @@ export class StalledLogins {
     if (isStall(failure)) return;
     this.timeouts = 0;
     this.nextAtMs = -Infinity;
-    this.backoff.reset();
   }
 
   /** Call for every failed checkout. */

@@ -22,6 +22,14 @@ export const WITH_LOCK_TIMEOUT = `FROM (
   SELECT CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LOCK_TIMEOUT_MS}', true) END, ${SET_BY_INDEX}
 ) AS limited`;
 
+/**
+ * A statement that limits the waits of those that follow it in its transaction. A statement cannot do that for itself,
+ * because it locks its tables before it runs. Keeps a user-defined timeout of up to `maxMs`.
+ */
+export function limitLockWaits(limitMs: number, maxMs: number): string {
+  return `SELECT set_config('lock_timeout', '${limitMs}', true) WHERE current_setting('lock_timeout')::interval NOT BETWEEN '1ms' AND '${maxMs}ms'`;
+}
+
 /** For the rest of a transaction. Overrides a user-defined timeout. */
 export const SET_LOCAL_LOCK_TIMEOUT = `SET LOCAL lock_timeout = '${LOCK_TIMEOUT_MS}ms'`;
 

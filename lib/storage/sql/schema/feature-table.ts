@@ -2,6 +2,7 @@
 import { joinedLines } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
+import { BLOCKED_REFUSAL } from '../rejection-reasons.js';
 import { migrationCommand } from './migration-command.js';
 
 /** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
@@ -43,7 +44,8 @@ export interface RequiredObject {
  */
 export async function provideTable(link: SqlLink, table: FeatureTable): Promise<string> {
   const name = link.nameOf(table.part);
-  const query = (what: string, text: string): Promise<unknown> => link.ask({ what, text, values: [] });
+  const query = (what: string, text: string): Promise<unknown> =>
+    link.ask({ what, text, values: [] }).catch(rethrowBlockedAsOutage);
   await provide(link, {
     what: `the table ${name}`,
     definition: tableText(name, table, link.kind),
@@ -67,9 +69,15 @@ export function provide(link: RecoveringLink, provided: RequiredObject): Promise
   );
 }
 
+/** A blocked table says nothing about the schema, so startup must try again, as it does when the server is unresponsive. */
+function rethrowBlockedAsOutage(error: unknown): never {
+  if (!(error instanceof BackendError) || !error.message.includes(BLOCKED_REFUSAL)) throw error;
+  throw new BackendError(error.message, 'unknown', { cause: error.cause });
+}
+
 async function createIfMissing(link: SqlLink, { what, definition, probe }: RequiredObject): Promise<void> {
   try {
-    await probe();
+    await probe().catch(rethrowBlockedAsOutage);
   } catch (error) {
     if (!(error instanceof BackendError) || error.certainty === 'unknown') throw error;
     if (!link.creates) {
