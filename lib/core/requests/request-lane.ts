@@ -10,6 +10,8 @@ import { notSent } from './request-backlog.js';
 const SLOT_SHARE = 0.9;
 /** These have one request in flight per queue, and need every slot for the throughput of many queues. */
 const FULL_WIDTH_LANES: ReadonlySet<LaneName> = new Set(['pushes', 'receives']);
+/** Their calls take several requests, so that refusing new requests at shutdown would cut an earlier call short. */
+const MULTI_STEP_LANES: ReadonlySet<LaneName> = new Set(['signal withdrawals', 'stored jobs']);
 /** Servers recognize a repeated request for a minute, of which retries take up to 40 s. */
 const MAX_RESEND_WAIT_MS = 15_000;
 
@@ -166,6 +168,11 @@ export class RequestLane {
     const failure = notSent(`the requests ahead of it failed: ${outcome.error.message}`);
     this.limiter.reject(failure, clock.now() - calls.limitMs);
   }
+}
+
+/** Whether a request is still accepted while shutdown drains the lanes. */
+export function joinsDrain(route: Route): boolean {
+  return route !== 'unqueued' && MULTI_STEP_LANES.has(route.lane);
 }
 
 /** The error of a call that has waited in a feature's own queue, behind one that failed with `error`. */

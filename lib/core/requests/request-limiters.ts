@@ -1,5 +1,6 @@
 /** Keeps one request limiter per lock server, one per key that has concurrent requests, and the features' lanes. */
 import type { Clock } from '../../common/clock.js';
+import { setImmediate } from '../../common/native-scheduling.js';
 import { finishedWithin } from '../../common/timeouts.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { maxConcurrencyOf } from '../../spi/renamed-members.js';
@@ -130,15 +131,23 @@ export class RequestLimiters {
   /** Lets the features' requests complete, until `endMs` at the latest. Undefined if there is nothing to wait for. */
   drainLanes(endMs: number): Promise<unknown> | undefined {
     const leftMs = endMs - this.clock.now();
-    const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
-    const pending = lanes.flatMap((lane) => lane.flush() ?? []);
-    if (pending.length === 0 || leftMs <= 0) return undefined;
-    return finishedWithin(this.clock, leftMs, Promise.all(pending));
+    const flushed = leftMs > 0 ? this.flushLanes() : undefined;
+    return flushed && finishedWithin(this.clock, leftMs, flushed);
   }
 
   close(): void {
     const failure = notSent('the lock service is shutting down');
     for (const limiter of this.all) limiter.reject(failure);
+  }
+
+  private flushLanes(): Promise<unknown> | undefined {
+    const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
+    const pending = lanes.flatMap((lane) => lane.flush() ?? []);
+    if (pending.length === 0) return undefined;
+    // A call that takes several requests sends its next one within a turn of the event loop.
+    return Promise.all(pending)
+      .then(() => new Promise<void>((resolve) => void setImmediate(resolve)))
+      .then(() => this.flushLanes());
   }
 
   private get capacity(): number {

@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { asError, LockError, LockUnavailableError } from '../../common/errors.js';
 import { HealthProblems } from '../health/health-problems.js';
 import { outcomeOf, type Outcome } from '../requests/outcome.js';
-import type { Route, Send } from '../requests/request-lane.js';
+import { joinsDrain, type Route, type Send } from '../requests/request-lane.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import type { ResolvedSettings } from '../input/settings.js';
 
@@ -81,6 +81,8 @@ export class BackendLifecycle {
   private retryTimer: Timer | undefined;
   private stopping: Promise<void> | undefined;
   private running = false;
+  /** True while `stopping` waits for the host, and the backend still runs. */
+  private isDraining = false;
   /** Late starts that overlapped another start. Each needs a matching stop. */
   private extraStarts = 0;
   private readonly context: DetachableContext;
@@ -135,7 +137,7 @@ export class BackendLifecycle {
   ask<T>(what: string, call: () => Promise<T>, route: Route): Promise<T>;
   // Subclasses of the lock service and the features of an older release pass no route.
   async ask<T>(what: string, call: () => Promise<T>, route: Route = 'unqueued'): Promise<T> {
-    await this.start();
+    if (!this.isDraining || !joinsDrain(route)) await this.start();
     const { clock, callTimeoutMs } = this.settings;
     const outcome = await this.limit(route, () => outcomeOf(clock, callTimeoutMs, call));
     if (outcome.ok) return outcome.value;
@@ -255,7 +257,9 @@ export class BackendLifecycle {
     this.cancelAttempt?.();
     this.retryTimer?.clear();
     this.arrival.abort();
+    this.isDraining = this.running;
     await this.host.close();
+    this.isDraining = false;
     const { clock, callTimeoutMs } = this.settings;
     // Only services that started a shared backend may stop it.
     if (this.running || this.extraStarts > 0) await outcomeOf(clock, callTimeoutMs, () => this.stopBackend());
