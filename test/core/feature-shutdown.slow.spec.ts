@@ -1,0 +1,71 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { JobService, LockModule, LockService, type LockBackend } from 'nestjs-interlock';
+import { BarrierService, CounterService, LatchModule, LatchService } from 'nestjs-interlock/latches';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
+import { QueueModule, QueueService } from 'nestjs-interlock/queues';
+import { redis } from 'nestjs-interlock/redis';
+import { SignalModule, SignalService } from 'nestjs-interlock/signals';
+import { times } from '../support/backends/batches.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { variants } from '../support/variants.js';
+
+interface Server {
+  readonly url: string;
+  stop(): Promise<void>;
+}
+
+interface Backend {
+  readonly name: string;
+  /** More than the backend's request limit. */
+  readonly calls: number;
+  start(): Promise<Server>;
+  connect(url: string): LockBackend;
+}
+
+const BACKENDS: readonly Backend[] = [
+  { name: 'PostgreSQL', calls: 40, start: () => PostgresServer.start(), connect: (url) => postgres(url) },
+  { name: 'MariaDB', calls: 40, start: () => MariadbServer.start(), connect: (url) => mysql(url) },
+  { name: 'Redis', calls: 600, start: () => RedisServer.start(), connect: (url) => redis(url) },
+];
+
+type Call = (app: TestingModule, name: string) => Promise<unknown>;
+
+const CALLS: readonly [string, Call][] = [
+  ['broadcasts', (app, name) => app.get(SignalService).broadcast(name)],
+  ['unicasts', (app, name) => app.get(SignalService).unicast(name)],
+  ['adds to many counters', (app, name) => app.get(CounterService).add(name)],
+  ['adds to one counter', (app) => app.get(CounterService).add('hot')],
+  ['latches', (app, name) => app.get(LatchService).open(name, { count: 1 })],
+  ['barrier resets', (app, name) => app.get(BarrierService).reset(name, 1)],
+  ['pushes', (app, name) => app.get(QueueService).push(name, 1)],
+  ['queue pauses', (app, name) => app.get(QueueService).pause(name)],
+  ['inspections', (app, name) => app.get(LockService).inspect(name)],
+  [
+    'stored jobs',
+    (app, name) => app.get(JobService).schedule(name, { handler: 'remind', at: Date.now() + 3_600_000 }),
+  ],
+];
+
+describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect }) => {
+  let server: Server;
+  beforeAll(async () => {
+    server = await start();
+  });
+  afterAll(() => server.stop());
+
+  it.each(CALLS)('completes the %s that were called before it', async (_, call) => {
+    const timeouts = { callTimeout: '10s', shutdownTimeout: '30s', startTimeout: '1m' } as const;
+    const locks = LockModule.forRoot({ backend: connect(server.url), ...timeouts });
+    const imports = [locks, QueueModule.forRoot(), SignalModule.forRoot(), LatchModule.forRoot()];
+    const app = await (await Test.createTestingModule({ imports }).compile()).init();
+    await call(app, 'first');
+    const results = Promise.allSettled(times(calls, (nth) => call(app, `name-${nth}`)));
+    await app.close();
+    const errors = (await results).flatMap((one) => (one.status === 'rejected' ? [String(one.reason)] : []));
+    expect(errors.slice(0, 1)).toEqual([]);
+  });
+});
