@@ -3,7 +3,9 @@ import { createConnection, createServer, type AddressInfo, type Socket } from 'n
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { MARIADB_DATABASE, POSTGRES } from '../../support/backends/sql-databases.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { MARIADB_DATABASE, POSTGRES, type SqlConnection } from '../../support/backends/sql-databases.js';
 import { failure } from '../../support/failure.js';
 import { realProcess } from '../../support/real-process.js';
 import { until } from '../../support/until.js';
@@ -40,7 +42,9 @@ describe.each([POSTGRES, MARIADB_DATABASE])('a login to $name', (database) => {
   let proxy: OpenEndedProxy;
   const clock = new ManualClock();
   beforeAll(async () => {
-    trial = await database.open();
+    trial = await (database === POSTGRES
+      ? PostgresFixture.open('max_connections=10')
+      : MysqlFixture.open('--max-connections=10'));
   });
   afterEach(() => proxy.close());
   afterAll(() => trial.close());
@@ -52,8 +56,12 @@ describe.each([POSTGRES, MARIADB_DATABASE])('a login to $name', (database) => {
     return Object.assign(new URL(trial.server.url), { port: await proxy.listen() });
   };
 
-  it('raises no uncaught exception at its timeout after it has been refused', async () => {
-    const url = Object.assign(await proxiedUrl(), { username: 'nobody' });
+  it('raises no uncaught exception at its timeout after a full server has refused it', async () => {
+    const url = await proxiedUrl();
+    const others: SqlConnection[] = [];
+    const connect = (): Promise<SqlConnection | undefined> =>
+      database.connect(trial.server.url).catch(() => undefined);
+    for (let other = await connect(); other; other = await connect()) others.push(other);
     const uncaught: unknown[] = [];
     const record = (error: unknown): void => void uncaught.push(error);
     realProcess.on('uncaughtExceptionMonitor', record);
@@ -62,11 +70,12 @@ describe.each([POSTGRES, MARIADB_DATABASE])('a login to $name', (database) => {
       void start(database.backend(url.href, 2)).then((error) => (refusal = error));
       // Closing the pool waits for the sockets, with a limit.
       await until(() => clock.advance(5).then(() => refusal !== undefined), 'the refusal');
-      expect(refusal).toMatchObject({ certainty: 'denied' });
+      expect(String(refusal)).toContain('its connection limit');
       await clock.advance(2 * LOGIN_TIMEOUT_MS);
       await until(() => proxy.clients.every(({ readableEnded }) => readableEnded), 'the sockets to close');
     } finally {
       realProcess.off('uncaughtExceptionMonitor', record);
+      await Promise.all(others.map((other) => other.end()));
     }
     expect(uncaught).toEqual([]);
   });
