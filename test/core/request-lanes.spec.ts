@@ -48,7 +48,7 @@ describe('the requests of a feature', () => {
   it('wait longer than callTimeout while the server responds, also behind a refused one', async () => {
     const { clock, limiters, send, refuseAfter } = setUp();
     const requests = times(400, (n) => send(COUNTERS, n === 300 ? refuseAfter(1) : undefined));
-    expect([sent(requests), limiters.waiting]).toEqual([9, 391]);
+    expect([sent(requests), limiters.waiting]).toEqual([8, 392]);
     await clock.advance(6_000);
     expect([done(requests), limiters.waiting]).toEqual([399, 0]);
   });
@@ -101,7 +101,7 @@ describe('the requests of a feature', () => {
     expect(requests.slice(9)).toMatchObject(times(91, () => ({ outcome: { certainty: 'denied' } })));
     const next = send(COUNTERS);
     await clock.advance(10_000);
-    expect([sent(requests), done([next])]).toEqual([9, 1]);
+    expect([sent(requests), done([next])]).toEqual([8, 1]);
   });
 
   it.each(['hang', 'are refused late'])('do not pile up while reads succeed and writes %s', async (fault) => {
@@ -140,5 +140,15 @@ describe('the requests of a feature', () => {
     limiters.close();
     await clock.advance(ROUND_TRIP_MS);
     expect(requests.map(({ outcome }) => outcome?.ok)).toEqual([true, false, false]);
+  });
+});
+
+describe('at shutdown, the requests of a feature', () => {
+  it('are sent until the deadline, and the rest fail', async () => {
+    const { clock, limiters, send } = setUp();
+    const requests = times(400, () => send(COUNTERS));
+    void limiters.drainLanes(clock.now() + 1_050)?.then(() => limiters.close());
+    await clock.advance(5_000);
+    expect([done(requests), requests.filter(({ outcome }) => !outcome).length]).toEqual([88, 0]);
   });
 });

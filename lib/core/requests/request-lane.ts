@@ -8,6 +8,8 @@ import { notSent } from './request-backlog.js';
 
 /** The share of the slots that one lane may occupy, so that its blocked table leaves a connection to other work. */
 const SLOT_SHARE = 0.9;
+/** On a pool of the default size, that takes two connections, because one of them is reserved for locks. */
+const SMALL_POOL = { size: 10, share: 0.8 };
 /** These have one request in flight per queue, and need every slot for the throughput of many queues. */
 const FULL_WIDTH_LANES: ReadonlySet<LaneName> = new Set(['pushes', 'receives']);
 /** Their calls take several requests, so that refusing new requests at shutdown would cut an earlier call short. */
@@ -83,7 +85,7 @@ export class RequestLane {
     };
     this.limiter = new KeyLimiter(
       { ...context, batching: undefined, onIdle },
-      FULL_WIDTH_LANES.has(name) ? 1 : SLOT_SHARE,
+      slotShareOf(name, context.server.capacity),
       'of this kind',
     );
   }
@@ -168,6 +170,11 @@ export class RequestLane {
     const failure = notSent(`the requests ahead of it failed: ${outcome.error.message}`);
     this.limiter.reject(failure, clock.now() - calls.limitMs);
   }
+}
+
+function slotShareOf(lane: LaneName, capacity: number): number {
+  if (FULL_WIDTH_LANES.has(lane)) return 1;
+  return capacity > SMALL_POOL.size ? SLOT_SHARE : SMALL_POOL.share;
 }
 
 /** Whether a request is still accepted while shutdown drains the lanes. */

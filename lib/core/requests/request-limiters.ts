@@ -131,8 +131,8 @@ export class RequestLimiters {
   /** Lets the features' requests complete, until `endMs` at the latest. Undefined if there is nothing to wait for. */
   drainLanes(endMs: number): Promise<unknown> | undefined {
     const leftMs = endMs - this.clock.now();
-    const flushed = leftMs > 0 ? this.flushLanes() : undefined;
-    return flushed && finishedWithin(this.clock, leftMs, flushed);
+    if (leftMs <= 0 || this.lanesByServer.size === 0) return undefined;
+    return finishedWithin(this.clock, leftMs, this.flushLanes());
   }
 
   close(): void {
@@ -140,14 +140,16 @@ export class RequestLimiters {
     for (const limiter of this.all) limiter.reject(failure);
   }
 
-  private flushLanes(): Promise<unknown> | undefined {
-    const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
-    const pending = lanes.flatMap((lane) => lane.flush() ?? []);
-    if (pending.length === 0) return undefined;
-    // A call that takes several requests sends its next one within a turn of the event loop.
-    return Promise.all(pending)
-      .then(() => new Promise<void>((resolve) => void setImmediate(resolve)))
-      .then(() => this.flushLanes());
+  private async flushLanes(): Promise<void> {
+    for (;;) {
+      // A call that takes several requests may batch its next one until the end of this iteration of the event loop.
+      await nextIteration();
+      await nextIteration();
+      const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
+      const pending = lanes.flatMap((lane) => lane.flush() ?? []);
+      if (pending.length === 0) return;
+      await Promise.all(pending);
+    }
   }
 
   private get capacity(): number {
@@ -173,4 +175,10 @@ export class RequestLimiters {
     this.lanesByServer.set(server, created);
     return created;
   }
+}
+
+function nextIteration(): Promise<void> {
+  return new Promise((resolve) => {
+    setImmediate(resolve);
+  });
 }

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
+import type { SqlLink } from '../../../lib/spi/server-link.js';
 import { granted } from '../../support/backends/redis-fixture.js';
 import { SQL_DATABASES } from '../../support/backends/sql-databases.js';
 import { until } from '../../support/until.js';
@@ -10,11 +11,13 @@ const ADMIN = {
     create: (user: string) => [`CREATE ROLE ${user} LOGIN IN ROLE postgres`],
     limit: (user: string, limit: number) => `ALTER ROLE ${user} CONNECTION LIMIT ${limit}`,
     connections: (user: string) => `SELECT 1 FROM pg_stat_activity WHERE usename = '${user}'`,
+    sleep: 'SELECT pg_sleep(0.5)::text',
   },
   mysql: {
     create: (user: string) => [`CREATE USER ${user}`, `GRANT ALL ON *.* TO ${user}`],
     limit: (user: string, limit: number) => `ALTER USER ${user} WITH MAX_USER_CONNECTIONS ${limit}`,
     connections: (user: string) => `SELECT 1 FROM information_schema.processlist WHERE user = '${user}'`,
+    sleep: 'SELECT SLEEP(0.5)',
   },
 };
 
@@ -56,8 +59,11 @@ describe.each(SQL_DATABASES)('at the connection limit of $name', (database) => {
     await trial.server.query(admin.limit('ann', 50));
     await until(
       async () => {
-        await burst(backend);
-        return (await trial.server.query(admin.connections('ann'))).length >= POOL_SIZE;
+        // The pool grows only while requests wait, and these leave one connection to the locks.
+        const link = backend.link?.() as SqlLink;
+        const step = { what: 'sleep', text: admin.sleep, values: [] };
+        await Promise.all(Array.from({ length: POOL_SIZE }, () => link.ask(step)));
+        return (await trial.server.query(admin.connections('ann'))).length >= POOL_SIZE - 1;
       },
       'a full pool',
       undefined,
