@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import type { SqlLink } from '../../../lib/spi/server-link.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import pg from 'pg';
@@ -215,8 +216,10 @@ describe('startup on PostgreSQL', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
     const { backend } = await trial.connect();
     expect(await trial.connections()).toBeLessThanOrEqual(3);
-    const keys = Array.from({ length: 8 }, (_, n) => `trial:${n}`);
-    await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))));
+    // The pool grows only while requests wait.
+    const link = backend.link?.() as SqlLink;
+    const step = { what: 'sleep', text: 'SELECT pg_sleep(0.3)::text', values: [] };
+    await Promise.all(Array.from({ length: 4 }, () => link.ask(step)));
     expect(await trial.connections()).toBeGreaterThan(3);
     await until(async () => (await trial.connections()) === 2, 'the end of idle connections', 40_000, 100);
   }, 60_000);

@@ -11,13 +11,13 @@ const ADMIN = {
     create: (user: string) => [`CREATE ROLE ${user} LOGIN IN ROLE postgres`],
     limit: (user: string, limit: number) => `ALTER ROLE ${user} CONNECTION LIMIT ${limit}`,
     connections: (user: string) => `SELECT 1 FROM pg_stat_activity WHERE usename = '${user}'`,
-    sleep: 'SELECT pg_sleep(0.5)::text',
+    sleep: 'SELECT pg_sleep(0.4)::text',
   },
   mysql: {
     create: (user: string) => [`CREATE USER ${user}`, `GRANT ALL ON *.* TO ${user}`],
     limit: (user: string, limit: number) => `ALTER USER ${user} WITH MAX_USER_CONNECTIONS ${limit}`,
     connections: (user: string) => `SELECT 1 FROM information_schema.processlist WHERE user = '${user}'`,
-    sleep: 'SELECT SLEEP(0.5)',
+    sleep: 'SELECT SLEEP(0.4)',
   },
 };
 
@@ -50,19 +50,24 @@ describe.each(SQL_DATABASES)('at the connection limit of $name', (database) => {
         backend.release(await granted(backend, trial.claim({ key: `trial:${n}` }))),
       ),
     );
+  /** The pool grows only while requests wait. */
+  const slowBurst = (backend: LockBackend): Promise<unknown> => {
+    const link = backend.link?.() as SqlLink;
+    const step = { what: 'sleep', text: admin.sleep, values: [] };
+    return Promise.all(Array.from({ length: POOL_SIZE }, () => link.ask(step)));
+  };
 
   it('requests share the open connections, and the pool grows once the limit is raised', async () => {
     const { backend, reports } = await trial.connect(database.backend(await limitedUrl('ann'), POOL_SIZE));
+    await slowBurst(backend);
     for (let round = 0; round < 3; round++)
       expect(new Set(await burst(backend))).toEqual(new Set(['released']));
     expect(reports.filter(({ message }) => message.includes('requests share the open ones'))).toHaveLength(1);
     await trial.server.query(admin.limit('ann', 50));
     await until(
       async () => {
-        // The pool grows only while requests wait, and these leave one connection to the locks.
-        const link = backend.link?.() as SqlLink;
-        const step = { what: 'sleep', text: admin.sleep, values: [] };
-        await Promise.all(Array.from({ length: POOL_SIZE }, () => link.ask(step)));
+        await slowBurst(backend);
+        // The statements of features leave one connection to the locks.
         return (await trial.server.query(admin.connections('ann'))).length >= POOL_SIZE - 1;
       },
       'a full pool',
