@@ -76,7 +76,7 @@ describe('the connection gate', () => {
 
   it.each([3, SIZE])('grows to a connection for each of %i steady callers', async (callers) => {
     const self = new Fixture();
-    times(callers, async (nth) => {
+    void times(callers, async (nth) => {
       while (self.sent.length < 200 * callers) await self.send('lock', 3 + nth / 7);
     });
     await self.clock.advance(2_000);
