@@ -15,6 +15,26 @@ export default {
   })),
   changes: [
     {
+      file: 'backends/sql/connection-gate.slow.spec.ts',
+      internal: 'the flag with which a session check enters ConnectionGate',
+    },
+    {
+      file: 'backends/{sql/connection-limit,postgres/start}{,.slow}.spec.ts',
+      titles: [
+        'the pool grows once the limit is raised',
+        'needs three connections, and two when the locks were idle',
+      ],
+      note: 'A short burst does not open a connection for each request',
+    },
+    {
+      file: 'core/request-lanes.spec.ts',
+      titles: [
+        'wait longer than callTimeout while the server responds',
+        'are never sent after they have timed out in the queue',
+      ],
+      note: 'one feature uses at most eight connections of the default pool',
+    },
+    {
       file: 'locks/bare-placeholders.slow.spec.ts',
       titles: ["a guard's field precedes the route parameter"],
       note: 'logs one warning when a request field hides a route parameter',
