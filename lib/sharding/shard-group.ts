@@ -6,6 +6,7 @@ import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { pause, finishedWithin } from '../common/timeouts.js';
 import type { GroupWork } from '../runtime/group-work.js';
+import { CrashLoopDetector } from './crash-loop-detector.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
 import { OwnedShard } from './shard.js';
@@ -41,10 +42,13 @@ export class ShardGroup {
   private readonly shards = new Map<number, OwnedShard>();
   private readonly closing = new AbortController();
   private readonly map: ShardMap;
+  private readonly crashes: CrashLoopDetector;
   private membership: HeldLease | undefined;
   private isIdle = false;
   private firstPoll: Promise<void> | undefined;
   private hasPolled = false;
+  /** Whether the shutdown has taken shards from this instance. */
+  hasGivenUpShards = false;
   private loop: Promise<void> | undefined;
   private readonly releases = new Set<Promise<void>>();
   private lastWarning = '';
@@ -59,6 +63,7 @@ export class ShardGroup {
     private readonly work: GroupWork,
   ) {
     this.map = new ShardMap(leases, settings);
+    this.crashes = new CrashLoopDetector(context, settings);
   }
 
   /** The shards whose leases are valid now. */
@@ -145,6 +150,7 @@ export class ShardGroup {
     if (members) return { shards: 0, rank: 0, members };
     const holders = (await this.leases.inspect(key))?.holders ?? [];
     if (!holders.some((holder) => holder.fence === fence)) return undefined;
+    this.crashes.observe(holders.filter((holder) => holder.fence !== fence));
     const older = holders.filter((holder) => holder.fence < fence).length;
     return {
       shards: quota(shards, older, holders.length),
@@ -211,6 +217,7 @@ export class ShardGroup {
   }
 
   private async leave(): Promise<void> {
+    this.hasGivenUpShards ||= this.shards.size > 0;
     for (const shard of this.shards.values()) this.release(shard);
     await Promise.all(this.releases);
     await awaitedRunsOf(this.context.shutdown).runAfter(async () => {
