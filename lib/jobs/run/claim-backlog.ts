@@ -21,11 +21,13 @@ interface PendingTick {
 export class ClaimBacklog {
   private readonly jobs = new Map<string, PendingTick[]>();
 
+  has(job: string, tickMs: number): boolean {
+    return this.jobs.get(job)?.some((tick) => tick.tickMs === tickMs) ?? false;
+  }
+
   /** Returns undefined if the job's backlog is full. */
   join(job: string, tickMs: number): BacklogEntry | undefined {
     const ticks = this.jobs.get(job) ?? [];
-    // a second call for a tick competes with the first, and needs no position
-    if (ticks.some((other) => other.tickMs === tickMs)) return { turn: undefined, leave: () => undefined };
     if (ticks.length >= MAX_BACKLOG) return undefined;
     const tick: PendingTick = { tickMs };
     this.jobs.set(job, ticks);

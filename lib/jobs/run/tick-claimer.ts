@@ -1,6 +1,7 @@
 /** The claim step of once-per-tick jobs. */
 import { backoffMs, withJitter } from '../../common/backoff.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
+import { evictOldest } from '../../common/evict-oldest.js';
 import { pause } from '../../common/timeouts.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import type { HeldLease } from '../../core/lease/lease.js';
@@ -28,6 +29,8 @@ const DELAYED_MS = 1_000;
 const YIELD_MS = 100;
 /** The limit on remote runs monitored for crashes. Further ones are left to other instances. */
 const MAX_WATCHED = 1_000;
+/** The limit on remembered grants. A second call for a tick usually follows within one period. */
+const MAX_GRANTED = 10_000;
 
 /** A tick to claim. */
 export interface TickClaim {
@@ -36,6 +39,8 @@ export interface TickClaim {
   readonly tickMs: number;
   /** Set for a requested run, which has its own key. */
   readonly order?: RunRequest;
+  /** Set for a request to the method as a handler. It makes the key unique. */
+  readonly part?: string;
 }
 
 /** A granted claim. */
@@ -69,6 +74,8 @@ export class TickClaimer {
   private watched = 0;
   /** The claims of local runs, by job. */
   private readonly claims = new Map<string, Set<ClaimedTick>>();
+  /** The keys of the latest ticks that this process has got. */
+  private readonly granted = new Set<string>();
 
   constructor(
     private readonly context: RuntimeContext,
@@ -92,7 +99,9 @@ export class TickClaimer {
   async run(call: TickClaim, next: NextStep): Promise<RunOutcome> {
     const { clock, shutdown } = this.context;
     const { job, isShared } = call.settings;
-    if (call.order || isShared) return this.claimAndRun(call, next);
+    if (call.order || call.part || isShared) return this.claimAndRun(call, next);
+    // a busy event loop can make both the scheduler's timer and ours fire a tick
+    if (this.backlog.has(job, call.tickMs)) return { why: 'this process is already claiming it' };
     const entry = this.backlog.join(job, call.tickMs);
     if (!entry) {
       const why = `${MAX_BACKLOG} earlier ticks are still waiting for the lock server`;
@@ -167,7 +176,7 @@ export class TickClaimer {
   private async claim(call: TickClaim): Promise<HeldLease | DeniedClaim> {
     const { clock, identity, log, shutdown } = this.context;
     const { settings, tickMs } = call;
-    const key = tickKey(settings.job, tickMs, call.order);
+    const key = tickKey(settings.job, tickMs, call.order) + (call.part ? `/${call.part}` : '');
     // a requested run has no lateness limit
     const deadlineMs = clock.now() + Math.min(settings.keepMs / 2, timeLeft(call));
     let warnAtMs = clock.now() + WARN_AFTER_MS;
@@ -192,7 +201,8 @@ export class TickClaimer {
         if (error instanceof LockTimeoutError) {
           // the holder may be our own earlier claim with an unknown outcome, whose cleanup is pending
           const isOurs = error.holder !== undefined && identityOf(error.holder) === identity;
-          if (!(hasUnknownOutcome && isOurs) || isOver) return this.denialOf(error, settings);
+          const isLeftOver = hasUnknownOutcome && isOurs && !this.granted.has(key);
+          if (!isLeftOver || isOver) return this.denialOf(error, settings);
         } else if (!(error instanceof LockUnavailableError) || isOver || isPermanent(error)) {
           throw error;
         } else {
@@ -245,6 +255,7 @@ export class TickClaimer {
     const claimed = { lease, isWaiting: false, retain: () => lease.lingerFor(keepMs), onStarted };
     const claims = this.claims.get(job) ?? new Set();
     this.claims.set(job, claims.add(claimed));
+    evictOldest(this.granted.add(lease.key), MAX_GRANTED);
     try {
       if (!retries) claimed.retain();
       const outcome = await next(claimed);
