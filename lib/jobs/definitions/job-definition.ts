@@ -24,12 +24,20 @@ export interface JobPolicy {
   readonly repeatsForMs?: number;
   /** The option as declared, for {@link rulesOf}. A stored job keeps it outside its policy. */
   readonly overlap?: string | undefined;
+  /** Whether its method also has `@Locked`. */
+  readonly isLocked?: boolean;
 }
 
 export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
   const { misfire, atMostMs, repeatsForMs, overlap = defaultOverlap } = policy;
   const retry = policy.retry ?? (repeatsForMs === undefined ? undefined : 'crash');
   return { ...(retry && { retry }), overlap, misfire, ...(atMostMs !== undefined && { atMostMs }) };
+}
+
+/** Whether a run of a once-per-tick job would wait for, or be skipped because of, one that is in progress. */
+export function excludesOwnRuns({ policy, skipsWhileBusy }: JobDefinition): boolean {
+  const { overlap = skipsWhileBusy ? 'skip' : 'allow', isLocked = false } = policy;
+  return overlap !== 'allow' || isLocked;
 }
 
 /** The shard group of a job. */

@@ -7,10 +7,11 @@ import type { JobPlan } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobEntry } from './state/job-entry.js';
 import type { StoredRun } from './state/job-data.js';
-import { DOUBLE_CLICK_MS, keepsOverdueRuns, type JobState } from './state/job-state.js';
+import { DOUBLE_CLICK_MS, keepsOverdueRuns, MIN_KEEP_MS, type JobState } from './state/job-state.js';
 import { firstAttemptId, isPostponed, nextAttempt, runId } from './state/run-id.js';
 import { PAUSED } from './state/run-reasons.js';
 import { droppedFailures, postFailure, retriedFailuresOf } from './dropped-retries.js';
+import { postponedTicksOf, resumeWithCatchUp } from './postponed-ticks.js';
 import { timerLabel } from './membership.js';
 import { JobLogClient } from './job-log-client.js';
 import type { JobHandle, StoredJobFinder } from './job-handle.js';
@@ -203,7 +204,10 @@ export class JobRecords {
   async resume(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
     const handle = await this.open(job);
-    for (const entry of resumeEntries(handle.state, by, this.logs.nowMs)) await handle.add(entry);
+    const readMs = this.logs.nowMs;
+    const postponed = postponedTicksOf(handle.state);
+    for (const entry of dropsBeforeResume(handle.state, readMs)) await handle.add(entry);
+    await resumeWithCatchUp(handle, postponed, by, () => this.logs.nowMs - readMs < MIN_KEEP_MS / 2);
   }
 
   /** @returns false if the run has ended */
@@ -287,24 +291,19 @@ export function manualOrder(job: string, tickMs: number, by: string): RunRequest
   return { id: runId(job, tickMs, 1, 'manual'), tickMs, cause: 'manual', attempt: 1, by };
 }
 
-/** Drops the overdue runs first, because resuming would discard them without a record. */
-export function resumeEntries(
-  { data: { plan, paused, orders } }: JobState,
-  by: string,
-  nowMs: number,
-): JobEntry[] {
+/** Drops the overdue runs, because resuming would discard them without a record. A catch-up is only postponed. */
+export function dropsBeforeResume({ data: { plan, paused, orders } }: JobState, nowMs: number): JobEntry[] {
   const overdue =
     paused && !keepsOverdueRuns(plan)
-      ? orders.filter(({ cause, dueMs }) => cause !== 'manual' && dueMs <= nowMs)
+      ? orders.filter(({ cause, dueMs }) => cause !== 'manual' && cause !== 'misfire' && dueMs <= nowMs)
       : [];
-  const drops = overdue.map(({ id }): JobEntry => ({
+  return overdue.map(({ id }): JobEntry => ({
     type: 'drop',
     id,
     why: PAUSED.error,
     reason: PAUSED.reason,
     replica: '',
   }));
-  return [...drops, { type: 'resume', by }];
 }
 
 /** @throws LockConfigurationError if it is not a run id */

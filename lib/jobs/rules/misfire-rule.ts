@@ -3,6 +3,8 @@ import type { JobPolicy } from '../definitions/job-definition.js';
 
 /** The most ticks that are caught up. */
 export const MAX_CATCH_UP = 100;
+/** The most catch-up runs of a declared or registered job that are in progress at once, on all instances together. */
+export const MAX_CONCURRENT_CATCH_UP = 5;
 /** A tick of a stored job is late after this time, as is that of `@OncePerTick` with the default `keep`. */
 export const MAX_LATENESS_MS = 300_000;
 

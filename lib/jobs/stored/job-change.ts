@@ -1,7 +1,7 @@
 /** The changes to a stored job that can wait in the outbox until a transaction has committed. */
 import { systemZone } from '../definitions/job-plan.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
-import { manualOrder, resumeEntries } from '../records/job-records.js';
+import { dropsBeforeResume, manualOrder } from '../records/job-records.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import type { StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
@@ -42,7 +42,8 @@ export function rowAfter(
       job.apply(nowMs, { type: 'pause', by: change.by });
       break;
     case 'resume':
-      for (const entry of resumeEntries(job.history, change.by, nowMs)) job.apply(nowMs, entry);
+      for (const entry of dropsBeforeResume(job.history, nowMs)) job.apply(nowMs, entry);
+      job.apply(nowMs, { type: 'resume', by: change.by });
       break;
     case 'trigger':
       job.apply(nowMs, { type: 'order', order: manualOrder(change.job, change.tickMs, change.by) });

@@ -4,15 +4,18 @@ import { isOneOff, isSameSchedule, oneOffTimeOf, previousOf, type JobPlan } from
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobOverlap } from '../definitions/tick-settings.js';
 import { asciiJson } from '../records/job-log-store.js';
+import { catchUpEntry, postponedTicksOf } from '../records/postponed-ticks.js';
 import type { ScheduleOverride } from '../records/state/control-state.js';
 import type { Entry, JobEntry } from '../records/state/job-entry.js';
 import type { PendingRun, StoredRun } from '../records/state/job-data.js';
 import { JobState, RETAINED_RUNS } from '../records/state/job-state.js';
-import { isTriggered, runId } from '../records/state/run-id.js';
+import { isCatchUp, isTriggered, runId } from '../records/state/run-id.js';
 import { OutputState, type OutputEntry } from '../records/state/output-state.js';
 import { REPLICA_TTL_MS } from '../records/state/replica-state.js';
 import { PAUSED, reasonOf, REPLACED, type Explanation } from '../records/state/run-reasons.js';
+import { ticksIn } from '../records/supervision/missed-ticks.js';
 import { storedWaitMs } from '../rules/late-run-rule.js';
+import { applyMisfire } from '../rules/misfire-rule.js';
 import { retryAfterCrash } from '../rules/retry-rule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { plannedTick } from '../schedule/planned-tick.js';
@@ -170,11 +173,14 @@ export class StoredJob {
 
   apply(nowMs: number, entry: JobEntry): void {
     const { paused } = this.history.data;
+    const postponed = postponedTicksOf(this.history);
     this.history.apply(nowMs, entry);
     this.dropReplacedRetries(nowMs);
     // a one-off job keeps its time, because it has no later tick
     if (entry.type !== 'resume' || !paused || isOneOff(this.plan)) return;
-    this.skipOwedTicks(paused.atMs, nowMs, PAUSED);
+    const { kept } = applyMisfire(this.definition.policy.misfire, this.owedTicks(paused.atMs));
+    this.skipOwedTicks(Math.min(paused.atMs, (kept[0] ?? Infinity) - 1), nowMs, PAUSED);
+    this.history.apply(nowMs, catchUpEntry(this.history, [...postponed, ...kept], entry.by));
     this.advancePast(nowMs);
   }
 
@@ -305,7 +311,7 @@ export class StoredJob {
     const replaced = runs.filter((run) => run !== fulfilling && (run.outcome ?? 'died') === 'died');
     fields.replacedRuns = replaced.length > 0 ? replaced.map(({ id }) => id) : undefined;
     this.dropOrders(
-      orders.filter((order) => order.attempt > 1),
+      orders.filter((order) => order.attempt > 1 || isCatchUp(order)),
       nowMs,
     );
     if (atMs !== undefined) fields.nextMs = fulfilling ? undefined : unusedTickMs(name, history, atMs);
@@ -314,6 +320,12 @@ export class StoredJob {
   private dropOrders(orders: readonly PendingRun[], nowMs: number): void {
     const { error: why, reason } = REPLACED;
     for (const { id } of orders) this.history.apply(nowMs, { type: 'drop', id, why, reason, replica: '' });
+  }
+
+  /** The ticks that were due by a time and have not started, oldest first. The middle of a long range is left out. */
+  private owedTicks(untilMs: number): number[] {
+    const { nextMs = Infinity } = this;
+    return nextMs > untilMs ? [] : [nextMs, ...ticksIn(this.tickAfter, { afterMs: nextMs, untilMs }).ticks];
   }
 
   /** Records the ticks that were due by a time, as far as the history can hold them. */

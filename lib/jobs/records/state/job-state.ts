@@ -16,7 +16,7 @@ const RETAINED_FAILURES = 10;
 const MAX_UNAUDITED = 20;
 const MAX_EVICTED = 100;
 /** Tick locks are kept for at least this long. */
-const MIN_KEEP_MS = 60_000;
+export const MIN_KEEP_MS = 60_000;
 /** Manual requests within this time are merged. */
 export const DOUBLE_CLICK_MS = 1_000;
 

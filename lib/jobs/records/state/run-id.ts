@@ -16,6 +16,11 @@ export function isTriggered({ id }: RunRequest): boolean {
   return firstAttemptId(id).endsWith('~manual');
 }
 
+/** Whether it is the first attempt at a missed tick. */
+export function isCatchUp({ cause }: RunRequest): boolean {
+  return cause === 'misfire';
+}
+
 /** The id suffix of the report that a stored job is due but has no handler. */
 export const UNHANDLED = 'unhandled';
 

@@ -108,7 +108,9 @@ export class JobSupervisor {
     const isDependency = this.dependencies.has(job.name);
     if (isDependency && this.minDelayMs === MIN_POLL_DELAY_MS) return void this.poll();
     const dueMs = isDependency ? 0 : Math.min(...logs.job(job.name).data.orders.map((order) => order.dueMs));
-    if (this.loop.isSleeping) this.loop.wakeWithin(Math.max(this.minDelayMs, dueMs - logs.nowMs));
+    // a poll in flight may have passed the job already
+    if (this.loop.isSleeping || this.loop.isPolling)
+      this.loop.wakeWithin(Math.max(this.minDelayMs, dueMs - logs.nowMs));
   }
 
   /** Polls now, or again after the poll in flight. Never rejects. */

@@ -1,7 +1,8 @@
-import type { JobDefinition } from '../../definitions/job-definition.js';
+import { excludesOwnRuns, type JobDefinition } from '../../definitions/job-definition.js';
+import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun } from '../state/job-data.js';
-import { isTriggered } from '../state/run-id.js';
+import { isCatchUp, isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
 import type { DetectedFailures } from './detected-failures.js';
@@ -30,34 +31,53 @@ export class PendingRuns {
 
   async startDue(job: JobDefinition): Promise<void> {
     const { logs } = this.recorder;
-    for (const order of logs.job(job.name).data.orders)
-      if (order.dueMs <= logs.nowMs) await this.start(job, order);
+    const due = logs.job(job.name).data.orders.filter(({ dueMs }) => dueMs <= logs.nowMs);
+    const catchUps = due.filter(isCatchUp).sort((a, b) => a.tickMs - b.tickMs);
+    const starting: PendingRun[] = [];
+    for (const order of [...due.filter((one) => !isCatchUp(one)), ...catchUps]) {
+      if (isCatchUp(order) && !this.hasRoomForCatchUp(job, starting)) return;
+      if (!(await this.prepare(job, order))) continue;
+      starting.push(order);
+      void this.host.runRequested(job, order);
+    }
   }
 
-  /** Starts a due run, or skips it if it can never run. */
-  private async start(job: JobDefinition, order: PendingRun): Promise<void> {
+  /**
+   * A catch-up run stays pending until it can call its method, because a pending run has no time limit and survives a
+   * crash. All instances try the oldest one first, so their starts do not add up.
+   *
+   * @param starting the runs whose start the log may not show yet
+   */
+  private hasRoomForCatchUp(job: JobDefinition, starting: readonly PendingRun[]): boolean {
+    const open = this.recorder.logs.job(job.name).data.runs.filter(({ outcome }) => outcome === undefined);
+    const active = [...open, ...starting];
+    if (excludesOwnRuns(job)) return active.length === 0;
+    return new Set(active.filter(isCatchUp).map(({ id }) => id)).size < MAX_CONCURRENT_CATCH_UP;
+  }
+
+  /** Returns whether to start a due run now. Skips one that can never run, and passes on that of a sharded job. */
+  private async prepare(job: JobDefinition, order: PendingRun): Promise<boolean> {
     const { recorder } = this;
-    if (!job.isMine() || (recorder.logs.job(job.name).data.paused && order.cause !== 'manual')) return;
-    if (order.cause === 'misfire' && job.isStopped()) return;
+    if (!job.isMine() || (recorder.logs.job(job.name).data.paused && order.cause !== 'manual')) return false;
+    if (isCatchUp(order) && job.isStopped()) return false;
     if (job.shards) {
-      if (isTriggered(order)) return this.shards.startTriggered(job, job.shards, order);
-      return recorder.starter.drop(
-        job,
-        order,
-        explain('not-served', 'A sharded tick cannot be rerun; trigger the job instead.'),
-      );
+      const why = explain('not-served', 'A sharded tick cannot be rerun; trigger the job instead.');
+      await (isTriggered(order)
+        ? this.shards.startTriggered(job, job.shards, order)
+        : recorder.starter.drop(job, order, why));
+      return false;
     }
     const { after } = job.policy;
-    const isTick = order.cause === 'after' || order.cause === 'misfire';
+    const isTick = order.cause === 'after' || isCatchUp(order);
     const status = isTick && after !== undefined ? await this.statusOf(after, order.tickMs) : 'done';
-    if (status === 'open') return;
-    if (status === 'done') return void this.host.runRequested(job, order);
+    if (status !== 'failed') return status === 'done';
     const write = recorder.starter.drop(
       job,
       order,
       explain('dependency', `It depends on ${after}, which did not complete.`),
     );
     await this.failures.reportAfter(write, job.name, { id: order.id, outcome: 'skipped' });
+    return false;
   }
 
   private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
