@@ -44,11 +44,14 @@ export class LeaderHandoff {
       if (term.isHeld()) await Promise.all(all.map((ticks) => ticks.handOff()));
       return REPEAT_MS;
     };
-    // a run that Nest waits for may last any time, so the audit reports the ticks that it holds up
-    const repeat = async (): Promise<number> => {
-      if (!awaitedRunsOf(shutdown).has(term.key)) return write();
-      if (jobs.length > 1) log.warn(heldUpWarning(jobs));
-      return Infinity;
+    let needsWarning = jobs.length > 1;
+    const repeat = (): Promise<number> => {
+      // a run that Nest waits for may last any time
+      if (needsWarning && awaitedRunsOf(shutdown).has(term.key)) {
+        needsWarning = false;
+        log.warn(heldUpWarning(jobs));
+      }
+      return write();
     };
     const loop = new PollLoop({ clock, poll: repeat });
     onceAborted(stopping.signal, () => loop.wakeWithin(REPEAT_MS));
