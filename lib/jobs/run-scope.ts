@@ -1,4 +1,5 @@
 /** The async context of a job run, exposed as `JobService.current`. */
+import type { StopListener } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
 import { LockError, show } from '../common/errors.js';
 import { truncate } from '../common/describe-error.js';
@@ -30,12 +31,13 @@ export interface CurrentJobRun extends JobRun {
 /**
  * The state of one run, from before its guards to the end of its body. Shared between loaded copies of this package.
  */
-export class RunScope {
+export class RunScope implements StopListener {
   /** The source of the run's signal. */
   readonly cancelling = new AbortController();
   isCancelled = false;
-  /** Whether the job has read its signal. If not, it cannot have stopped early. */
-  isSignalRead = false;
+  /** The signals that the job has read, among those that a shutdown aborts. */
+  readonly stopSignals = new Set<AbortSignal>();
+  private hasSeenStop = false;
   /** The reason why an inner guard skipped the run. */
   leftOut: string | undefined;
   /** False after the run has ended: a timer that inherited its context is not part of it. */
@@ -62,6 +64,19 @@ export class RunScope {
     this.atMostMsOf = listener.atMostMsOf;
   }
 
+  /** Whether the job can have learned of a request to stop. If not, it has not stopped early. */
+  get wasToldToStop(): boolean {
+    return this.hasSeenStop || [...this.stopSignals].some(({ aborted }) => aborted);
+  }
+
+  onStopSignalRead(signal: AbortSignal): void {
+    if (this.isOpen) this.stopSignals.add(signal);
+  }
+
+  onStopSeen(): void {
+    this.hasSeenStop = true;
+  }
+
   /** Cancels the run for a user, which also prevents its retry. */
   cancel(by: string): void {
     this.isCancelled = true;
@@ -74,7 +89,7 @@ export class RunScope {
     const { id, tickMs, cause, attempt } = this.order;
     const log = (message: string): void => this.log(message);
     const readSignal = (): AbortSignal => {
-      this.isSignalRead = true;
+      this.onStopSignalRead(this.cancelling.signal);
       return this.cancelling.signal;
     };
     return {

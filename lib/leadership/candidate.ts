@@ -50,6 +50,8 @@ export class Candidate {
   private readonly retiring = new AbortController();
   /** Aborts when the first election has a result, or no longer matters. */
   private readonly decided = new AbortController();
+  /** Whether the shutdown has ended a term. */
+  hasResignedForShutdown = false;
   private firstWait: Promise<void> | undefined;
   private readonly acquirer: LeaderLockAcquirer;
 
@@ -115,6 +117,7 @@ export class Candidate {
   /** Stops campaigning, resigns, and waits for the release, unless a run that Nest waits for defers it. */
   async close(): Promise<void> {
     this.retire();
+    this.hasResignedForShutdown ||= this.term !== undefined;
     await this.resign();
     await this.campaign;
   }

@@ -7,6 +7,7 @@ import { ElectionGroup, type GroupHost } from './election-group.js';
 import { DEFAULT_GROUP, ElectionConfig, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';
 import { withJitter } from '../common/backoff.js';
+import { noteStopSeen } from '../core/context/stop-notices.js';
 import { HealthProblems } from '../core/health/health-problems.js';
 
 /** The election groups of one instance. States: `new` → `running` (from bootstrap; candidates start) → `closing`. */
@@ -89,7 +90,9 @@ export class Elections {
 
   /** Joins the group and returns this instance's current term. */
   term(group: string): Term | undefined {
-    return this.join(group).candidate?.term;
+    const { candidate } = this.join(group);
+    if (candidate?.hasResignedForShutdown) noteStopSeen();
+    return candidate?.term;
   }
 
   async resign(group: string): Promise<boolean> {

@@ -116,7 +116,7 @@ export class LeaderRunner {
     return this.runIn(term, () =>
       steps.enter({
         body: () => this.hangs.watch(site, body, call.hasTimeLimit),
-        signals: [term.signal],
+        signals: [term.leaseSignal],
         exclusiveKey: leaderKey(group),
       }),
     );

@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../common/clock.js';
 import { isInScopeOf } from '../core/context/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
+import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
 import { finishedWithin } from '../common/timeouts.js';
 import type { ResolvedElection } from './leadership-settings.js';
@@ -30,7 +31,9 @@ const MIN_TIMER_MS = 1;
  */
 export class Term implements Leadership {
   readonly term: bigint;
-  readonly signal: AbortSignal;
+  declare readonly signal: AbortSignal;
+  /** The same as `signal`, but reading it does not count as a read by the job run around the caller. */
+  readonly leaseSignal: AbortSignal;
   readonly ended: Promise<void>;
   private readonly ending = new AbortController();
   private readonly work = new Set<Promise<unknown>>();
@@ -44,21 +47,28 @@ export class Term implements Leadership {
   ) {
     this.term = lease.fence;
     lease.limitBy(this.ending.signal);
-    this.signal = lease.signal;
+    this.leaseSignal = lease.signal;
+    lease.stopSignal = this.leaseSignal;
+    const get = (): AbortSignal => {
+      noteStopSignalRead(this.leaseSignal);
+      return this.leaseSignal;
+    };
+    // an own property, so that a copy of the leadership has it
+    Object.defineProperty(this, 'signal', { get, enumerable: true });
     this.ended = new Promise((resolve) => {
       const end = (): void => {
         this.timer?.clear();
         resolve();
       };
-      if (this.signal.aborted) end();
-      else this.signal.addEventListener('abort', end, { once: true });
+      if (this.leaseSignal.aborted) end();
+      else this.leaseSignal.addEventListener('abort', end, { once: true });
     });
     this.watchDeadline();
   }
 
   /** Reads the clock: after a blocked event loop no timer has ended the term yet. */
   get isActive(): boolean {
-    if (this.signal.aborted) return false;
+    if (this.leaseSignal.aborted) return false;
     // a lost lease has aborted the signal by now
     if (this.isRenewed) return true;
     this.end(

@@ -19,6 +19,7 @@ import { membersKey, ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import { maskOf, type Shard } from './shard.js';
 import { shardServiceToken } from './shard.tokens.js';
+import { noteStopSeen } from '../core/context/stop-notices.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { GroupWork, type MethodTimer } from '../runtime/group-work.js';
 import { HangDetector, LONG_WORK_MS } from '../runtime/hang-detector.js';
@@ -92,7 +93,9 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockConfigurationError if this process has not joined the group
    */
   owned(group: string): readonly Shard[] {
-    return this.groupOf(group).owned;
+    const { owned, hasGivenUpShards } = this.groupOf(group);
+    if (hasGivenUpShards) noteStopSeen();
+    return owned;
   }
 
   /** @internal Calls the method with the owned shards that none of its earlier runs is still using. */

@@ -1,4 +1,5 @@
 import { LockError } from '../common/errors.js';
+import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { runStorage } from '../nest/invocation/run-storage.js';
 
@@ -48,6 +49,7 @@ export class OwnedShard implements Shard {
     const { signal } = lease;
     const get = (): AbortSignal => {
       this.recordCheck();
+      noteStopSignalRead(signal);
       return signal;
     };
     // an own property, so that a copy of the shard has it

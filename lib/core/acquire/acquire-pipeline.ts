@@ -5,7 +5,7 @@ import { KeyResolver, type Keys, type KeyList } from '../../common/key.js';
 import { unlessAborted, withAnySignal } from '../../common/abort.js';
 import { limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
-import { HeldLease } from '../lease/lease.js';
+import { HeldLease, internalSignalOf } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { AcquireResult } from './acquire-failure.js';
@@ -77,7 +77,7 @@ export class AcquirePipeline {
   private applyLimits(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     const enclosing = limitedLeases();
     if (call.record) call.record.source.timeLimit ??= enclosingTimeLimit(enclosing);
-    const signals = enclosing.map(({ signal }) => signal);
+    const signals = enclosing.map(internalSignalOf);
     const abandoned = call.lasting ? undefined : findRequestScope()?.signal;
     if (abandoned) signals.push(abandoned);
     if (signals.length === 0) return this.trace(wanted, options, call);

@@ -2,6 +2,7 @@
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { LockError, LockUnavailableError, type LockLostError, quote } from '../../common/errors.js';
 import type { Duration } from '../../common/duration.js';
+import { noteStopSeen, noteStopSignalRead } from '../context/stop-notices.js';
 import { describeLoss } from './loss-text.js';
 import type { LockSource } from '../holders/lock-source.js';
 import type { HeldLock, WorkUnit } from './held-lock.js';
@@ -135,6 +136,8 @@ export class HeldLease implements Lease {
   warnsOfLazyResult = false;
   /** @internal */
   observer: WorkObserver | undefined;
+  /** @internal The part of its limit that a shutdown aborts. */
+  stopSignal: AbortSignal | undefined;
   /** Whether its holder may have noticed a loss or an abort. */
   private wasChecked = false;
 
@@ -178,11 +181,18 @@ export class HeldLease implements Lease {
   }
 
   get signal(): AbortSignal {
+    if (this.stopSignal) noteStopSignalRead(this.stopSignal);
+    for (const { stopSignal } of this.enclosing) if (stopSignal) noteStopSignalRead(stopSignal);
+    return this.internalSignal;
+  }
+
+  /** @internal See {@link internalSignalOf}. */
+  get internalSignal(): AbortSignal {
     this.wasChecked = true;
     this.checkExpiry();
     if (this.holds.length === 1 && !this.limit && this.enclosing.length === 0) return this.holds[0].signal;
     if (!this.joined) {
-      const enclosing = this.enclosing.map(({ signal }) => signal);
+      const enclosing = this.enclosing.map(internalSignalOf);
       this.joined = new JoinedSignal(this.holds, this.limit, enclosing);
       if (this.released) this.joined.end();
     }
@@ -204,8 +214,11 @@ export class HeldLease implements Lease {
     this.wasChecked = true;
     const { loss } = this;
     if (loss) throw loss;
-    if (this.limit?.aborted) throw this.limit.reason;
-    for (const { signal } of this.enclosing) if (signal.aborted) throw signal.reason;
+    const ended = this.endedLimit;
+    if (ended) {
+      noteStopSeen();
+      throw ended.reason;
+    }
     if (this.released) {
       throw new LockError(
         `The lock ${quote(this.key)} was released, so it no longer guards anything; do the work before the release.`,
@@ -263,7 +276,7 @@ export class HeldLease implements Lease {
   /** @internal Whether work that returned may have done so early, because it saw this lease abort. */
   get mayHaveStoppedWork(): boolean {
     if (!this.wasChecked) return false;
-    return this.loss !== undefined || this.enclosing.some(({ signal }) => signal.aborted);
+    return this.loss !== undefined || this.enclosing.some((lease) => internalSignalOf(lease).aborted);
   }
 
   /** @internal Releases the locks and returns any loss that this reveals. A failed release is reported on disposal. */
@@ -331,6 +344,13 @@ export class HeldLease implements Lease {
     this.endPreparation = listener;
   }
 
+  /** The first signal that has aborted, among its own limit and those of the enclosing leases. */
+  private get endedLimit(): AbortSignal | undefined {
+    if (this.limit?.aborted) return this.limit;
+    for (const signal of this.enclosing.map(internalSignalOf)) if (signal.aborted) return signal;
+    return undefined;
+  }
+
   /** Releases the locks at the end of the scope, unless they were transferred with a handle. */
   private end(): Promise<boolean> {
     for (const { handedOver } of this.holds) if (!handedOver) return this.release();
@@ -353,6 +373,11 @@ export class HeldLease implements Lease {
       if (hold.state === 'held' && hold.expired) this.host.overdue(hold);
     }
   }
+}
+
+/** Returns `lease.signal` for this package's own use, which does not count as a read by the job run around the caller. */
+export function internalSignalOf(lease: Lease): AbortSignal {
+  return lease instanceof HeldLease ? lease.internalSignal : lease.signal;
 }
 
 /** Throws if a lock was lost. Releases the lease to find out, because only the server may know. */

@@ -90,7 +90,7 @@ class Execution {
   }
 
   get mayHaveStoppedForShutdown(): boolean {
-    return this.onAwaitedEnd !== undefined && this.scope.isSignalRead;
+    return this.onAwaitedEnd !== undefined && this.scope.wasToldToStop;
   }
 
   skip(why: string, reason: JobReason): void {
@@ -166,6 +166,8 @@ export class RunExecutor {
     if (execution && (grant.blocksTicks || shards)) execution.blocksTicks = true;
     if (execution && grant.blocksTicks) execution.holdsLock = true;
     if (timeLimit) execution?.watchdog.followLimit(timeLimit);
+    // the job's own decorators read the signals too, on the way to its method
+    if (grant.call && !execution?.grant.startCheck?.isInMethod) scope.stopSignals.clear();
     const follow = (): void => {
       const [first] = signals;
       if (first && signals.every(({ aborted }) => aborted)) scope.cancelling.abort(first.reason);
@@ -204,6 +206,7 @@ export class RunExecutor {
   markSkipped(site: string, why: string, reason: JobReason = 'guard'): void {
     const scope = currentRunScope();
     const execution = scope && this.executions.get(scope);
+    if (why === CLOSING) scope?.onStopSeen();
     if (!execution?.job.sites.has(site)) return execution?.delegation.noteSkip(why);
     execution.skip(why, reason);
   }
@@ -212,7 +215,11 @@ export class RunExecutor {
     const { job, scope, delegation, abandoned } = execution;
     const why = scope.leftOut ?? (result === undefined ? delegation.skipReason : undefined);
     if (why !== undefined) return this.skipOf(execution, why);
-    if (execution.mayHaveStoppedForShutdown) return this.failureOf(execution, INTERRUPTED);
+    if (execution.mayHaveStoppedForShutdown) {
+      // a skipped call would free the tick's lock, although the next attempt is requested through the records
+      if (execution.started.isNoted) execution.grant.retainClaim?.();
+      return this.failureOf(execution, INTERRUPTED);
+    }
     // an interval has no ticks to complete: its next run continues the work
     if (abandoned !== 0n && (scope.order.cause !== 'cron' || cronOptionsOf(job.plan))) {
       const error = `Its instance lost ${describeShards(abandoned)} before it ended, so that work may be incomplete.`;
