@@ -5,6 +5,7 @@ import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { injectedLocks } from '../locks/runtime-of.js';
 import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
 import type { JobPolicy } from './definitions/job-definition.js';
+import { isRequest } from './schedule/handler-requests.js';
 import { jobsOf, type JobRuntime } from './job-runtime.js';
 import { mayBeMangled } from '../nest/discovery/mangled-name.js';
 import { tickSettings, type OncePerTickOptions, type TickSettings } from './definitions/tick-settings.js';
@@ -53,6 +54,8 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       return isSafe ? { job } : { job: name, formerJob: job };
     };
     injectLockService(target, locks);
+    // the decorators below this one have been applied
+    const isLocked = guardsOf(target).some((below) => below.kind === 'locked' && below.property === property);
     const guard: OncePerTickGuard = {
       kind: 'once-per-tick',
       property,
@@ -61,7 +64,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       locks,
       claimsRuns: true,
       atMostMs: settings.atMostMs,
-      policy: { ...settings.policy, overlap: settings.overlap },
+      policy: { ...settings.policy, overlap: settings.overlap, isLocked },
     };
     recordGuard(target, guard);
     recordDeclaration(target, { property, options });
@@ -83,6 +86,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       return jobs.runTick({
         site,
         self,
+        isRequest: isRequest(self, property),
         guard: wrapper,
         schedule,
         settings: ofInstance,

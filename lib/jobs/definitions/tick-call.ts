@@ -10,4 +10,6 @@ export interface TickCall extends ScheduledCall {
   readonly waitsByDefault: boolean;
   /** Whether any guard of the method has an `atMost`. Default: whether `settings` has one. */
   readonly hasTimeLimit?: boolean;
+  /** Whether the method is also a handler, and the call serves a request instead of a tick. */
+  readonly isRequest?: boolean;
 }

@@ -12,6 +12,8 @@
  * A requested run, such as a retry, is recorded first, because the log assigns it to one instance. It then passes the
  * same steps inside that record, as do the inner guards of a method. A stored job is admitted by a free slot of its
  * handler, and claimed and recorded in one write.
+ *
+ * A request to a method that is also a handler is no run of the job. It only gets the method's locks.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { errorMessage } from '../../common/errors.js';
@@ -19,6 +21,7 @@ import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import {
   CLOSING,
   skipCall,
+  UNTRACKED,
   type AdmissionPolicy,
   type CallGrant,
 } from '../../nest/invocation/job-tracker.js';
@@ -33,6 +36,7 @@ import type { RunSink, RunStart, StartedRun } from '../records/run-journal.js';
 import { explainCancelled, PAUSED, REMOVED } from '../records/state/run-reasons.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, type RunScope } from '../run-scope.js';
+import { isRequest, refusedRequest } from '../schedule/handler-requests.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
 import { DirectCallWarner } from './direct-call-warner.js';
@@ -80,7 +84,8 @@ export class RunPipeline {
 
   /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    const { registry, scheduler, recording, handoff, executor } = this.parts;
+    const { context, registry, scheduler, recording, handoff, executor } = this.parts;
+    if (isRequest(call.self, call.property)) return context.shutdown.track(() => admission.admit(UNTRACKED));
     const job = registry.jobOf(call);
     const enclosing = scopeOf(job?.name);
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
@@ -125,6 +130,7 @@ export class RunPipeline {
     // an overriding method may call a `super` method that also runs once per tick
     const claimed = claimer.enclosing(settings.job);
     if (claimed) return call.body(claimed.lease);
+    if (call.isRequest) return context.shutdown.track(() => this.serveRequest(call));
     const job = registry.get(settings.job);
     const requested = scopeOf(settings.job);
     if (requested?.isRecorded) {
@@ -208,6 +214,26 @@ export class RunPipeline {
     if (duplicate !== undefined) return this.skip({ call }, subject, duplicate);
     const why = tick?.refusal;
     return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, why);
+  }
+
+  /** Gives a request a claim of its own, which ends with it. Under `overlap`, it waits instead of being skipped. */
+  private serveRequest(call: TickCall): Promise<unknown> {
+    const { site } = call;
+    const { formerJob: _, overlap = 'allow', ...rest } = call.settings;
+    const settings = {
+      ...rest,
+      keepMs: 0,
+      latestMs: Infinity,
+      retries: false,
+      hasDefaultTtl: false,
+      overlap: overlap === 'allow' ? overlap : 'queue',
+    } as const;
+    const part = randomBytes(6).toString('hex');
+    const onRefused = (why: string): never => {
+      throw refusedRequest(site, why);
+    };
+    const run = { call, job: undefined, tick: undefined, onRefused };
+    return this.claim(run, call, { site, settings, tickMs: wallNowMs(), part });
   }
 
   private async claim(run: Run, call: TickCall, claim: TickClaim): Promise<unknown> {

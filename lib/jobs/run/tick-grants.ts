@@ -1,4 +1,4 @@
-import type { Lease } from '../../core/lease/lease.js';
+import { internalSignalOf, type Lease } from '../../core/lease/lease.js';
 import { skipCall } from '../../nest/invocation/job-tracker.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
@@ -7,6 +7,7 @@ import type { TickCall } from '../definitions/tick-call.js';
 import { overlapKey, tickKey } from '../definitions/tick-key.js';
 import type { JobReason } from '../records/state/run-reasons.js';
 import { currentRunScope } from '../run-scope.js';
+import { refusedRequest } from '../schedule/handler-requests.js';
 import { OverlapGuard } from './overlap-guard.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import type { ClaimedTick, TickClaim, TickClaimer } from './tick-claimer.js';
@@ -36,6 +37,7 @@ export class TickGrants {
       onStarted();
       lease.assertFresh();
       const scope = currentRunScope();
+      lease.stopSignal = scope?.cancelling.signal;
       // the executor times the runs of the jobs that this process knows
       const atMostMs = scope?.job === call.settings.job ? undefined : call.settings.atMostMs;
       return withTimeLimit(this.context, lease, atMostMs, call.site, work, scope?.cancelling.signal);
@@ -46,7 +48,7 @@ export class TickGrants {
   /** Lets the run's signal follow a lease. */
   private under(lease: Lease, body: () => unknown, blocksTicks = false): unknown {
     const scope = currentRunScope();
-    const grant = { signals: [lease.signal], blocksTicks, body: () => body() };
+    const grant = { signals: [internalSignalOf(lease)], blocksTicks, body: () => body() };
     return scope ? this.executor.continue(scope, grant) : body();
   }
 
@@ -72,13 +74,14 @@ export class TickGrants {
     const body = (): unknown => call.body(claimed.lease);
     if (overlap === 'allow') return body();
     const lock = await this.overlaps
-      .acquire(call.settings, claimed, claimed.lease.signal)
+      .acquire(call.settings, claimed, internalSignalOf(claimed.lease))
       .catch((error: unknown) => {
         const scope = currentRunScope();
         // a cancellation ends the wait, which is no failure
         if (!scope || !this.executor.skipIfRefused(scope)) throw error;
       });
     if (lock === undefined) return undefined;
+    if (typeof lock === 'string' && call.isRequest) throw refusedRequest(call.site, lock);
     if (typeof lock === 'string') return this.skip(call, overlapKey(job), lock, 'overlap');
     try {
       return await this.under(lock, body, true);

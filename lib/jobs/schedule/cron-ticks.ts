@@ -104,7 +104,7 @@ export class CronTicks {
       const remedy =
         foreign && this.isValid(foreign.equivalent, timeZone, isStored)
           ? `. ${foreign.explanation}`
-          : '; use a cron expression and time zone that @Cron accepts.';
+          : "; use a cron expression whose values and steps fit their fields, and an IANA time zone such as 'Asia/Singapore'.";
       throw new LockConfigurationError(
         `The schedule ${show(cron)}${zone} of ${job} is invalid (${reason})${remedy}`,
         { cause },
