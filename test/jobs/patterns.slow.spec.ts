@@ -146,3 +146,15 @@ describe.each([
     expect(fixture.logged).toEqual([expect.stringContaining(equivalent)]);
   });
 });
+
+describe('a schedule that only @Cron accepts', () => {
+  it.each([
+    ['0 9 * * *', 'UTC+8'],
+    ['*/90 * * * *', 'UTC'],
+  ])('%s in %s is refused with advice that applies to a stored job', async (cron, timeZone) => {
+    expect(new CronTime(cron, timeZone).sendAt().isValid).toBe(true);
+    await expect(jobs.schedule('report', { handler: 'report', cron, timeZone })).rejects.toThrow(
+      /steps fit their fields, and an IANA time zone such as 'Asia\/Singapore'\.$/,
+    );
+  });
+});

@@ -1,9 +1,17 @@
 import { once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
-import type { Provider } from '@nestjs/common';
+import { applyDecorators, type Provider } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
-import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
+import {
+  currentLease,
+  LeaderOnly,
+  LeaderService,
+  Locked,
+  OncePerTick,
+  Sharded,
+  ShardService,
+} from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { Gate } from '../support/gate.js';
@@ -119,8 +127,97 @@ describe('a waitForCompletion run in a deployment', () => {
     const records = await next.jobs.runs('Other.run', { limit: 100 });
     const accounted = records.reduce((sum, { missedTicks = 1 }) => sum + missedTicks, 0);
     expect(accounted).toBe(Math.ceil((Date.now() - at('02:59:55')) / 5_000));
-    expect(fixture.reported).toContain('Other.run missed not-started');
+    expect(fixture.reported).toEqual([]);
     expect(fixture.logged.filter((line) => line.includes('keeps its leader lock'))).toHaveLength(1);
+  });
+
+  it.each([
+    ['@LeaderOnly', []],
+    ['@LeaderOnly and @OncePerTick', [OncePerTick()]],
+  ])('leaves the daily tick of another job with %s to the next leader', async (_name, inner) => {
+    const others = (one: Instance): Provider[] => [
+      providerWith(
+        [Cron('10 0 3 * * *', { timeZone: 'UTC' }), LeaderOnly(), ...inner],
+        () => fixture.note(one.jobs.current),
+        'Other',
+      ),
+    ];
+    await deploy(fixture, { others, work: (one) => sleep(one, 57_000) });
+    expect([fixture.ran, fixture.reported]).toEqual([['Other.run 03:00:10'], []]);
+  });
+});
+
+describe('a waitForCompletion run that the shutdown tells to stop', () => {
+  const fixture = new ClusterFixture();
+  const leaders = ({ app }: Instance): LeaderService => app.get(LeaderService);
+  const stacked =
+    (...decorators: (() => MethodDecorator)[]) =>
+    (): MethodDecorator =>
+      applyDecorators(...decorators.toReversed().map((create) => create()));
+  const locked = (): MethodDecorator => Locked('job');
+  const sharded = (): MethodDecorator => Sharded({ group: 'g', shards: 1 }) as MethodDecorator;
+  const Nested = providerWith([LeaderOnly()], () => true, 'Nested') as new () => { run(): Promise<unknown> };
+
+  /** Twenty steps of a second, each after a check. */
+  const loop = (goesOn: (one: Instance) => unknown) => async (one: Instance) => {
+    for (let step = 0; step < 20 && (await goesOn(one)); step++) await sleep(one, 1_000);
+  };
+  const untilAborted = (signalOf: (one: Instance) => AbortSignal) => (one: Instance) =>
+    once(signalOf(one), 'abort');
+  const passes = (check: () => unknown): Promise<boolean> =>
+    Promise.resolve()
+      .then(check)
+      .then(
+        () => true,
+        () => false,
+      );
+
+  it.each<[string, () => MethodDecorator, NonNullable<Deployment['work']>]>([
+    ['the signal of its tick', OncePerTick, loop(() => !currentLease()!.signal.aborted)],
+    ['the signal of its term', LeaderOnly, untilAborted(() => currentLease()!.signal)],
+    ['the signal of its @Locked', stacked(OncePerTick, locked), untilAborted(() => currentLease()!.signal)],
+    [
+      'the signal of a nested lock',
+      LeaderOnly,
+      (one) => one.locks.using('k', ({ signal }) => once(signal, 'abort')),
+    ],
+    ['the signal of assertLeader', LeaderOnly, untilAborted((one) => leaders(one).assertLeader().signal)],
+    [
+      'the signal of a shard',
+      sharded,
+      untilAborted(({ app }) => app.get(ShardService).owned('g')[0]!.signal),
+    ],
+    ['assertHeld', OncePerTick, loop(() => passes(() => currentLease()!.assertHeld()))],
+    ['isLeader', LeaderOnly, loop((one) => leaders(one).isLeader())],
+    ['its owned shards', sharded, loop(({ app }) => app.get(ShardService).owned('g').length)],
+    ['a skipped @LeaderOnly call', LeaderOnly, loop(({ app }) => app.get(Nested).run())],
+  ])('through %s is reported', async (_name, guard, work) => {
+    const { seconds, outcome } = await deploy(fixture, { guard, work, others: () => [Nested] });
+    expect([seconds < 10, outcome, fixture.reported]).toEqual([true, 'failed', INTERRUPTED]);
+  });
+
+  it("is repeated once with onCrash: 'retry'", async () => {
+    const guard = (): MethodDecorator => OncePerTick({ onCrash: 'retry' });
+    const { next } = await deploy(fixture, { guard, work: untilAborted(() => currentLease()!.signal) });
+    const runs = await next.jobs.runs('Job.run', { limit: 100 });
+    const attempts = runs.filter(({ tick }) => Number(tick) === at('02:59:55'));
+    expect([attempts.map(({ outcome }) => outcome), fixture.reported]).toEqual([['done', 'failed'], []]);
+  });
+
+  it.each<[string, () => MethodDecorator]>([
+    ...GUARDS,
+    ['all three decorators', stacked(LeaderOnly, OncePerTick, locked)],
+  ])('stays done under %s if it only takes locks and reads its fencing token', async (_name, guard) => {
+    const work = loop((one) => one.locks.using('item', () => currentLease()!.fence));
+    expect([(await deploy(fixture, { guard, work })).outcome, fixture.reported]).toEqual(['done', []]);
+  });
+
+  it('stays done if the signal that it has read does not abort', async () => {
+    const work = loop(() => !currentLease()!.signal.aborted);
+    expect([(await deploy(fixture, { guard: locked, work })).outcome, fixture.reported]).toEqual([
+      'done',
+      [],
+    ]);
   });
 });
 

@@ -164,6 +164,11 @@ export class Cluster implements AsyncDisposable {
     return this.clock.jumpTo(Math.max(ms, this.clock.now()));
   }
 
+  /** Blocks the event loop of every instance. The timers that become due fire afterwards, in the order of their times. */
+  block(ms: number): void {
+    this.clock.skip(ms);
+  }
+
   /** Awaits an operation, and advances the clock if it waits for a timer. */
   async finish<T>(operation: Promise<T>): Promise<T> {
     const progress = { isSettled: false };

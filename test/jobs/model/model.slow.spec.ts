@@ -81,6 +81,14 @@ it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
   },
 );
 
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
+  'a job resumes after a stall of its process and its server (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS.stalls(seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
 it.each(IS_SAMPLED ? [0] : [0, 4])(
   'a stored run is aborted before its retry starts (seed %i)',
   async (seed) => {

@@ -15,7 +15,8 @@ export interface Mutant {
     | 'network'
     | 'short-outages'
     | 'long-partitions'
-    | 'backlogs';
+    | 'backlogs'
+    | 'stalls';
   readonly patches: readonly Patch[];
 }
 
@@ -385,6 +386,25 @@ export const MUTANTS: readonly Mutant[] = [
         find: 'if (cancelledBy !== undefined)',
         replace: 'if (false)',
       },
+    ],
+  },
+  {
+    name: 'both timers of an interval claim its tick',
+    violation: 'stood still although nothing held it up',
+    scenario: 'stalls',
+    patches: [
+      {
+        file: 'jobs/run/claim-backlog.ts',
+        find: 'if (ticks.length >= MAX_BACKLOG)',
+        replace:
+          'if (this.has(job, tickMs)) return { turn: undefined, leave: () => undefined }; if (ticks.length >= MAX_BACKLOG)',
+      },
+      {
+        file: 'jobs/run/tick-claimer.ts',
+        find: 'if (this.backlog.has(job, call.tickMs))',
+        replace: 'if (false)',
+      },
+      { file: 'jobs/run/tick-claimer.ts', find: ' && !this.granted.has(key)', replace: '' },
     ],
   },
 ];

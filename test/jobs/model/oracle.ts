@@ -9,11 +9,9 @@ import { timeOf } from './calendar.js';
 import type { Attempt, Execution, Observations, Skip } from './observations.js';
 import { hasOverrun, overrunViolationsOf } from './overruns.js';
 import { isOncePerTick, SHARDS } from './plan.js';
-import { progressViolationsOf } from './progress.js';
+import { progressViolationsOf, RECOVERY_MS } from './progress.js';
 import { intersect, type Duty, type Span, type Timeline } from './timeline.js';
 
-/** The longest time for which the locks, leadership and shards of a lost instance can keep a tick from running. */
-const RECOVERY_MS = 45_000;
 /** The time between two checks for held-up ticks, and a heartbeat. */
 const BLOCKED_DELAY_MS = 8_500;
 /** The time in which the shards of a tick run or are reported. */

@@ -24,7 +24,8 @@ export const EVENTS = [
   'change',
   'remove',
 ] as const;
-export type EventName = (typeof EVENTS)[number];
+/** `stall` occurs only in plans that name it. */
+export type EventName = (typeof EVENTS)[number] | 'stall';
 
 type Choices<T> = readonly [T, ...T[]];
 
@@ -249,6 +250,19 @@ export function backlogsPlanOf(seed: number): Plan {
     jobs: [{ ...fitting({ name: 'Main.run', kind, options: { overlap }, schedules }), minRunMs: 2_000 }],
     events: ['outage', 'outage', 'togglePause', 'togglePause', 'cancel', 'cancel', 'rollOut'],
     cutMs: [30_000, 45_000],
+  };
+}
+
+/** A frequent job on a single instance, so that no other one hides a standstill after a stall. */
+export function stallsPlanOf(seed: number): Plan {
+  const kind = (['interval', 'cron', 'interval', 'registered'] as const)[seed % 4] as Kind;
+  const schedules = [kind === 'interval' ? { everyMs: 6_000 } : DAY[0]] as const;
+  const options = seed % 3 === 2 ? ({ onCrash: 'retry' } as const) : {};
+  return {
+    ...slowShardsPlanOf(seed),
+    store: 'memory',
+    jobs: [{ name: 'Main.run', kind, options, schedules, maxRunMs: 1_700 }],
+    events: ['stall'],
   };
 }
 

@@ -8,6 +8,7 @@ import {
   rollOutsPlanOf,
   shortOutagesPlanOf,
   slowShardsPlanOf,
+  stallsPlanOf,
 } from './plan.js';
 import { simulate } from './simulation.js';
 
@@ -34,6 +35,8 @@ export const SCENARIOS = {
   'long-partitions': (seed: number) => simulate(seed, longPartitionsPlanOf(seed)),
   /** Pauses, cancels and shuts down while the ticks of an outage wait for each other. */
   backlogs: (seed: number) => simulate(seed, backlogsPlanOf(seed)),
+  /** Blocks the event loop for some seconds while the server pauses too. */
+  stalls: (seed: number) => simulate(seed, stallsPlanOf(seed)),
   /** Keeps a sharded job on an overloaded document server. */
   'slow-shards': (seed: number) => simulate(seed, slowShardsPlanOf(seed)),
 };

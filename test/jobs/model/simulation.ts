@@ -21,6 +21,8 @@ const FAILOVER_MS = 17_000;
 const HEARTBEAT_MS = 3_400;
 /** Claims are retried for 10 s. */
 const CLAIM_RETRY_MS = 11_000;
+/** Long enough to tell a standstill from a recovery. */
+const RECOVERED_MS = 70_000;
 /** The longest way of a message on a healthy network. */
 const MAX_LATENCY_MS = 30;
 /** The time for the last ticks to run or be reported. */
@@ -182,11 +184,28 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     return true;
   }
 
+  /** The event loops are blocked, so that timers fire late and together, and the server executes nothing for longer. */
+  async stall(): Promise<void> {
+    const { random, seen, live } = this;
+    const blockedMs = random.integer(1_000, 9_000);
+    const pausedMs = random.integer(1_500, 5_000);
+    const endMs = Date.now() + blockedMs + pausedMs;
+    const names = live.map(({ name }) => name);
+    seen.note(`stall for ${blockedMs} ms, and of the server for another ${pausedMs} ms`);
+    seen.overloads.push(this.disturb(blockedMs + pausedMs + CLAIM_RETRY_MS, names));
+    const paused: Conditions = (message) => (message === 'request' ? Math.max(0, endMs - Date.now()) : 0);
+    for (const { network } of live) network.conditions = paused;
+    this.cluster.block(blockedMs);
+    await this.pass(pausedMs);
+    this.restore(live);
+    await this.pass(random.pick([CLAIM_RETRY_MS, RECOVERED_MS]));
+  }
+
   async togglePause({ timeline }: ScheduleRules): Promise<void> {
     const action = timeline.isPaused ? 'resume' : 'pause';
     if (action === 'resume')
       for (const { id, tick, cause, attempt, dueAt } of await this.pendingOf(timeline.spec.name))
-        if (cause !== 'manual' && dueAt.getTime() <= Date.now())
+        if (cause !== 'manual' && cause !== 'misfire' && dueAt.getTime() <= Date.now())
           // `resume` discards it, possibly with more others than the history keeps
           this.seen.addSkip({
             id,

@@ -1,0 +1,111 @@
+import { describe, expect, it } from '@jest/globals';
+import { Cron, Interval } from '@nestjs/schedule';
+import { JobHandler, Locked, OncePerTick, type OncePerTickOptions } from 'nestjs-interlock';
+import { sleep } from '../../lib/common/timeouts.js';
+import type { Instance } from './model/cluster.js';
+import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
+import { providerWith } from './support/provider-with.js';
+
+const JOB = 'Job.run';
+const HOURLY = '0 * * * *';
+const HOUR_MS = 3_600_000;
+/** The ticks from 04:00 to 15:00. */
+const MISSED = Array.from({ length: 12 }, (_, index) => timeOf(new Date(at('04:00:00') + index * HOUR_MS)));
+
+type Options = Pick<OncePerTickOptions, 'overlap' | 'atMost'>;
+type Kind = keyof typeof DECORATORS;
+
+const DECORATORS = {
+  cron: (options: Options) => [Cron(HOURLY), OncePerTick({ misfire: 'all', ...options })],
+  interval: (options: Options) => [Interval(HOUR_MS), OncePerTick({ misfire: 'all', ...options })],
+  waitForCompletion: (options: Options) => [
+    Cron(HOURLY, { waitForCompletion: true }),
+    OncePerTick({ misfire: 'all', ...options }),
+  ],
+  locked: (options: Options) => [...DECORATORS.cron(options), Locked('job')],
+  registered: () => [],
+  stored: () => [JobHandler('handler')],
+} satisfies Record<string, (options: Options) => MethodDecorator[]>;
+
+describe("misfire: 'all' after a long downtime", () => {
+  const fixture = new ClusterFixture();
+
+  /** Returns when the first of `count` new instances has begun the catch-up. Each run takes two seconds. */
+  async function catchUp(kind: Kind, options: Options, count = 1) {
+    const runs = { active: 0, most: 0 };
+    const start = async (): Promise<Instance> => {
+      const work = async (one: Instance): Promise<void> => {
+        fixture.note(one.jobs.current);
+        runs.most = Math.max(runs.most, ++runs.active);
+        await sleep(one, 2_000);
+        runs.active--;
+      };
+      const instance = await fixture.start((one) => [
+        providerWith(DECORATORS[kind](options) as MethodDecorator[], () => work(one)),
+      ]);
+      const settings = { cron: HOURLY, timeZone: 'UTC', misfire: 'all', ...options } as const;
+      if (kind === 'registered') await instance.jobs.register(JOB, settings, () => work(instance));
+      if (kind === 'stored') await instance.jobs.schedule(JOB, { ...settings, handler: 'handler' });
+      return instance;
+    };
+    const friday = await start();
+    await fixture.until('03:00:10');
+    await fixture.cluster.stop(friday);
+    await fixture.until('15:10:00');
+    fixture.ran.length = 0;
+    const first = await start();
+    for (let nth = 1; nth < count; nth++) await start();
+    for (let step = 0; step < 100 && fixture.ran.length === 0; step++) await fixture.pass(500);
+    return { runs, first, start };
+  }
+
+  it.each<Kind>(['cron', 'interval', 'registered'])(
+    'runs five ticks of a %s job at a time on all instances together, oldest first',
+    async (kind) => {
+      const { runs } = await catchUp(kind, {}, 2);
+      await fixture.pass(7_000);
+      expect([runs.most, fixture.runsOf(JOB), fixture.reported]).toEqual([5, MISSED, []]);
+    },
+  );
+
+  it.each<[Kind, Options]>([
+    ['cron', { overlap: 'skip' }],
+    ['interval', { overlap: 'queue' }],
+    ['registered', { overlap: 'skip' }],
+    ['stored', { overlap: 'skip' }],
+    ['waitForCompletion', {}],
+    ['locked', {}],
+  ])('gives each tick of a %s job with %j its whole atMost', async (kind, options) => {
+    const { runs } = await catchUp(kind, { ...options, atMost: '3s' }, 2);
+    await fixture.pass(26_000);
+    expect([runs.most, fixture.runsOf(JOB), fixture.reported]).toEqual([1, MISSED, []]);
+  });
+
+  it('loses only the tick in progress to a crash', async () => {
+    const { first, start } = await catchUp('cron', { overlap: 'queue' });
+    first.crash();
+    await start();
+    await fixture.pass(70_000);
+    expect([fixture.runsOf(JOB), fixture.reported]).toEqual([MISSED, [`${JOB} died crashed`]]);
+  });
+
+  it.each<Kind>(['cron', 'registered', 'stored'])(
+    'is postponed by each pause of a %s job, which skips its own ticks',
+    async (kind) => {
+      const { first } = await catchUp(kind, { overlap: 'queue' });
+      const { cluster } = fixture;
+      await cluster.finish(first.jobs.pause(JOB));
+      await fixture.pass(10_000);
+      expect(fixture.runsOf(JOB)).toEqual(MISSED.slice(0, 1));
+      await cluster.finish(first.jobs.resume(JOB));
+      await fixture.pass(5_000);
+      await cluster.finish(first.jobs.pause(JOB));
+      await fixture.pass(3_000);
+      cluster.block(HOUR_MS);
+      await fixture.pass(20_000);
+      await cluster.finish(first.jobs.resume(JOB));
+      await fixture.pass(40_000);
+      expect([fixture.runsOf(JOB), fixture.reported]).toEqual([MISSED, []]);
+    },
+  );
+});

@@ -1,0 +1,119 @@
+import { describe, expect, it } from '@jest/globals';
+import { BadRequestException, Controller, Post, type INestApplication, type Type } from '@nestjs/common';
+import { EventPattern, MessagePattern } from '@nestjs/microservices';
+import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { SubscribeMessage } from '@nestjs/websockets';
+import {
+  JobService,
+  LeaderOnly,
+  Locked,
+  LockModule,
+  OncePerTick,
+  OnJobFailed,
+  Sharded,
+} from 'nestjs-interlock';
+import { sleep } from '../../lib/common/timeouts.js';
+import { until } from '../support/until.js';
+import { ClusterFixture } from './support/cluster-fixture.js';
+import { providerWith } from './support/provider-with.js';
+
+const JOB = 'Job.run';
+const GUARDS: [string, () => MethodDecorator][] = [
+  ['@Locked', () => Locked('job')],
+  ['@LeaderOnly', () => LeaderOnly()],
+  ['@OncePerTick', () => OncePerTick()],
+  ['@Sharded', () => Sharded({ group: 'g', shards: 1 }) as MethodDecorator],
+];
+
+type Job = Type<{ run(): Promise<unknown> }>;
+
+describe('an HTTP request to a route that is also a job', () => {
+  async function listen(controller: Type, alerts: string[]): Promise<INestApplication> {
+    class Alerts {
+      @OnJobFailed()
+      alert({ job }: { job: string }): void {
+        alerts.push(job);
+      }
+    }
+    const module = await Test.createTestingModule({
+      imports: [ScheduleModule.forRoot(), LockModule.forRoot({ callTimeout: '5s' })],
+      controllers: [controller],
+      providers: [Alerts],
+    }).compile();
+    const app = module.createNestApplication({ logger: false });
+    await app.listen(0, '127.0.0.1');
+    return app;
+  }
+
+  it.each(GUARDS)(
+    'runs under %s whether or not the job is paused, and is no run of it',
+    async (_name, guard) => {
+      const alerts: string[] = [];
+      let calls = 0;
+      const controller = providerWith([Post('sync'), Cron('0 0 29 2 *'), guard()], () => {
+        if (++calls === 1) throw new BadRequestException();
+      }) as Job;
+      Controller()(controller);
+      const app = await listen(controller, alerts);
+      try {
+        const jobs = app.get(JobService);
+        const post = async () => (await fetch(`${await app.getUrl()}/sync`, { method: 'POST' })).status;
+        await until(async () => (await jobs.list()).length > 0, 'the job is recorded');
+        const refused = await post();
+        await jobs.pause(JOB);
+        expect([refused, await post(), await post(), calls]).toEqual([400, 201, 201, 3]);
+        expect(await jobs.runs(JOB)).toEqual([]);
+      } finally {
+        await app.close();
+      }
+      expect(alerts).toEqual([]);
+    },
+  );
+});
+
+describe('a scheduled method that is also a handler', () => {
+  const fixture = new ClusterFixture();
+
+  it.each<[string, MethodDecorator]>([
+    ['@MessagePattern', MessagePattern('sync')],
+    ['@EventPattern', EventPattern('sync')],
+    ['@SubscribeMessage', SubscribeMessage('sync')],
+  ])('is called by %s during a pause, but not by its timer', async (_name, handler) => {
+    const Job = providerWith([handler, Interval(5_000), Locked('job')], () =>
+      fixture.ran.push('call'),
+    ) as Job;
+    const { app, jobs } = await fixture.start(() => [Job]);
+    await fixture.cluster.finish(jobs.pause(JOB));
+    await fixture.pass(11_000);
+    await fixture.cluster.finish(app.get(Job).run());
+    expect(fixture.ran).toEqual(['call']);
+  });
+
+  it.each(GUARDS)('still runs each tick and trigger once under %s, with a record', async (_name, guard) => {
+    const start = () =>
+      fixture.start((one) => [
+        providerWith([Post(), Cron('0 * * * * *'), guard()], () =>
+          fixture.ran.push(`${one.jobs.current?.cause}`),
+        ),
+      ]);
+    const [{ jobs }] = [await start(), await start()];
+    await fixture.until('03:00:05');
+    await fixture.cluster.finish(jobs.trigger(JOB));
+    await fixture.pass(5_000);
+    expect(fixture.ran).toEqual(['cron', 'manual']);
+  });
+
+  it("makes requests wait for each other under overlap: 'skip'", async () => {
+    let Job!: Job;
+    const { app } = await fixture.start((one) => [
+      (Job = providerWith([Post(), Cron('0 0 29 2 *'), OncePerTick({ overlap: 'skip' })], async () => {
+        fixture.ran.push('start');
+        await sleep(one, 1_000);
+        fixture.ran.push('end');
+      }) as Job),
+    ]);
+    await fixture.cluster.finish(Promise.all([app.get(Job).run(), app.get(Job).run()]));
+    expect(fixture.ran).toEqual(['start', 'end', 'start', 'end']);
+  });
+});
