@@ -171,7 +171,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     await this.changes.setPaused(this.callOf('pause', job, options), 'pause');
   }
 
-  /** Resumes a paused job. Ticks that were due during the pause are not caught up. */
+  /** Resumes a paused job. Ticks that were due during the pause are not caught up; a pending catch-up continues. */
   async resume(job: string, options?: JobChangeOptions): Promise<void> {
     await this.changes.setPaused(this.callOf('resume', job, options), 'resume');
   }
