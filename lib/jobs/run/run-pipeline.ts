@@ -18,6 +18,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { errorMessage } from '../../common/errors.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { isRequest, refusedRequest } from '../../nest/invocation/handler-requests.js';
 import {
   CLOSING,
   skipCall,
@@ -36,7 +37,6 @@ import type { RunSink, RunStart, StartedRun } from '../records/run-journal.js';
 import { explainCancelled, PAUSED, REMOVED } from '../records/state/run-reasons.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, type RunScope } from '../run-scope.js';
-import { isRequest, refusedRequest } from '../schedule/handler-requests.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
 import { DirectCallWarner } from './direct-call-warner.js';
@@ -155,7 +155,12 @@ export class RunPipeline {
         return this.skip(run, subject, `no tick was due within the last ${settings.latestMs} ms`);
       const why = (await handoff.refusalOf(job, tick)) ?? (await admission.refusalOf(call, tickMs, source));
       return why === undefined
-        ? this.claim(run, call, { site, settings, tickMs })
+        ? this.claim(run, call, {
+            site,
+            settings,
+            tickMs,
+            isDirect: isDirect && call.schedule.kind === 'cron',
+          })
         : this.skip({ call }, subject, why);
     });
   }

@@ -41,6 +41,8 @@ export interface TickClaim {
   readonly order?: RunRequest;
   /** Set for a request to the method as a handler. It makes the key unique. */
   readonly part?: string;
+  /** Set if certainly no timer has made the call. Its caller must learn of an outage, so it always sends its claim. */
+  readonly isDirect?: boolean;
 }
 
 /** A granted claim. */
@@ -101,7 +103,8 @@ export class TickClaimer {
     const { job, isShared } = call.settings;
     if (call.order || call.part || isShared) return this.claimAndRun(call, next);
     // a busy event loop can make both the scheduler's timer and ours fire a tick
-    if (this.backlog.has(job, call.tickMs)) return { why: 'this process is already claiming it' };
+    if (this.backlog.has(job, call.tickMs))
+      return call.isDirect ? this.claimAndRun(call, next) : { why: 'this process is already claiming it' };
     const entry = this.backlog.join(job, call.tickMs);
     if (!entry) {
       const why = `${MAX_BACKLOG} earlier ticks are still waiting for the lock server`;

@@ -1,4 +1,5 @@
 import { internalSignalOf, type Lease } from '../../core/lease/lease.js';
+import { refusedRequest } from '../../nest/invocation/handler-requests.js';
 import { skipCall } from '../../nest/invocation/job-tracker.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
@@ -7,7 +8,6 @@ import type { TickCall } from '../definitions/tick-call.js';
 import { overlapKey, tickKey } from '../definitions/tick-key.js';
 import type { JobReason } from '../records/state/run-reasons.js';
 import { currentRunScope } from '../run-scope.js';
-import { refusedRequest } from '../schedule/handler-requests.js';
 import { OverlapGuard } from './overlap-guard.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import type { ClaimedTick, TickClaim, TickClaimer } from './tick-claimer.js';

@@ -394,15 +394,9 @@ export const MUTANTS: readonly Mutant[] = [
     scenario: 'stalls',
     patches: [
       {
-        file: 'jobs/run/claim-backlog.ts',
-        find: 'if (ticks.length >= MAX_BACKLOG)',
-        replace:
-          'if (this.has(job, tickMs)) return { turn: undefined, leave: () => undefined }; if (ticks.length >= MAX_BACKLOG)',
-      },
-      {
         file: 'jobs/run/tick-claimer.ts',
-        find: 'if (this.backlog.has(job, call.tickMs))',
-        replace: 'if (false)',
+        find: 'return call.isDirect ?',
+        replace: 'return true ?',
       },
       { file: 'jobs/run/tick-claimer.ts', find: ' && !this.granted.has(key)', replace: '' },
     ],

@@ -1,7 +1,7 @@
 import { LockUnavailableError } from '../../common/errors.js';
-import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
-import { methodOf } from '../../nest/internals/schedule.js';
-import { isTickOf } from '../../nest/invocation/handler-ticks.js';
+import { isHandlerMethod } from '../internals/handler-metadata.js';
+import { methodOf } from '../internals/schedule.js';
+import { isTickOf } from './handler-ticks.js';
 
 /**
  * Whether the caller serves a request to a scheduled method that is also a handler, of any transport. Only the timers
