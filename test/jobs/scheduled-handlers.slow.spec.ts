@@ -1,5 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
-import { BadRequestException, Controller, Post, type INestApplication, type Type } from '@nestjs/common';
+import {
+  BadRequestException,
+  Controller,
+  Module,
+  Post,
+  type INestApplication,
+  type Type,
+} from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { EventPattern, MessagePattern } from '@nestjs/microservices';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -14,6 +22,7 @@ import {
   Sharded,
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
+import { wrapTransparently } from '../../lib/nest/invocation/method-wrapper.js';
 import { until } from '../support/until.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -70,6 +79,47 @@ describe('an HTTP request to a route that is also a job', () => {
       expect(alerts).toEqual([]);
     },
   );
+});
+
+describe("a tick of a handler under Nest's instrument option", () => {
+  const anonymous: MethodDecorator = (_target, _property, descriptor: PropertyDescriptor) => {
+    const method = descriptor.value as () => unknown;
+    descriptor.value = function (this: object) {
+      return method.call(this);
+    };
+  };
+
+  it('is a run of its job, also above a decorator that renames the method', async () => {
+    const causes: unknown[] = [];
+    const Job = providerWith([Post(), Cron('* * * * * *'), OncePerTick(), anonymous], () =>
+      causes.push(app.get(JobService).current?.cause),
+    ) as Job;
+    // like a tracer, it hands out a new wrapper of the method at each read
+    const instanceDecorator = (instance: unknown): unknown =>
+      instance instanceof Job
+        ? new Proxy(instance, {
+            get: (target, key): unknown =>
+              key === 'run'
+                ? wrapTransparently(Reflect.get(target, key), () => target.run())
+                : Reflect.get(target, key),
+          })
+        : instance;
+    @Module({
+      imports: [ScheduleModule.forRoot(), LockModule.forRoot({ callTimeout: '5s' })],
+      providers: [Job],
+    })
+    class AppModule {}
+    const app = await NestFactory.createApplicationContext(AppModule, {
+      logger: false,
+      instrument: { instanceDecorator },
+    });
+    try {
+      await until(() => causes.length > 0, 'a tick has run');
+    } finally {
+      await app.close();
+    }
+    expect(causes[0]).toBe('cron');
+  });
 });
 
 describe('a scheduled method that is also a handler', () => {

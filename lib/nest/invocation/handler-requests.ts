@@ -8,7 +8,10 @@ import { isTickOf } from './handler-ticks.js';
  * mark their calls, so a direct call of such a method counts as a request too.
  */
 export function isRequest(self: object, property: string | symbol | undefined): boolean {
-  return property !== undefined && isHandlerMethod(methodOf(self, property)) && !isTickOf(property);
+  if (property === undefined) return false;
+  const method = methodOf(self, property);
+  // a tick is marked with the function's name if a proxy around the provider hides its property
+  return isHandlerMethod(method) && !isTickOf(property) && !isTickOf((method as () => unknown).name);
 }
 
 /** A request fails where a tick would be skipped, or its client would take it for done. */
