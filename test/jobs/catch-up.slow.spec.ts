@@ -82,7 +82,7 @@ describe("misfire: 'all' after a long downtime", () => {
   });
 
   it('loses only the tick in progress to a crash', async () => {
-    const { first, start } = await catchUp('cron', { overlap: 'queue' });
+    const { first, start } = await catchUp('cron', { overlap: 'queue', atMost: '3s' });
     first.crash();
     await start();
     await fixture.pass(70_000);

@@ -347,7 +347,7 @@ export class HeldLease implements Lease {
   /** The first signal that has aborted, among its own limit and those of the enclosing leases. */
   private get endedLimit(): AbortSignal | undefined {
     if (this.limit?.aborted) return this.limit;
-    for (const signal of this.enclosing.map(internalSignalOf)) if (signal.aborted) return signal;
+    for (const lease of this.enclosing) if (internalSignalOf(lease).aborted) return internalSignalOf(lease);
     return undefined;
   }
 

@@ -1,4 +1,5 @@
 import { excludesOwnRuns, type JobDefinition } from '../../definitions/job-definition.js';
+import { overlapKey } from '../../definitions/tick-key.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun } from '../state/job-data.js';
@@ -37,6 +38,7 @@ export class PendingRuns {
     for (const order of [...due.filter((one) => !isCatchUp(one)), ...catchUps]) {
       if (isCatchUp(order) && !this.hasRoomForCatchUp(job, starting)) return;
       if (!(await this.prepare(job, order))) continue;
+      if (isCatchUp(order) && (await this.isOverlapLockHeld(job))) return;
       starting.push(order);
       void this.host.runRequested(job, order);
     }
@@ -53,6 +55,11 @@ export class PendingRuns {
     const active = [...open, ...starting];
     if (excludesOwnRuns(job)) return active.length === 0;
     return new Set(active.filter(isCatchUp).map(({ id }) => id)).size < MAX_CONCURRENT_CATCH_UP;
+  }
+
+  /** The lock of a crashed run outlasts its open record. */
+  private async isOverlapLockHeld(job: JobDefinition): Promise<boolean> {
+    return excludesOwnRuns(job) && Boolean((await this.host.inspect(overlapKey(job.name)))?.holders.length);
   }
 
   /** Returns whether to start a due run now. Skips one that can never run, and passes on that of a sharded job. */
