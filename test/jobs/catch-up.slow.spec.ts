@@ -22,7 +22,7 @@ const DECORATORS = {
     Cron(HOURLY, { waitForCompletion: true }),
     OncePerTick({ misfire: 'all', ...options }),
   ],
-  locked: (options: Options) => [...DECORATORS.cron(options), Locked('job')],
+  locked: (options: Options) => [Cron(HOURLY), OncePerTick({ misfire: 'all', ...options }), Locked('job')],
   registered: () => [],
   stored: () => [JobHandler('handler')],
 } satisfies Record<string, (options: Options) => MethodDecorator[]>;
@@ -41,7 +41,7 @@ describe("misfire: 'all' after a long downtime", () => {
         runs.active--;
       };
       const instance = await fixture.start((one) => [
-        providerWith(DECORATORS[kind](options) as MethodDecorator[], () => work(one)),
+        providerWith(DECORATORS[kind](options), () => work(one)),
       ]);
       const settings = { cron: HOURLY, timeZone: 'UTC', misfire: 'all', ...options } as const;
       if (kind === 'registered') await instance.jobs.register(JOB, settings, () => work(instance));
