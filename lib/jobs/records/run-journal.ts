@@ -20,7 +20,7 @@ export interface RunStart {
   /** Distinguishes multiple runs of one tick. */
   readonly part?: string;
   readonly shards?: ShardSet | undefined;
-  /** False for a direct call, an interval or a timeout, which do not share their tick with other instances. */
+  /** False for a direct call, a timeout or an interval without `@OncePerTick`, which share no tick with other instances. */
   readonly isTimed?: boolean;
   /** Whether a new leader catches it up. */
   readonly isResumed?: boolean | undefined;

@@ -268,7 +268,8 @@ export class RunPipeline {
       isResumed,
       shards,
       signals,
-      isTimed: tick.origin !== 'call',
+      // after a stall, the scheduler's interval can start a shared tick, and the next one must wait for that late run
+      isTimed: tick.origin !== 'call' || (job.isOncePerTick && call.schedule.kind === 'interval'),
       onRecorded,
     };
     const started = await journal.begin({ ...start, ...claim });
