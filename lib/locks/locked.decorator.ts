@@ -11,6 +11,7 @@ import { applyFallback } from './invocation/fallback.js';
 import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
 import { callGuarded, type DeclaredMethod } from './call-guarded.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { isRequest } from '../nest/invocation/handler-requests.js';
 import { returnsObservable } from '../nest/invocation/late-observable.js';
 import { keyOfClass, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
@@ -109,7 +110,9 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     recordDeclaration(target, { property, options, key, lock });
 
     const wrapper = wrapMethod(method, property, (self, args) => {
-      const schedule = scheduleOfMethod(wrapper, self, property);
+      const timer = scheduleOfMethod(wrapper, self, property);
+      // a request gets the defaults of any handler, or a busy lock would answer it with nothing done
+      const schedule = timer && !isRequest(self, property) ? timer : undefined;
       // also checks the declaring class, because a scheduled override may call this method
       const isClaimed =
         schedule !== undefined && [self, target].some((owner) => hasClaimedRuns(owner, property));

@@ -154,10 +154,13 @@ describe('a scheduled method that is also a handler', () => {
     expect(fixture.ran).toEqual(['cron', 'manual']);
   });
 
-  it("makes requests wait for each other under overlap: 'skip'", async () => {
+  it.each([
+    ["overlap: 'skip'", () => OncePerTick({ overlap: 'skip' })],
+    ['@Locked', () => Locked('job')],
+  ])('makes requests wait for each other under %s', async (_name, guard) => {
     let Job!: Job;
     const { app } = await fixture.start((one) => [
-      (Job = providerWith([Post(), Cron('0 0 29 2 *'), OncePerTick({ overlap: 'skip' })], async () => {
+      (Job = providerWith([Post(), Cron('0 0 29 2 *'), guard()], async () => {
         fixture.ran.push('start');
         await sleep(one, 1_000);
         fixture.ran.push('end');

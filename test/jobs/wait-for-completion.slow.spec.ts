@@ -212,6 +212,17 @@ describe('a waitForCompletion run that the shutdown tells to stop', () => {
     expect([(await deploy(fixture, { guard, work })).outcome, fixture.reported]).toEqual(['done', []]);
   });
 
+  it('stays done if it calls a method with atMost, and a single flight', async () => {
+    const Limited = providerWith([Locked('item', { atMost: '1m' })], () => true, 'Limited') as typeof Nested;
+    const work = loop(
+      async ({ app, locks }) =>
+        (await app.get(Limited).run()) &&
+        locks.singleFlight('value', { cached: () => undefined }, () => true),
+    );
+    const { outcome, seconds } = await deploy(fixture, { work, others: () => [Limited] });
+    expect([outcome, seconds, fixture.reported]).toEqual(['done', 19, []]);
+  });
+
   it('stays done if the signal that it has read does not abort', async () => {
     const work = loop(() => !currentLease()!.signal.aborted);
     expect([(await deploy(fixture, { guard: locked, work })).outcome, fixture.reported]).toEqual([

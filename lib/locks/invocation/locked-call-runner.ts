@@ -2,7 +2,7 @@
 import type { Observable } from 'rxjs';
 import { withAnySignal } from '../../common/abort.js';
 import type { LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
-import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runAsBoundary } from '../../nest/invocation/boundary.js';
@@ -72,7 +72,7 @@ export class LockedCallRunner {
       if (atMostMs === undefined) return steps.guard(result, options, body);
       return withTimeLimit(this.context, result, atMostMs, site, () =>
         steps.guard(result, options, (lease) => {
-          runStorage.getStore()?.onTimeLimit?.(site, lease.signal);
+          runStorage.getStore()?.onTimeLimit?.(site, internalSignalOf(lease));
           return body(lease);
         }),
       );
@@ -99,8 +99,8 @@ export class LockedCallRunner {
       if (claimed) claimed.isWaiting = false;
       if (end.aborted && !isClaimed) return skip();
       return steps.enter({
-        signals: [lease.signal],
-        timeLimit: call.atMostMs === undefined ? undefined : lease.signal,
+        signals: [internalSignalOf(lease)],
+        timeLimit: call.atMostMs === undefined ? undefined : internalSignalOf(lease),
         blocksTicks: mode === 'exclusive',
         // a lock that waits or is shared lets several instances run a tick on purpose
         exclusiveKey: mode === 'exclusive' && waitMs === 0 ? lease.key : undefined,

@@ -14,7 +14,7 @@ import { isInScopeOf } from '../../core/context/context.js';
 import type { HolderMonitor } from '../../core/holders/holder-monitor.js';
 import type { Followers } from '../../core/holders/lock-source.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { HeldLease } from '../../core/lease/lease.js';
+import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import { outsideCaller } from '../../core/context/scope-storage.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { applyFallback, isOutage, type OnUnavailable } from '../invocation/fallback.js';
@@ -174,7 +174,7 @@ export class Flight implements CallerHost {
 
   private async fill(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
     const { load, onUnavailable } = loader.call;
-    const losses = lease && onUnavailable !== 'run' ? [lease.signal] : [];
+    const losses = lease && onUnavailable !== 'run' ? [internalSignalOf(lease)] : [];
     const ends = new CombinedSignal([this.abandoned.signal, ...losses]);
     try {
       const value = (await this.readAgain(loader, lease)) ?? (await load({ signal: ends.signal }));

@@ -4,6 +4,7 @@ import { coerceOptions } from '../../common/option-values.js';
 import { LockError, quote } from '../../common/errors.js';
 import { checkKey } from '../../common/key.js';
 import { limitedLeases } from '../../core/context/context.js';
+import { internalSignalOf } from '../../core/lease/lease.js';
 import type { HolderMonitor } from '../../core/holders/holder-monitor.js';
 import type { CallRecord } from '../../core/holders/call-record.js';
 import { enclosingTimeLimit } from '../../core/holders/time-limit.js';
@@ -129,6 +130,6 @@ function lazyReadError(key: string): LockError {
 
 /** The signals that also end a wait for a lock: those of `atMost`, a leadership term and an abandoned request. */
 function enclosingLimits(): AbortSignal[] {
-  const signals = [...limitedLeases(), findRequestScope()].map((limit) => limit?.signal);
+  const signals = [...limitedLeases().map(internalSignalOf), findRequestScope()?.signal];
   return signals.filter((signal): signal is AbortSignal => signal?.aborted === false);
 }
