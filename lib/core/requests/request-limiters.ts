@@ -1,6 +1,6 @@
 /** Keeps one request limiter per lock server, one per key that has concurrent requests, and the features' lanes. */
 import type { Clock } from '../../common/clock.js';
-import { setImmediate } from '../../common/native-scheduling.js';
+import { nextTurn } from '../../common/native-scheduling.js';
 import { finishedWithin } from '../../common/timeouts.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { maxConcurrencyOf } from '../../spi/renamed-members.js';
@@ -142,9 +142,9 @@ export class RequestLimiters {
 
   private async flushLanes(): Promise<void> {
     for (;;) {
-      // A call that takes several requests may batch its next one until the end of this iteration of the event loop.
-      await nextIteration();
-      await nextIteration();
+      // A call that takes several requests may batch its next one until the end of this turn of the event loop.
+      await nextTurn();
+      await nextTurn();
       const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
       const pending = lanes.flatMap((lane) => lane.flush() ?? []);
       if (pending.length === 0) return;
@@ -175,10 +175,4 @@ export class RequestLimiters {
     this.lanesByServer.set(server, created);
     return created;
   }
-}
-
-function nextIteration(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
 }

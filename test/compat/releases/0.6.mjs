@@ -15,6 +15,11 @@ export default {
   })),
   changes: [
     {
+      file: 'jobs/wait-for-completion.slow.spec.ts',
+      titles: ['does not hold up the other jobs of its group silently'],
+      note: 'catches up a tick that a `waitForCompletion` run has held up',
+    },
+    {
       file: 'backends/sql/connection-gate.slow.spec.ts',
       internal: 'the flag with which a session check enters ConnectionGate',
     },

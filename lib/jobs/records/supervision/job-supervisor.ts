@@ -1,5 +1,5 @@
 /** The background loop that sends heartbeats, and finds the runs that are due, crashed or missed. */
-import { setImmediate } from 'node:timers/promises';
+import { nextTurn } from '../../../common/native-scheduling.js';
 import { Backoff } from '../../../common/backoff.js';
 import { errorMessage } from '../../../common/errors.js';
 import { PollLoop } from '../../../common/poll-loop.js';
@@ -208,7 +208,7 @@ export class JobSupervisor {
     const pass = this.passOf(jobs);
     let nextMs = membership.nextBeatMs;
     for (const [index, job] of jobs.entries()) {
-      if (index % JOBS_PER_TURN === JOBS_PER_TURN - 1) await setImmediate();
+      if (index % JOBS_PER_TURN === JOBS_PER_TURN - 1) await nextTurn();
       if (context.shutdown.closing.aborted) return HEARTBEAT_MS;
       if (registry.get(job.name) !== job || this.dropIfRemoved(job)) continue;
       // one failing job must not block the others
