@@ -1,6 +1,6 @@
 import { fork, type ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
+import { TestProcess } from '../support/processes/test-process.js';
 import type { FeatureCommands } from './apps/features.js';
 import type { LeaderCommands } from './apps/leaders.js';
 import type { LockCommands } from './apps/locks.js';
@@ -34,14 +34,15 @@ interface PendingCall {
 }
 
 /** Runs one of `apps/` on a given version of the library in a child process, and sends it commands. */
-export class AppProcess<C extends Commands> implements AsyncDisposable {
+export class AppProcess<C extends Commands> extends TestProcess {
   private readonly calls = new Map<number, PendingCall>();
   private lastId = 0;
 
   private constructor(
     readonly version: string,
-    private readonly child: ChildProcess,
+    child: ChildProcess,
   ) {
+    super(child);
     child.on('message', ({ id, value, error }: Response) => {
       const call = this.calls.get(id);
       this.calls.delete(id);
@@ -70,27 +71,11 @@ export class AppProcess<C extends Commands> implements AsyncDisposable {
     return app;
   }
 
-  get alive(): boolean {
-    return this.child.exitCode === null && this.child.signalCode === null;
-  }
-
   do<K extends keyof C & string>(command: K, ...args: Parameters<C[K]>): ReturnType<C[K]> {
     const id = ++this.lastId;
     const response = this.responseTo(id);
     this.child.send({ id, command, args } satisfies Request);
     return response as ReturnType<C[K]>;
-  }
-
-  /** Without a graceful shutdown, as in a crash. */
-  async kill(): Promise<void> {
-    if (!this.alive) return;
-    const exit = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
-    await exit;
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.kill();
   }
 
   private responseTo(id: number): Promise<unknown> {

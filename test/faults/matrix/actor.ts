@@ -1,13 +1,12 @@
-import { spawn, type ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
+import type { ChildProcess } from 'node:child_process';
 import type { LockHealth } from '../../../lib/core/health/health-checker.js';
+import { spawnNode, TestProcess } from '../../support/processes/test-process.js';
 import { untilReady } from '../../support/until.js';
 import type { Command, ActorEvent } from './actor-app.js';
 import { UNREPORTED, type ActorPlan, type KeyState } from './library-adapter.js';
 import type { History } from './history.js';
 import { readLines, writeLine } from './json-lines.js';
 import { nowMs } from './monotonic.js';
-import { ROOT } from './resource.js';
 import type { Network } from './network.js';
 import { ServerStartError } from '../../support/servers/server-start-error.js';
 
@@ -33,10 +32,9 @@ export interface Attempt {
 let attempts = 0;
 
 /** Controls an actor process, which reaches the servers through its own fault proxies. */
-export class Actor {
+export class Actor extends TestProcess {
   /** Receives the actor's events. */
   history: History | undefined;
-  private readonly ended: Promise<unknown>;
   private readonly open = new Map<number, (value: unknown) => void>();
   private lastId = 0;
   private isReady = false;
@@ -47,18 +45,15 @@ export class Actor {
   private constructor(
     readonly name: string,
     readonly network: Network,
-    private readonly child: ChildProcess,
+    child: ChildProcess,
   ) {
-    this.ended = once(child, 'exit');
+    super(child);
     if (child.stdout) readLines<ActorEvent>(child.stdout, (line) => this.receive(line));
     child.stdin?.on('error', () => undefined);
   }
 
   static async start(program: readonly string[], plan: ActorPlan, network: Network): Promise<Actor> {
-    const args = [...program, JSON.stringify(plan)];
-    const env = { ...process.env, NODE_OPTIONS: '' };
-    const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: ['pipe', 'pipe', 'inherit'] });
-    const actor = new Actor(plan.name, network, child);
+    const actor = new Actor(plan.name, network, spawnNode([...program, JSON.stringify(plan)]));
     try {
       await untilReady(() => actor.isReady || !actor.alive, `${plan.name} is ready`, BOOT_LIMIT_MS);
       if (actor.alive) return actor;
@@ -72,10 +67,6 @@ export class Actor {
 
   get pid(): number {
     return this.child.pid ?? 0;
-  }
-
-  get alive(): boolean {
-    return this.child.exitCode === null && this.child.signalCode === null;
   }
 
   get isFrozen(): boolean {
@@ -152,32 +143,31 @@ export class Actor {
     return (await this.send({ do: 'count' })) as Readonly<Record<string, number>>;
   }
 
-  freeze(): void {
-    this.child.kill('SIGSTOP');
+  override freeze(): void {
+    super.freeze();
     this.frozenAtMs = nowMs();
     this.history?.pauses.push({ actor: this.name, fromMs: this.frozenAtMs, toMs: Infinity });
   }
 
-  thaw(): void {
+  override thaw(): void {
     if (this.frozenAtMs === undefined) return;
     this.frozenAtMs = undefined;
     for (const pause of this.history?.pauses ?? []) if (pause.actor === this.name) pause.toMs = nowMs();
-    this.child.kill('SIGCONT');
+    super.thaw();
   }
 
-  async kill(): Promise<void> {
-    if (this.alive) this.child.kill('SIGKILL');
+  override async kill(): Promise<void> {
+    const killed = super.kill();
     this.history?.died(this.name, nowMs());
-    await this.ended;
+    await killed;
     await this.network.close();
   }
 
   /** Shuts down gracefully, as in a deployment. */
   async close(): Promise<void> {
     if (this.alive && !this.isFrozen) {
-      await Promise.race([this.send({ do: 'close' }), this.ended]);
-      this.child.stdin?.end();
-      await this.ended;
+      await Promise.race([this.send({ do: 'close' }), this.exit]);
+      await this.stop();
     }
     await this.kill();
   }

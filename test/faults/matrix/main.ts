@@ -31,7 +31,7 @@ const { cellsOf } = await import('./cells.js');
 const { caseResultOf, faultTable, libraryResultOf, mergeCases, replaceBetween, rowsOf, summaryOf } =
   await import('./report.js');
 const { runMatrix } = await import('./runner.js');
-const { ROOT } = await import('./resource.js');
+const { ROOT } = await import('../../support/processes/test-process.js');
 
 /** The cells for libraries that differ in Sentinel and Cluster support, use other key names and cannot be inspected. */
 const PEER_CELLS = '1R,2R,3R,5R,6R,10R,21R,27R';

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { describe, expect, it } from '@jest/globals';
 import { LookaheadRunner } from '../../../lib/testing/contract/lookahead-runner.js';
 import { MUTANTS } from './mutants.js';
-import { ROOT } from './resource.js';
+import { ROOT } from '../../support/processes/test-process.js';
 
 /** Each mutant must be detected within this many runs. */
 const RUNS = '20';

@@ -1,12 +1,11 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { createConnection, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { spawnNode, TestProcess } from '../../support/processes/test-process.js';
 import { readLines, writeLine } from './json-lines.js';
 import type { ResourceReply, ResourceRequest } from './resource-app.js';
-
-export const ROOT = join(import.meta.dirname, '..', '..', '..');
 
 type WithoutId<T> = T extends unknown ? Omit<T, 'id'> : never;
 
@@ -54,27 +53,25 @@ export class ResourceClient {
 }
 
 /** Controls the process of the guarded resource. */
-export class Resource implements AsyncDisposable {
+export class Resource extends TestProcess {
   private constructor(
-    readonly child: ChildProcess,
+    child: ChildProcess,
     readonly port: number,
     readonly client: ResourceClient,
-  ) {}
+  ) {
+    super(child);
+  }
 
   static async start(): Promise<Resource> {
     const args = ['--import', './scripts/ts.mjs', join(import.meta.dirname, 'resource-app.ts')];
-    const env = { ...process.env, NODE_OPTIONS: '' };
-    const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: ['pipe', 'pipe', 'inherit'] });
+    const child = spawnNode(args);
     const [line] = (await once(createInterface(child.stdout), 'line')) as [string];
     const { port } = JSON.parse(line) as { port: number };
     return new Resource(child, port, await ResourceClient.to(port));
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async [Symbol.asyncDispose](): Promise<void> {
     this.client.close();
-    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
-    const exit = once(this.child, 'exit');
-    this.child.stdin?.end();
-    await exit;
+    await this.stop();
   }
 }

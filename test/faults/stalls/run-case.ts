@@ -1,8 +1,9 @@
 /** Takes one application per client through a stall of their server, and records what happens. */
-import { fork, type ChildProcess } from 'node:child_process';
+import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { timingFailure } from '../../../lib/testing/contract/overload-detector.js';
+import { TestProcess } from '../../support/processes/test-process.js';
 import type { ApplicationPlan, Report } from './application.js';
 import type { StallCase, StallingNode } from './cases.js';
 import { SessionProxy } from './session-proxy.js';
@@ -25,19 +26,16 @@ export interface Observation {
   readonly final: Report;
 }
 
-class Application implements AsyncDisposable {
+class Application extends TestProcess {
   readonly thirds: Report[][] = [];
   sessions = 0;
-  private readonly child: ChildProcess;
-  private readonly exit: Promise<unknown>;
 
   constructor(
     program: string,
     plan: ApplicationPlan,
     private readonly proxies: readonly SessionProxy[],
   ) {
-    this.child = fork(program, [JSON.stringify(plan)], { execArgv: NODE_FLAGS });
-    this.exit = once(this.child, 'exit');
+    super(fork(program, [JSON.stringify(plan)], { execArgv: NODE_FLAGS }));
   }
 
   async untilWorking(): Promise<void> {
@@ -63,11 +61,6 @@ class Application implements AsyncDisposable {
   async watchRecovery(): Promise<Observation> {
     const recoveryMs = await this.timeFeatures(RECOVERY_LIMIT_MS);
     return { sessions: this.sessions, thirds: this.thirds, recoveryMs, final: await this.request('report') };
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.child.kill('SIGKILL');
-    await this.exit;
   }
 
   /** Returns how long each feature takes to complete work that is requested from now on. */

@@ -1,12 +1,8 @@
-import { spawn, type ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
-import { join } from 'node:path';
-import { createInterface } from 'node:readline';
+import type { ChildProcess } from 'node:child_process';
 import { until } from '../../support/backends/redis-fixture.js';
 import { Tunnel } from '../../support/network/tunnel.js';
+import { spawnNode, TestProcess } from '../../support/processes/test-process.js';
 import type { ChildLine } from './job-child.js';
-
-const ROOT = join(import.meta.dirname, '../../..');
 
 /** An instance's event, timed by the machine's monotonic clock. */
 export interface ReplicaEvent extends Omit<ChildLine, 'atNs'> {
@@ -19,12 +15,14 @@ export function nowMs(): number {
 }
 
 /** An instance in a child process, behind its own tunnel. */
-export class JobReplica {
+export class JobReplica extends TestProcess {
   private constructor(
     readonly name: string,
-    private readonly child: ChildProcess,
+    child: ChildProcess,
     private readonly tunnel: Tunnel,
-  ) {}
+  ) {
+    super(child);
+  }
 
   /** @param events the event list shared by all instances */
   static async start(
@@ -36,23 +34,16 @@ export class JobReplica {
   ): Promise<JobReplica> {
     const tunnel = await Tunnel.to(redisPort);
     const args = [`redis://127.0.0.1:${tunnel.port}`, prefix, name, String(skewMs)];
-    const child = spawn(
-      process.execPath,
-      ['--import', './scripts/ts.mjs', 'test/jobs/support/job-child.ts', ...args],
-      {
-        cwd: ROOT,
-        env: { ...process.env, NODE_OPTIONS: '' },
-        stdio: ['pipe', 'pipe', 'inherit'],
-      },
-    );
+    const child = spawnNode(['--import', './scripts/ts.mjs', 'test/jobs/support/job-child.ts', ...args]);
+    const replica = new JobReplica(name, child, tunnel);
     let isReady = false;
-    createInterface(child.stdout).on('line', (text) => {
+    replica.onLine((text) => {
       const { what, of, atNs } = JSON.parse(text) as ChildLine;
       isReady ||= what === 'ready';
       events.push({ replica: name, what, of, atMs: Number(BigInt(atNs)) / 1e6 });
     });
     await until(() => isReady, `${name} is ready`);
-    return new JobReplica(name, child, tunnel);
+    return replica;
   }
 
   resign(): void {
@@ -67,20 +58,11 @@ export class JobReplica {
     this.tunnel.heal();
   }
 
-  async kill(): Promise<void> {
-    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
-    const exit = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
-    await exit;
-    await this.tunnel[Symbol.asyncDispose]();
+  override kill(): Promise<void> {
+    return super.kill().finally(() => this.tunnel.stop());
   }
 
-  /** Shuts down gracefully. */
-  async stop(): Promise<number | null> {
-    const exit = once(this.child, 'exit');
-    this.child.stdin?.end();
-    await exit;
-    await this.tunnel[Symbol.asyncDispose]();
-    return this.child.exitCode;
+  override stop(): Promise<number | null> {
+    return super.stop().finally(() => this.tunnel.stop());
   }
 }

@@ -1,7 +1,5 @@
-import { spawn, type ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
+import { spawnNode, TestProcess } from '../../support/processes/test-process.js';
 
 const CHILD = 'test/latches/support/latch-child';
 
@@ -20,10 +18,7 @@ export class LatchProcesses implements AsyncDisposable {
   }
 
   start(...task: readonly string[]): LatchProcess {
-    const child = spawn(process.execPath, [this.library.pathOf(CHILD), ...this.args, ...task], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    const started = new LatchProcess(child);
+    const started = new LatchProcess(spawnNode([this.library.pathOf(CHILD), ...this.args, ...task]));
     this.all.push(started);
     return started;
   }
@@ -33,17 +28,14 @@ export class LatchProcesses implements AsyncDisposable {
   }
 }
 
-export class LatchProcess {
+export class LatchProcess extends TestProcess {
   private readonly lines: string[] = [];
-  private readonly exit: Promise<unknown>;
-  private readonly first: Promise<unknown>;
-
-  constructor(private readonly child: ChildProcess) {
-    this.exit = once(child, 'exit');
-    const lines = createInterface(child.stdout as NodeJS.ReadableStream);
-    this.first = once(lines, 'line');
-    lines.on('line', (line) => this.lines.push(line));
-  }
+  private readonly first = new Promise<void>((resolve) => {
+    this.onLine((line) => {
+      this.lines.push(line);
+      resolve();
+    });
+  });
 
   /** Waits for its first output. */
   async line(): Promise<void> {
@@ -55,19 +47,5 @@ export class LatchProcess {
     await this.exit;
     if (this.child.exitCode !== 0) throw new Error(`It ended with ${this.child.exitCode}.`);
     return this.lines;
-  }
-
-  /** Pauses the process. */
-  freeze(): void {
-    this.child.kill('SIGSTOP');
-  }
-
-  thaw(): void {
-    this.child.kill('SIGCONT');
-  }
-
-  async kill(): Promise<void> {
-    if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGKILL');
-    await this.exit;
   }
 }

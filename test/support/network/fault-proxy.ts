@@ -1,6 +1,6 @@
-import { once } from 'node:events';
-import { createConnection, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { isMessage, isPush, RespFrames, wordsOf } from './resp.js';
+import { TcpProxy } from './tcp-proxy.js';
 
 /** Selects commands by name and arguments: `(words) => words[0] === 'evalsha'`. */
 export type CommandFilter = (words: readonly string[]) => boolean;
@@ -40,7 +40,7 @@ export type ProxyProtocol = new (proxy: FaultProxy, client: Socket, server: Sock
  * A TCP proxy that injects network faults. As with real TCP, bytes can be delayed, fragmented, held or lost with their
  * connection, but are never reordered.
  */
-export class FaultProxy implements AsyncDisposable {
+export class FaultProxy extends TcpProxy {
   /** The delay per chunk and direction. Random jitter is added to it. */
   latencyMs = 0;
   jitterMs = 0;
@@ -60,28 +60,24 @@ export class FaultProxy implements AsyncDisposable {
   private holdsMessages = false;
 
   private constructor(
-    private server: Server,
-    private target: number,
-    readonly port: number,
+    target: number,
     /** @internal */
     readonly roll: () => number,
     private readonly kind: ProxyProtocol,
-  ) {}
+  ) {
+    super(target);
+  }
 
   /**
    * @param roll the random source for jitter
    * @param kind the protocol; default: Redis
    */
-  static async to(
+  static to(
     port: number,
     roll: () => number = Math.random,
     kind: ProxyProtocol = RespProxyConnection,
   ): Promise<FaultProxy> {
-    const server = createServer().listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    const proxy = new FaultProxy(server, port, (server.address() as AddressInfo).port, roll, kind);
-    proxy.serve(server);
-    return proxy;
+    return new FaultProxy(port, roll, kind).listen();
   }
 
   get url(): string {
@@ -139,25 +135,14 @@ export class FaultProxy implements AsyncDisposable {
     for (const connection of this.active) connection.silence();
   }
 
-  /** Leads new connections to another server, as a DNS name does after a failover. */
-  redirectTo(port: number): void {
-    this.target = port;
-  }
-
   /** Drops all connections and refuses new ones. */
-  async refuse(): Promise<void> {
-    const closed = once(this.server, 'close');
-    this.server.close();
-    this.cut();
-    await closed;
+  refuse(): Promise<void> {
+    return this.stop();
   }
 
   /** Accepts connections again. */
   async accept(): Promise<void> {
-    if (this.server.listening) return;
-    this.server = createServer().listen(this.port, '127.0.0.1');
-    await once(this.server, 'listening');
-    this.serve(this.server);
+    await this.listen();
   }
 
   /**
@@ -181,12 +166,15 @@ export class FaultProxy implements AsyncDisposable {
     return { held, deliver: async () => (await held).deliverRequests() };
   }
 
-  async stop(): Promise<void> {
-    if (this.server.listening) await this.refuse();
+  protected override closeConnections(): void {
+    this.cut();
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop();
+  protected join(client: Socket, server: Socket): void {
+    const connection = new this.kind(this, client, server);
+    this.active.add(connection);
+    this.applyPause(connection);
+    client.on('close', () => this.active.delete(connection));
   }
 
   private trap(to: CommandFilter, action: Trap['action']): StoppedReply {
@@ -201,15 +189,6 @@ export class FaultProxy implements AsyncDisposable {
     };
     this.traps.add({ to, action, trigger });
     return { arrived, release: () => held?.replies.open() };
-  }
-
-  private serve(server: Server): void {
-    server.on('connection', (client) => {
-      const connection = new this.kind(this, client, createConnection(this.target, '127.0.0.1'));
-      this.active.add(connection);
-      this.applyPause(connection);
-      client.on('close', () => this.active.delete(connection));
-    });
   }
 
   private applyPause(connection: ProxyConnection): void {
@@ -239,8 +218,6 @@ export abstract class ProxyConnection {
       this.onReply(chunk);
     });
     for (const socket of [client, server]) {
-      socket.setNoDelay(true);
-      socket.on('error', () => undefined);
       socket.on('close', () => {
         if (socket === server || !this.delaysRequests) this.cut();
       });

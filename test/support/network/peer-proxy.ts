@@ -1,29 +1,24 @@
-import { once } from 'node:events';
-import { createConnection, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
+import { TcpProxy } from './tcp-proxy.js';
 
 const ETCD_SENDER = /^X-Server-From: (\w+)/im;
 
 /** A proxy for a cluster member's peer port that can block other members. */
-export class PeerProxy {
+export class PeerProxy extends TcpProxy {
   /** Maps each socket to the id of the member that opened it. */
   private readonly open = new Map<Socket, string | undefined>();
   private isBlocked: (from: string | undefined) => boolean = () => false;
-  private readonly server: Server = createServer((socket) => this.accept(socket));
 
   private constructor(
-    private readonly target: number,
+    target: number,
     private readonly sender: RegExp,
-  ) {}
-
-  /** @param sender captures the id of the sending member in a request */
-  static async to(port: number, sender = ETCD_SENDER): Promise<PeerProxy> {
-    const proxy = new PeerProxy(port, sender);
-    await once(proxy.server.listen(0, '127.0.0.1'), 'listening');
-    return proxy;
+  ) {
+    super(target);
   }
 
-  get port(): number {
-    return (this.server.address() as AddressInfo).port;
+  /** @param sender captures the id of the sending member in a request */
+  static to(port: number, sender = ETCD_SENDER): Promise<PeerProxy> {
+    return new PeerProxy(port, sender).listen();
   }
 
   /** Blocks the matching members, including their open connections. */
@@ -32,16 +27,8 @@ export class PeerProxy {
     for (const [socket, from] of this.open) if (isBlocked(from)) socket.destroy();
   }
 
-  stop(): void {
-    this.block(() => true);
-    this.server.close();
-  }
-
-  private accept(socket: Socket): void {
-    socket.on('error', () => undefined);
+  protected join(socket: Socket, onward: Socket): void {
     socket.on('close', () => this.open.delete(socket));
-    const onward = createConnection(this.target, '127.0.0.1').on('error', () => undefined);
-    for (const end of [socket, onward]) end.setNoDelay(true);
     onward.on('close', () => socket.destroy()).pipe(socket);
     socket.on('close', () => onward.destroy());
     this.open.set(socket, undefined);

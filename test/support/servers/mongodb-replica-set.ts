@@ -123,7 +123,7 @@ export class MongodbReplicaSet implements AsyncDisposable {
   }
 
   async stop(): Promise<void> {
-    for (const proxy of this.proxies) proxy.stop();
+    await Promise.all(this.proxies.map((proxy) => proxy.stop()));
     await Promise.all(this.servers.map((server) => server.stop()));
   }
 
