@@ -4,6 +4,7 @@
  * @packageDocumentation
  */
 
+// Module setup
 export { LockModule } from './module/lock.module.js';
 export type {
   LockModuleAsyncOptions,
@@ -11,12 +12,32 @@ export type {
   LockModuleOptions,
   LockOptionsFactory,
 } from './module/lock.module.js';
-export { LockService, type ClearOnceOptions } from './locks/lock.service.js';
 export { lockServiceToken } from './nest/tokens/lock.tokens.js';
-export { LockInterceptor, type RequestKey } from './locks/lock.interceptor.js';
-export { LockExceptionFilter } from './locks/lock-exception.filter.js';
+export { InjectLocks } from './locks/inject-locks.decorator.js';
+export { systemClock, SystemClock, type Clock, type Timer } from './common/clock.js';
+export type { Duration } from './common/duration.js';
+export type { LockSettings } from './core/input/settings.js';
 
+// Locks
+export { LockService, type ClearOnceOptions } from './locks/lock.service.js';
 export { Locked } from './locks/locked.decorator.js';
+export { LockInterceptor, type RequestKey } from './locks/lock.interceptor.js';
+export type {
+  Fallback,
+  FallbackResult,
+  OnUnavailable,
+  UnavailableCall,
+} from './locks/invocation/fallback.js';
+export type { Busy as BusyCall, LockedOptions, OnBusy } from './locks/invocation/guarded-call.js';
+export type { KeySource } from './locks/method-key.js';
+export { KeyParam } from './locks/key-param.decorator.js';
+export { currentLease } from './core/context/context.js';
+export { detached } from './core/context/scope-storage.js';
+export type { Lease } from './core/lease/lease.js';
+export type { Keys } from './common/key.js';
+export type { AdoptOptions, GuardOptions, LockOptions } from './core/input/options.js';
+
+// Once per key
 export { OncePerKey } from './locks/once/once-per-key.decorator.js';
 export { OncePerKeyInterceptor } from './locks/once/once-per-key.interceptor.js';
 export type {
@@ -26,31 +47,25 @@ export type {
   OnDuplicate,
 } from './locks/once/once-options.js';
 export type { OnceStatus } from './core/server/once-markers.js';
+
+// Single flight
 export type {
   Load,
   LoadContext,
   OnFlightUnavailable,
   SingleFlightOptions,
 } from './locks/single-flight/flight-options.js';
-export type {
-  Fallback,
-  FallbackResult,
-  OnUnavailable,
-  UnavailableCall,
-} from './locks/invocation/fallback.js';
+
+// Transactions and fencing tokens
+export { trackTransaction, type TransactionAdapter } from './core/context/transaction.js';
+export { trackTransactionsOf } from './integrations/transactions/client-discovery.js';
+export { FenceGuard, StaleFenceError } from './core/lease/fence-guard.js';
+
+// Leader election
 export { LeaderOnly, type LeaderOnlyOptions } from './leadership/leader-only.decorator.js';
 export { OnElected } from './leadership/on-elected.decorator.js';
 export { OnDeposed } from './leadership/on-deposed.decorator.js';
 export type { ElectionListenerOptions } from './leadership/election-listener.js';
-export { OncePerTick } from './jobs/once-per-tick.decorator.js';
-export type { JobOverlap, JobRetry, OncePerTickOptions } from './jobs/definitions/tick-settings.js';
-export { OnJobFailed, type JobListenerOptions } from './jobs/on-job-failed.decorator.js';
-export { Sharded, type ShardedOptions } from './sharding/sharded.decorator.js';
-export type { Busy as BusyCall, LockedOptions, OnBusy } from './locks/invocation/guarded-call.js';
-export type { KeySource } from './locks/method-key.js';
-export { KeyParam } from './locks/key-param.decorator.js';
-export { InjectLocks } from './locks/inject-locks.decorator.js';
-
 export { LeaderService } from './leadership/leader.service.js';
 export type { LeadershipWait, LeaderWrapOptions } from './leadership/leader.service.js';
 export type { OnFollower } from './leadership/leader-runner.js';
@@ -59,6 +74,11 @@ export { leaderServiceToken } from './leadership/leader.tokens.js';
 export type { ElectionSettings, LeadershipSettings } from './leadership/leadership-settings.js';
 export type { Leader } from './leadership/leader-watcher.js';
 export type { Leadership } from './leadership/term.js';
+
+// Jobs
+export { OncePerTick } from './jobs/once-per-tick.decorator.js';
+export type { JobOverlap, JobRetry, OncePerTickOptions } from './jobs/definitions/tick-settings.js';
+export { OnJobFailed, type JobListenerOptions } from './jobs/on-job-failed.decorator.js';
 export { JobService } from './jobs/job.service.js';
 export { jobServiceToken } from './jobs/job.tokens.js';
 export type { JobActor, JobRunsOptions } from './jobs/records/job-records.js';
@@ -75,20 +95,16 @@ export type { StoredJobFilter, StoredJobInfo, StoredJobPage } from './jobs/store
 export type { RegisterJobOptions } from './jobs/definitions/registered-job.js';
 export type { JobPlace } from './jobs/definitions/job-definition.js';
 export type { CurrentJobRun, JobRun } from './jobs/run-scope.js';
+
+// Sharding
+export { Sharded, type ShardedOptions } from './sharding/sharded.decorator.js';
 export { ShardService } from './sharding/shard.service.js';
 export { shardServiceToken } from './sharding/shard.tokens.js';
 export type { ShardOptions } from './sharding/shard-settings.js';
 export type { Shard } from './sharding/shard.js';
-export type { GuardedMethod } from './module/inventory/guarded-methods.js';
-export { LockInventory } from './module/inventory/lock-inventory.js';
-export type { GuardKind } from './nest/discovery/guard-record.js';
 
-export { currentLease } from './core/context/context.js';
-export { trackTransaction, type TransactionAdapter } from './core/context/transaction.js';
-export { trackTransactionsOf } from './integrations/transactions/client-discovery.js';
-export { detached } from './core/context/scope-storage.js';
-export { systemClock, SystemClock, type Clock, type Timer } from './common/clock.js';
-export type { Duration } from './common/duration.js';
+// Errors
+export { LockExceptionFilter } from './locks/lock-exception.filter.js';
 export {
   LockConfigurationError,
   LockDuplicateError,
@@ -101,6 +117,11 @@ export {
   type LeaderInfo,
   type LossReason,
 } from './common/errors.js';
+
+// Holders, health and events
+export type { GuardedMethod } from './module/inventory/guarded-methods.js';
+export { LockInventory } from './module/inventory/lock-inventory.js';
+export type { GuardKind } from './nest/discovery/guard-record.js';
 export type {
   ContendedKey,
   Deadlock,
@@ -115,61 +136,9 @@ export type {
 export type { Census as LockCensus } from './core/telemetry/census.js';
 export type { LockEvent, LockMessage, LockSubject } from './core/telemetry/events.js';
 export type { HealthOptions, LockHealth } from './core/health/health-checker.js';
-export { FenceGuard, StaleFenceError } from './core/lease/fence-guard.js';
-export type { Lease } from './core/lease/lease.js';
-export type { Keys } from './common/key.js';
-export type { AdoptOptions, GuardOptions, LockOptions } from './core/input/options.js';
-export type { LockSettings } from './core/input/settings.js';
 
+// Backends
 export { memory, MemoryServer, type MemoryOptions } from './backends/memory/index.js';
-export {
-  /** @deprecated Import `BackendError` from 'nestjs-interlock/backend'. */
-  BackendError,
-  /** @deprecated Import `Certainty` from 'nestjs-interlock/backend'. */
-  type Certainty,
-} from './spi/backend-error.js';
-export type {
-  /** @deprecated Import `DocumentCollection` from 'nestjs-interlock/backend'. */
-  DocumentCollection,
-  /** @deprecated Import `DocumentLink` from 'nestjs-interlock/backend'. */
-  DocumentLink,
-  /** @deprecated Import `DocumentRequest` from 'nestjs-interlock/backend'. */
-  DocumentRequest,
-  /** @deprecated Import `DocumentSnapshot` from 'nestjs-interlock/backend'. */
-  DocumentSnapshot,
-  /** @deprecated Import `DocumentVersion` from 'nestjs-interlock/backend'. */
-  DocumentVersion,
-  /** @deprecated Import `VersionedDocument` from 'nestjs-interlock/backend'. */
-  VersionedDocument,
-} from './spi/document-link.js';
-export type {
-  /** @deprecated Import `BackendContext` from 'nestjs-interlock/backend'. */
-  LegacyBackendContext as BackendContext,
-  /** @deprecated Import `BackendTraits` from 'nestjs-interlock/backend'. */
-  BackendTraits,
-  /** @deprecated Import `BatchEntry` from 'nestjs-interlock/backend'. */
-  BatchEntry,
-  /** @deprecated Import `BatchResult` from 'nestjs-interlock/backend'. */
-  BatchResult,
-  /** @deprecated Import `Busy` from 'nestjs-interlock/backend'. */
-  Busy,
-  /** @deprecated Import `Claim` from 'nestjs-interlock/backend'. */
-  Claim,
-  /** @deprecated Import `Grant` from 'nestjs-interlock/backend'. */
-  Grant,
-  HolderSnapshot,
-  /** @deprecated Import `KeySummary` from 'nestjs-interlock/backend'. */
-  KeySummary as KeySight,
-  LockBackend,
-  LockMode,
-  LockSnapshot,
-  NodeHealth,
-  /** @deprecated Import `PendingClaim` from 'nestjs-interlock/backend'. */
-  PendingClaim as Place,
-  /** @deprecated Import `RenewOutcome` from 'nestjs-interlock/backend'. */
-  RenewOutcome,
-} from './spi/lock-backend.js';
-export {
-  /** @deprecated Import `isGrant` from 'nestjs-interlock/backend'. */
-  isGrant,
-} from './spi/lock-backend.js';
+export type { HolderSnapshot, LockBackend, LockMode, LockSnapshot, NodeHealth } from './spi/lock-backend.js';
+
+export * from './deprecated.js';

@@ -102,7 +102,7 @@ async function bundle(compiled, files, from, to, output) {
  * @param {string} file the bundled declarations of the root entry point
  */
 async function restoreDeprecations(file) {
-  const source = await readFile(join(root, 'lib/index.ts'), 'utf8');
+  const source = await readFile(join(root, 'lib/deprecated.ts'), 'utf8');
   const text = await readFile(file, 'utf8');
   const start = text.lastIndexOf('export {');
   let list = text.slice(start);

@@ -54,7 +54,7 @@ export const TABLE = [
   ),
   source('{queues,signals}/**', '**/{message-handlers.e2e,dead-letters}'),
   source(
-    '{index.ts,{module,locks,nest,runtime,core,integrations}/**}',
+    '{*.ts,{module,locks,nest,runtime,core,integrations}/**}',
     '**/*.e2e',
     '{locks,integrations,testing}/**/*',
   ),
