@@ -1,6 +1,7 @@
 /** The layers of lib, from top to bottom. A folder may import only from lower layers. Specs are exempt. */
 const layers = [
   ['index.ts'],
+  ['deprecated.ts'],
   ['testing'],
   ['module', 'cli', 'integrations/terminus', 'integrations/opentelemetry'],
   ['console'],
@@ -20,7 +21,7 @@ const layers = [
 ];
 /** The files that call an adapter of `compat/`, from whichever layer. */
 const compatCallers = [
-  'locks/lock.service',
+  'locks/create-runtime',
   'locks/runtime-of',
   'jobs/job-runtime',
   'jobs/records/recording',

@@ -1,49 +1,39 @@
-/** The injectable lock service: the core `Locks` with Nest's lifecycle and logging. */
+/** The injectable lock service. `acquire`, `using` and its other inherited methods are in `core/locks.ts`. */
 import {
   Injectable,
   type OnApplicationShutdown,
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import type { Cluster } from 'node:cluster';
 import { LockConfigurationError } from '../common/errors.js';
-import { optionNames } from '../common/option-names.js';
-import { inputWarningsOf } from '../core/input/input-warnings.js';
-import type { Lease } from '../core/lease/lease.js';
-import type { OnceStatus } from '../core/server/once-markers.js';
-import { createJobTracker, NO_JOBS, type JobHooks } from '../nest/invocation/shared-jobs.js';
-import type { EntryPoint } from '../core/holders/lock-source.js';
-import { Locks } from '../core/locks.js';
-import type { LockSettings } from '../core/input/settings.js';
-import type { LockBackend } from '../spi/lock-backend.js';
-import { AliasFor } from '../nest/tokens/class-tokens.js';
-import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
-import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
-import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
-import { leaseOf, type AcquireResult } from '../core/acquire/acquire-failure.js';
-import { ServerAccess } from '../core/server/server-access.js';
-import type { LeaseSource } from '../runtime/lease-source.js';
-import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { GracefulShutdown } from '../runtime/shutdown.js';
-import { DeferredStartup } from '../runtime/startup.js';
-import { LockedCallRunner } from './invocation/locked-call-runner.js';
-import { runWithDeferredRelease } from './invocation/deferred-release.js';
-import type { FallbackResult, UnavailableCall } from './invocation/fallback.js';
-import { OnceCallRunner } from './once/once-call-runner.js';
-import { ONCE_OPTION_NAMES, OncePolicy, type OnceOptions, type DuplicateCall } from './once/once-options.js';
-import { onceRuntimeOf } from './once/once-runtime.js';
-import type { Load, SingleFlightOptions } from './single-flight/flight-options.js';
-import { SingleFlights } from './single-flight/single-flights.js';
-import { RUNTIME, type ServiceRuntime } from './service-runtime.js';
 import type { Keys } from '../common/key.js';
-import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
-import { StartupWaits } from '../runtime/startup-waits.js';
-import { describeLockWait } from './describe-lock-wait.js';
-import type { ServiceParts } from './service-parts.js';
-import type { LockSteps } from './lock-steps.js';
+import { optionNames } from '../common/option-names.js';
 import { OptionsCache } from '../common/options-cache.js';
 import { rejecting } from '../common/rejecting.js';
+import type { AcquireResult } from '../core/acquire/acquire-failure.js';
+import type { EntryPoint } from '../core/holders/lock-source.js';
+import { inputWarningsOf } from '../core/input/input-warnings.js';
+import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
+import type { LockSettings } from '../core/input/settings.js';
+import type { Lease } from '../core/lease/lease.js';
+import { Locks } from '../core/locks.js';
+import type { OnceStatus } from '../core/server/once-markers.js';
+import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { watchedAtStartup } from '../runtime/startup-waits.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { createRuntime } from './create-runtime.js';
+import { runWithDeferredRelease } from './invocation/deferred-release.js';
+import type { FallbackResult, UnavailableCall } from './invocation/fallback.js';
+import type { LockSteps } from './lock-steps.js';
+import { multiProcessEvidence } from './multi-process-evidence.js';
+import { ONCE_OPTION_NAMES, OncePolicy, type OnceOptions, type DuplicateCall } from './once/once-options.js';
+import { onceRuntimeOf } from './once/once-runtime.js';
+import type { ServiceParts } from './service-parts.js';
+import { RUNTIME, type ServiceRuntime } from './service-runtime.js';
+import type { Load, SingleFlightOptions } from './single-flight/flight-options.js';
+import { SingleFlights } from './single-flight/single-flights.js';
 
 /** The options of `clearOnce`. */
 export interface ClearOnceOptions {
@@ -59,8 +49,17 @@ const oncePolicies = new OptionsCache(
 );
 
 /**
- * Distributed locks on the backend configured in `LockModule`. Unless `startWithoutServer` is set, the
- * application does not start without it. It shuts down last, after jobs and then handlers.
+ * Distributed locks on the backend configured in `LockModule`.
+ *
+ * - To lock a key: {@link using}, {@link wrap}, {@link acquire}, {@link tryAcquire} and {@link adopt}.
+ * - To avoid repeated work: {@link once} and {@link singleFlight}.
+ * - To observe and intervene: {@link inspect}, {@link list}, {@link forceRelease}, {@link health} and {@link events$}.
+ *
+ * The application starts only if the lock server is usable, unless `startWithoutServer` is set. At shutdown, the
+ * service stops last, after jobs and then handlers.
+ *
+ * @example
+ * await locks.using(`order:${id}`, () => charge(id));
  */
 @AliasFor(lockServiceToken())
 @Injectable()
@@ -68,7 +67,6 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   /** @internal */
   readonly [RUNTIME]: ServiceRuntime;
   private readonly log: LockEventLogger;
-  private readonly startupWaits: StartupWaits;
   private readonly flights: SingleFlights;
   private closingSinceMs: number | undefined;
 
@@ -85,20 +83,15 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     const logContext = name === undefined ? LockService.name : `${LockService.name} ${name}`;
     super(backend, settings, name, ({ clock }) => new LockEventLogger(clock, logContext));
     this.log = this.events.log as LockEventLogger;
-    this.startupWaits = new StartupWaits(this.settings.clock, (message) => this.log.warn(message));
-    this.pipeline.onAcquire = (keys, result) => {
-      if (this.startupWaits.isStarting)
-        void this.startupWaits.watch(result, () => describeLockWait(keys, (key) => this.inspect(key)));
-    };
     const steps: LockSteps = {
       resolve: (options) => this.terms(options),
       acquire: this.pipeline.acquire.bind(this.pipeline),
       guard: (lease, options, body) => this.guard(lease, options, body),
     };
-    const jobHooks = { ...NO_JOBS };
-    this[RUNTIME] = this.createRuntime(steps, jobHooks, parts);
+    const { events, log, life, pipeline } = this;
+    const internals = { backend, settings: this.settings, events, log, life, pipeline, steps };
+    this[RUNTIME] = createRuntime(this, internals, parts);
     this.flights = new SingleFlights(this[RUNTIME].context, steps, this.monitor);
-    exposeToOldReleases(this, this[RUNTIME], jobHooks);
   }
 
   /**
@@ -194,7 +187,11 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   async onModuleInit(): Promise<void> {
     const { name, remote } = this.backend.traits;
     const starting = this.settings.startWithoutServer ? this.life.boot() : this.start();
-    await this.startupWaits.watch(starting, () => `the connection to the lock server (${name})`);
+    await watchedAtStartup(
+      this[RUNTIME].context,
+      starting,
+      () => `the connection to the lock server (${name})`,
+    );
     const evidence = remote ? undefined : multiProcessEvidence();
     if (evidence !== undefined) this.log.warnLocalBackend(evidence);
   }
@@ -234,61 +231,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   protected obtain(keys: Keys, options: ResolvedLockOptions): Promise<AcquireResult> {
     return this.pipeline.acquire(keys, options, {});
   }
-
-  private createRuntimeContext({ featureClock, shutdown }: ServiceParts): RuntimeContext {
-    const { backend, settings, log, events } = this;
-    const { clock, identity, shutdownTimeoutMs } = settings;
-    return {
-      clock,
-      identity,
-      log,
-      events,
-      server: new ServerAccess(backend, this.life, { ...settings, clock: featureClock ?? clock }),
-      get traits() {
-        return backend.traits;
-      },
-      startup: new DeferredStartup(clock, (message) => log.warn(message)),
-      startupWaits: this.startupWaits,
-      shutdown: shutdown?.(settings) ?? new GracefulShutdown(clock, shutdownTimeoutMs),
-      skippableSites: new Set(),
-    };
-  }
-
-  private createRuntime(steps: LockSteps, jobHooks: JobHooks, parts: ServiceParts): ServiceRuntime {
-    const context = Object.freeze(this.createRuntimeContext(parts));
-    const jobs = createJobTracker(context, jobHooks);
-    const leases: LeaseSource = {
-      acquire: async (key, given, { onQueued, ...lasting } = {}) => {
-        const options = { ...this.terms(given), reentrant: false, localHandoffMs: 0 };
-        return leaseOf(await this.pipeline.acquire(key, options, { onQueued, lasting }));
-      },
-      within: (lease, body) => this.within(lease, body),
-      inspect: (key) => this.onServer.snapshot(key),
-    };
-    const calls = new LockedCallRunner(context, steps, jobs);
-    const onceCalls = parts.onceCalls?.(calls) ?? new OnceCallRunner(context, steps, jobs, this.markers);
-    return {
-      context,
-      leases,
-      calls,
-      onceCalls,
-      jobs,
-      queueTelemetry: createQueueTelemetry(),
-      jobTelemetry: {},
-    };
-  }
 }
 
-/** The methods whose callers are recorded as holders, besides those of `Locks`. */
+/** A holder is named after the code that called one of these methods. `Locks` has a list for its own methods. */
 const ENTRY_POINTS: Readonly<Record<'once' | 'singleFlight', EntryPoint>> = LockService.prototype;
-
-/** Describes evidence that other processes use the same locks, if there is any. */
-function multiProcessEvidence(): string | undefined {
-  if (process.env['NODE_ENV'] === 'production') return 'NODE_ENV is production';
-  // only a child process has an IPC channel; others need not load the module
-  const cluster = process.connected
-    ? (process.getBuiltinModule('node:cluster') as object as Cluster)
-    : undefined;
-  if (cluster?.isWorker) return 'this is one of several workers of node:cluster';
-  return process.env['pm_id'] === undefined ? undefined : 'this is a process of PM2';
-}

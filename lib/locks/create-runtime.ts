@@ -1,0 +1,101 @@
+/** Wires the runtime of a lock service: the parts that decorators, jobs and the other features are built on. */
+import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
+import { leaseOf } from '../core/acquire/acquire-failure.js';
+import type { AcquirePipeline } from '../core/acquire/acquire-pipeline.js';
+import type { ResolvedSettings } from '../core/input/settings.js';
+import type { Locks } from '../core/locks.js';
+import type { BackendLifecycle } from '../core/server/backend-lifecycle.js';
+import { ServerAccess } from '../core/server/server-access.js';
+import type { LockEvents } from '../core/telemetry/events.js';
+import { createJobTracker, NO_JOBS } from '../nest/invocation/shared-jobs.js';
+import type { LockEventLogger } from '../nest/logging/lock-event-logger.js';
+import type { LeaseSource } from '../runtime/lease-source.js';
+import { createQueueTelemetry } from '../runtime/queue-telemetry.js';
+import type { RuntimeContext } from '../runtime/runtime-context.js';
+import { GracefulShutdown } from '../runtime/shutdown.js';
+import { DeferredStartup } from '../runtime/startup.js';
+import { StartupWaits } from '../runtime/startup-waits.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { describeLockWait } from './describe-lock-wait.js';
+import { LockedCallRunner } from './invocation/locked-call-runner.js';
+import type { LockSteps } from './lock-steps.js';
+import { OnceCallRunner } from './once/once-call-runner.js';
+import type { ServiceParts } from './service-parts.js';
+import type { ServiceRuntime } from './service-runtime.js';
+
+/** The protected members of a lock service, which only the service itself can pass on. */
+interface ServiceInternals {
+  readonly backend: LockBackend;
+  readonly settings: ResolvedSettings;
+  readonly events: LockEvents;
+  readonly log: LockEventLogger;
+  readonly life: BackendLifecycle;
+  readonly pipeline: AcquirePipeline;
+  readonly steps: LockSteps;
+}
+
+export function createRuntime(
+  locks: Locks,
+  internals: ServiceInternals,
+  parts: ServiceParts,
+): ServiceRuntime {
+  const { steps } = internals;
+  const context = createContext(internals, watchStartup(locks, internals), parts);
+  const jobHooks = { ...NO_JOBS };
+  const jobs = createJobTracker(context, jobHooks);
+  const calls = new LockedCallRunner(context, steps, jobs);
+  const runtime: ServiceRuntime = {
+    context,
+    leases: createLeaseSource(locks, internals),
+    calls,
+    onceCalls: parts.onceCalls?.(calls) ?? new OnceCallRunner(context, steps, jobs, locks.markers),
+    jobs,
+    queueTelemetry: createQueueTelemetry(),
+    jobTelemetry: {},
+  };
+  exposeToOldReleases(locks, runtime, jobHooks);
+  return runtime;
+}
+
+/** Nest logs nothing while a hook waits for a lock, so a long wait during the startup is logged with its holder. */
+function watchStartup(locks: Locks, { settings, log, pipeline }: ServiceInternals): StartupWaits {
+  const waits = new StartupWaits(settings.clock, (message) => log.warn(message));
+  pipeline.onAcquire = (keys, result) => {
+    if (waits.isStarting) void waits.watch(result, () => describeLockWait(keys, (key) => locks.inspect(key)));
+  };
+  return waits;
+}
+
+function createContext(
+  { backend, settings, log, events, life }: ServiceInternals,
+  startupWaits: StartupWaits,
+  { featureClock, shutdown }: ServiceParts,
+): RuntimeContext {
+  const { clock, identity, shutdownTimeoutMs } = settings;
+  return Object.freeze<RuntimeContext>({
+    clock,
+    identity,
+    log,
+    events,
+    server: new ServerAccess(backend, life, { ...settings, clock: featureClock ?? clock }),
+    get traits() {
+      return backend.traits;
+    },
+    startup: new DeferredStartup(clock, (message) => log.warn(message)),
+    startupWaits,
+    shutdown: shutdown?.(settings) ?? new GracefulShutdown(clock, shutdownTimeoutMs),
+    skippableSites: new Set(),
+  });
+}
+
+/** Elections, shards and ticks each need a lease of their own, so reentrancy and local handoff are off. */
+function createLeaseSource(locks: Locks, { pipeline, steps }: ServiceInternals): LeaseSource {
+  return {
+    acquire: async (key, given, { onQueued, ...lasting } = {}) => {
+      const options = { ...steps.resolve(given), reentrant: false, localHandoffMs: 0 };
+      return leaseOf(await pipeline.acquire(key, options, { onQueued, lasting }));
+    },
+    within: (lease, body) => locks.within(lease, body),
+    inspect: (key) => locks.onServer.snapshot(key),
+  };
+}
