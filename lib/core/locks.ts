@@ -345,7 +345,8 @@ export class Locks {
     const lease = await (flag('once', once, false)
       ? this.adoption.adoptOnce(handle, resolved, { record })
       : this.adoption.adopt(handle, resolved, { record }));
-    // never refused, because that would release a lock that another instance can still adopt
+    // Unlike `acquire`, this ignores a refusal during shutdown. Refusing would release a lock that another instance can
+    // still adopt.
     this.work.admit(lease, false);
     return lease;
   }
@@ -489,7 +490,10 @@ export class Locks {
     });
   }
 
-  /** Also warns of likely mistakes. Decorators have their options checked at startup instead. */
+  /**
+   * Resolves the options of a direct call, and warns of durations that are probably mistakes. Decorators do not come
+   * through here, because their options are checked at startup.
+   */
   private optionsOfCall(method: string, given: GuardOptions | undefined): ResolvedLockOptions {
     const options = this.terms(given);
     if (given !== undefined) this.input.checkDurations(method, given);
@@ -527,10 +531,14 @@ export class Locks {
   }
 }
 
-/** The methods whose callers are recorded as holders. A subclass or a spy may replace those of an instance. */
+/**
+ * The original methods, whose callers are named in holder reports. They are taken from the prototype, because a
+ * subclass or a spy may replace those of an instance.
+ */
 const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'wrap' | 'adopt', EntryPoint>> =
   Locks.prototype;
 
+/** Creates the record of a call to `method`. It notes any override, so that warnings can name the override's caller. */
 function recordOf(locks: Locks, method: keyof typeof ENTRY_POINTS): CallRecord {
   const source = new LockSource(ENTRY_POINTS[method]);
   const called: EntryPoint = Reflect.get(locks, method);
@@ -538,6 +546,7 @@ function recordOf(locks: Locks, method: keyof typeof ENTRY_POINTS): CallRecord {
   return new CallRecord(source);
 }
 
+/** The error for a lease that was granted, but is refused because the service is shutting down. */
 function refusalOf({ key }: Lease): unknown {
   return errorOf({ name: key, waitedMs: 0, verdict: { kind: 'closed' } });
 }

@@ -81,31 +81,38 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     });
     const observable = returnsObservable(method, target, property);
 
+    // `observable` is true or false if the method's declaration tells, and undefined if only its result will. A
+    // declared Observable is passed on untouched (`hold`); any other result is awaited and inspected (`observe`).
     const lazy = observable ? 'hold' : 'observe';
     const wrapper = wrapMethod(method, property, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);
+      // A scheduled method can also be a handler. On a follower, its ticks are skipped but its requests fail.
+      const isRequest = isHandler && !(schedule && isTickOf(property));
       const call: LeaderCall = {
         site,
         group,
-        onFollower: onFollower ?? (isHandler && !(schedule && isTickOf(property)) ? 'throw' : 'skip'),
+        onFollower: onFollower ?? (isRequest ? 'throw' : 'skip'),
         hasTimeLimit: timeLimitTest(self, property),
         body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
       if (observable) return observe(self, locks, { ...call, body: () => flattened(call.body()) });
       const body = async (): Promise<unknown> => {
         const result = await call.body();
-        // an undeclared Observable starts its work on subscription, so leadership is checked again then
+        // The method has returned an Observable without declaring it. Its work starts only on subscription, so
+        // leadership is checked again then.
         return isObservable(result) ? observe(self, locks, { ...call, body: () => result }) : result;
       };
       const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
       const result = run(self, locks, { ...call, body }, scheduled);
+      // If the return type is unknown, the caller may await the result or subscribe to it, so it supports both.
       return observable === undefined ? lateObservable(result) : result;
     });
     Object.assign(descriptor, { value: wrapper });
   };
 }
 
+/** Runs the call if this instance leads. A scheduled method goes through the job pipeline, which records its runs. */
 async function run(
   self: object,
   locks: string | undefined,
@@ -121,12 +128,16 @@ function observe(self: object, locks: string | undefined, call: LeaderCall): Obs
   return observeAsBoundary(() => leadersOf(self, locks, call.site).runner.observe(call));
 }
 
-/** An async wrapper below the decorator turns a declared Observable into a Promise of it. */
+/**
+ * Returns the result of a method that declares an Observable as one. An async decorator below `@LeaderOnly` may have
+ * wrapped it in a Promise.
+ */
 function flattened(result: unknown): Observable<unknown> {
   if (isObservable(result)) return result;
   return from(Promise.resolve(result)).pipe(mergeMap((value) => (isObservable(value) ? value : of(value))));
 }
 
+/** Returns the `LeaderService` that Nest has injected into the instance. Throws if it is missing or a mock. */
 function leadersOf(instance: unknown, name: string | undefined, site: string): LeaderService {
   const token = leaderServiceToken(name);
   const service = serviceOf(instance, token) as LeaderService | null | undefined;

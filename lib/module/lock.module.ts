@@ -122,6 +122,8 @@ export class LockModule {
       token(name),
     );
     const providers = optionsProviders(options, optionsToken);
+    // The options may depend on a provider with guarded methods, which depends on these services in turn. That cycle
+    // would hang the startup, so such a provider gets the services later instead of by injection.
     const dependencies = new OptionDependencies(optionsToken, services);
     const prepare = (): Provider[] => {
       dependencies.detachDeclared({ imports, providers });
@@ -131,9 +133,14 @@ export class LockModule {
   }
 }
 
+/**
+ * Builds the module for both `forRoot` and `forRootAsync`.
+ *
+ * @param createOptionsProviders returns the providers for `optionsToken`; called when Nest reads the module
+ */
 function moduleOf(
   extras: { name?: string | undefined; global?: boolean | undefined; imports?: ModuleMetadata['imports'] },
-  options: () => Provider[],
+  createOptionsProviders: () => Provider[],
   optionsToken: symbol,
 ): DynamicModule {
   const { name, global = true, imports = [] } = extras;
@@ -153,9 +160,15 @@ function moduleOf(
     module: LockModule,
     global,
     imports,
-    // getters, because Nest reads them at startup, when all copies of this package are loaded
+    // The providers depend on which other copies of this package are loaded. As getters, they are computed when Nest
+    // reads them at startup, and all copies are loaded by then.
     get providers() {
-      return [...options(), service, report, ...companionProviders(name, optionsToken).providers];
+      return [
+        ...createOptionsProviders(),
+        service,
+        report,
+        ...companionProviders(name, optionsToken).providers,
+      ];
     },
     get exports() {
       return [token, ...companionProviders(name, optionsToken).exports];
@@ -167,6 +180,7 @@ function optionsTokenOf(name: string | undefined): symbol {
   return Symbol(`options of ${String(lockServiceToken(name))}`);
 }
 
+/** Turns `useFactory`, `useClass` or `useExisting` into the providers that supply the options under `token`. */
 function optionsProviders(options: LockModuleAsyncOptions, token: symbol): Provider[] {
   const { useFactory, useClass, useExisting, inject = [] } = options;
   const given = [useFactory, useClass, useExisting].filter((way) => way !== undefined);

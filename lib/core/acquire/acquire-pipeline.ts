@@ -22,16 +22,24 @@ import { siteOf, type LockCall } from '../input/lock-call.js';
 import type { Refused } from './verdict.js';
 
 /**
- * Validates every acquisition, and passes it to the acquirer. Four steps may lie between, in this order: the limits of
- * enclosing work, tracing, the wait for the backend to start, and sharing.
+ * Validates every acquisition, and passes it to the acquirer. Most calls go there directly. The others first take these
+ * steps, as far as they apply:
+ *
+ * 1. `applyLimits` ties the call to the time limit, leadership term or request around it.
+ * 2. `trace` reports it to the tracer.
+ * 3. `awaitStart` waits for the backend to start.
+ * 4. `LeaseSharing` reuses the locks that the caller already holds.
  */
 export class AcquirePipeline {
   tracer: LockTracer | undefined;
-  /** Learns of the acquisitions that could delay the application's startup. */
+  /** Called for each acquisition that could delay the application's startup, so not for a leadership or the like. */
   onAcquire: ((keys: Keys, result: Promise<unknown>) => void) | undefined;
   private readonly keyResolver: KeyResolver;
 
-  /** @param start resolves when the backend is ready; waits that long for a server that was absent at startup */
+  /**
+   * @param start resolves when the backend is ready. If the server was unreachable at startup, it waits up to `waitMs`
+   *   for it.
+   */
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
@@ -48,7 +56,8 @@ export class AcquirePipeline {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
     assertSupported(this.backend, options);
-    // Must cover every call that a limit or `LeaseSharing` could concern.
+    // A call without context skips `applyLimits` and `LeaseSharing`, so this must be true for every call that either of
+    // them could affect.
     const hasContext =
       hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
     const result =
@@ -102,7 +111,7 @@ export class AcquirePipeline {
     return tracer.acquiring(wanted, subject, next, others.length === 0 ? server : undefined);
   }
 
-  /** Startup time counts towards `wait`. */
+  /** Waits for the backend to start, and then acquires the keys. The time spent here counts towards `wait`. */
   private async awaitStart(
     wanted: KeyList,
     options: ResolvedLockOptions,
@@ -117,7 +126,8 @@ export class AcquirePipeline {
     const limitMs = waitMs === 0 ? callTimeoutMs : waitMs;
     const fail = (verdict: Refused): Promise<AcquireResult> =>
       this.acquirer.fail([], { name, waitedMs: clock.now() - startMs, verdict }, options);
-    // Always with a signal, because a call without one would resume a microtask sooner and overtake earlier calls.
+    // A call without a signal gets a dummy one. Otherwise it would resume one microtask sooner than the calls that have
+    // one, and overtake those that came before it.
     const outcome = await unlessAborted(
       signal ?? new AbortController().signal,
       outcomeOf(clock, limitMs, () => this.start(failsFast ? 0 : waitMs)),
@@ -132,7 +142,8 @@ export class AcquirePipeline {
       ? outcome.error
       : new Error(`the lock service has not started within ${limitMs} ms`);
     const failure = await fail({ kind: 'unavailable', certainty: 'denied', error });
-    // a caller that answers an outage itself needs the verdict
+    // A startup error that explains itself is thrown as it is. The exception is an outage for a caller with its own
+    // fallback, such as `onUnavailable`, which needs the failure as a result.
     if (isExplained && !(failsFast && error.cause instanceof BackendError)) throw error;
     return failure;
   }

@@ -28,11 +28,14 @@ import type { LockCall } from '../input/lock-call.js';
 
 /** The longest that a failed multi-key acquisition waits for the release of its earlier keys. */
 const ROLLBACK_MS = 40;
-/** The longest that a single attempt waits for a release that this process has announced. */
+/** A single attempt waits up to this long if this process is just about to release the key. */
 const ANNOUNCED_RELEASE_MS = 200;
 const RESTARTED: Refused = { kind: 'aborted', reason: undefined };
 
-/** An attempt to acquire keys that the caller's context may hold. It has no AbortSignal, which is slow to create. */
+/**
+ * One attempt to acquire keys that the caller's async context may already hold. It is cancelled through `cancelWait`
+ * instead of an AbortSignal, which is slow to create.
+ */
 export interface SharingPass {
   /** Whether the attempt was cancelled in favour of a new one. */
   readonly isRestarted: boolean;
@@ -143,7 +146,8 @@ export class Acquirer {
     const endMs = clock.now() + shutdownTimeoutMs;
     const withdrawal = this.monitor.close();
     this.state = 'closed';
-    // In reverse, or each waiter would send a claim as it becomes the head.
+    // The last waiter is closed first. Closing the head of a queue would promote the next waiter, which would then send
+    // a claim.
     for (const pending of this.context.pending.toArray().reverse()) pending.close();
     this.context.heartbeat.stop();
     await this.held.close(endMs);
@@ -192,7 +196,7 @@ export class Acquirer {
     const holds = parts.map(({ name, grant, lingerMs, wasPassedOn }) => {
       const waitQueue = this.waitQueues.of(grant.claim.key);
       waitQueue.granted(grant.claim);
-      // The handle does not record whether a claim of that owner is still in flight.
+      // A claim of this owner may still be in flight. The handle does not say, so assume that one is.
       const granted: Granted = { kind: 'granted', grant: { ...grant, sentAtMs }, uncertain: true };
       const request = {
         name,
@@ -210,6 +214,7 @@ export class Acquirer {
     return new HeldLease(this.held, holds as [HeldLock, ...HeldLock[]]);
   }
 
+  /** Acquires the keys one after another, within one common `wait`. If one fails, the earlier ones are released. */
   private async acquireInOrder(
     wanted: KeyList,
     options: ResolvedLockOptions,
@@ -276,6 +281,7 @@ export class Acquirer {
     pending.start();
   }
 
+  /** Gives the result of a `PendingAcquire` to its listener: a registered `HeldLock`, or the failure. */
   private onSettled(request: AcquireRequest, verdict: Granted | Refused): void {
     const { listener, sinceMs, name, options, call } = request;
     if (request.hadToWait || verdict.kind === 'busy') this.monitor.onWaitEnd(request, verdict);
@@ -285,7 +291,8 @@ export class Acquirer {
     }
     const hold = this.held.add(request, verdict);
     this.monitor.onHold(hold, call);
-    // A delayed earlier claim would reset the server's lease to its own TTL.
+    // An earlier claim had an unknown outcome and may still arrive. It would reset the server's lease to its own TTL,
+    // so this lock must not rely on a longer one.
     if (verdict.uncertain) hold.stragglerTtlMs = options.ttlMs;
     listener(hold);
   }
@@ -313,8 +320,10 @@ export class Acquirer {
   }
 
   /**
-   * Rolls back and reports a failure. Always asynchronous: a listener may acquire again, which must not happen while a
-   * wait queue advances.
+   * Releases the keys acquired so far, emits the failure as an event, and adds the details for its error message.
+   *
+   * It is always asynchronous, because an event listener may acquire again, which must not happen while a wait queue
+   * advances.
    */
   async fail(
     holds: readonly HeldLock[],

@@ -35,7 +35,9 @@ import type { LastingLease, LockCall } from '../input/lock-call.js';
 const GRACE_MS = 200;
 /** Tolerance when comparing a backend's timestamp with the clock. */
 const CLOCK_TOLERANCE_MS = 1;
-/** With batched heartbeats, a waiter refreshes its holder information only once in this many polls. */
+/**
+ * With batched heartbeats, a waiter resends its claim, and so learns the current holder, only once in this many polls.
+ */
 const POLLS_PER_REFRESH = 10;
 
 type AcquireState =
@@ -69,9 +71,9 @@ export class PendingAcquire
   listEntry: LocalWaiter['listEntry'];
   wasSkipped = false;
   hadToWait = false;
-  /** Set after the first attempt, and behind a local waiter. */
+  /** Whether it has already sent a claim, or has been parked behind another local waiter. */
   private isContended = false;
-  /** Set from a batch that has skipped the claim until the claim is sent. */
+  /** Whether a batch has skipped the claim, so that its next attempt must be a request of its own. */
   private sendsSingly = false;
   /** Links in the context's list of pending acquisitions. */
   before: AcquireRequest | undefined;
@@ -89,8 +91,11 @@ export class PendingAcquire
   private notified = false;
   /** This process released the key during the request. */
   private releasedLocally = false;
+  /** A grant of permits that it may not use until the local waiters ahead of it have theirs. */
   private withheld: Grant | undefined;
+  /** Whether a claim may have left state on the server that no usable response has confirmed. */
   private uncertain = false;
+  /** Its entry in the server's wait queue. */
   private place: PendingClaim | undefined;
   private sentAtMs = 0;
   private heartbeatAtMs = 0;
@@ -111,12 +116,13 @@ export class PendingAcquire
     readonly listener: AcquireListener,
   ) {
     this.mode = options.mode;
-    // An exhausted wait must not become 0, which means one attempt with the full call timeout.
+    // Earlier keys may have used up the whole wait. A remainder of 0 becomes -1, because 0 means a single attempt with
+    // the full call timeout.
     this.waitMs = options.waitMs === 0 ? 0 : sinceMs + options.waitMs - startMs || -1;
     this.limiter = this.server = context.limiters.of(waitQueue.key);
   }
 
-  /** Derived, because `place` and `failure` outlast their states: a retry keeps both. */
+  /** The state is computed from the fields, which overlap: during a retry, `place` and `failure` are still set. */
   private get state(): AcquireState {
     if (this.settled) return 'settled';
     if (this.withheld) return 'withheld';
@@ -134,7 +140,7 @@ export class PendingAcquire
     return this.waitMs === 0 ? Infinity : this.startMs + this.waitMs;
   }
 
-  /** Created on first use, because thousands of waiters may never send one. */
+  /** The claim to send. It is created on first use, because thousands of parked waiters may never send one. */
   get claim(): Claim {
     if (this.cachedClaim) return this.cachedClaim;
     const { mode, take, of, ttlMs, renew } = this.options;
@@ -168,7 +174,9 @@ export class PendingAcquire
     return this.place?.busy;
   }
 
-  /** To be called at `startMs`. */
+  /**
+   * Sends the first claim, or parks behind other local waiters. Call it at once, because it takes `startMs` for now.
+   */
   start(): void {
     const { signal } = this.options;
     if (signal) {
@@ -188,6 +196,7 @@ export class PendingAcquire
     this.retryIn(windowMs);
   }
 
+  /** Called when it has reached the front of the local queue. It sends its claim, at once or after a delay. */
   becomeHead(delayMs: number): void {
     if (this.role !== 'parked') return;
     this.assume('claiming');
@@ -195,12 +204,14 @@ export class PendingAcquire
     else this.attempt();
   }
 
+  /** Lets a parked waiter send a claim before its turn, because it could hold the key together with those ahead. */
   admit(role: 'probing' | 'claiming'): void {
     if (this.role !== 'parked' || this.expireIfDue()) return;
     this.assume(role);
     this.attempt();
   }
 
+  /** Parks a probing waiter again, because the head has to wait. A probe that is in flight is left to finish. */
   recall(): void {
     if (this.settled || this.role !== 'probing') return;
     if (this.ticket) {
@@ -218,6 +229,7 @@ export class PendingAcquire
     this.onGrant(withheld);
   }
 
+  /** Takes the lock directly from a local holder. It declines if it has a request, a queue entry or a failure. */
   acceptHandoff(offer: HandoffOffer): boolean {
     const isUnsent = !this.hasRequest && !this.place && !this.failure && !this.settled;
     if (!isUnsent || !offer.suits(this.options)) return false;
@@ -226,12 +238,14 @@ export class PendingAcquire
     return true;
   }
 
+  /** Times out if the deadline has passed, even before its timer fires. Returns whether it has settled. */
   expireIfDue(): boolean {
     if (this.context.clock.now() < this.deadlineMs) return false;
     this.onDeadline();
     return this.settled;
   }
 
+  /** A request of the head has failed. A parked caller that does not wait through outages fails with the same error. */
   onHeadFailure({ error }: Failure): void {
     if (this.call.failsFast && this.role === 'parked')
       this.settle({ kind: 'unavailable', certainty: 'denied', error });
@@ -271,12 +285,14 @@ export class PendingAcquire
     this.context.calls.run(this, nowMs, this.timeoutMs(nowMs));
   }
 
+  /** Whether the claim may be sent in one batch with requests for other keys. */
   isBatchable({ takesContendedKeys }: GroupCommit): boolean {
-    // After a failure, a request of its own keeps the claim from failing others.
+    // A claim that has failed is retried on its own, so that it cannot make a whole batch fail.
     if (this.sendsSingly || this.failure || this.mode !== 'exclusive') return false;
     return takesContendedKeys || (!this.isContended && !this.waitQueue.isHeld);
   }
 
+  /** Whether the claim may be sent in one batch with other requests for the same key. */
   get joinsKeyBatch(): boolean {
     return !this.sendsSingly && !this.failure && this.claimsConcurrently;
   }
@@ -286,6 +302,7 @@ export class PendingAcquire
     return this.mode !== 'exclusive' || this.waitMs === 0;
   }
 
+  /** Concurrent claims for one key go through a limiter of that key. All others use the limiter of the server. */
   private selectLimiter(): Limiter {
     const { limiters } = this.context;
     const { waitQueue } = this;
@@ -316,23 +333,27 @@ export class PendingAcquire
     if (!outcome.ok) return this.onResponse(outcome);
     if (typeof outcome.value === 'object') return this.onResponse({ ok: true, value: outcome.value });
     this.hasRequest = false;
+    // The batch has not applied the claim. A `postponed` one may join a later batch; a `skipped` one goes alone.
     this.wasSkipped = true;
     this.sendsSingly = outcome.value !== 'postponed';
     this.attempt();
   }
 
+  /** Called by the limiter if the queued request will never be sent. */
   reject(failure: Failure): void {
     this.ticket = undefined;
     this.onResponse(failure);
   }
 
+  /** Called when a request of its own has ended. Frees its slot in the limiter, and handles the response. */
   onOutcome(outcome: Outcome<Grant | PendingClaim>): void {
     this.limiter.leave(!outcome.ok && this.isOwnTimeout(outcome) ? undefined : outcome);
     this.onResponse(outcome);
   }
 
   private onResponse(outcome: Outcome<Grant | PendingClaim>): void {
-    // Callers that abort before the call timeout must not hide an unresponsive server.
+    // The caller has already left, but the failure still counts for the health check. Otherwise callers that abort
+    // before the call timeout would hide an unresponsive server.
     if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
     this.hasRequest = false;
     if (this.settled) return;
@@ -350,12 +371,16 @@ export class PendingAcquire
     if (this.waitQueue.headFailure) this.onHeadFailure(this.waitQueue.headFailure);
   }
 
-  /** Deferred until waiting is certain: most acquisitions succeed on the first call, which has its own timeout. */
+  /**
+   * Sets the timer that ends the wait. It is called only once the caller has to wait, because most acquisitions succeed
+   * with their first request, which has its own timeout.
+   */
   private armDeadline(nowMs = this.context.clock.now()): void {
     if (this.deadlineTimer || this.settled || this.waitMs === Infinity) return;
     this.deadlineTimer = this.context.clock.setTimer(() => this.onDeadline(), this.deadlineMs - nowMs);
   }
 
+  /** Claims the key again. If a request is in flight, it only notes that the response may be out of date. */
   attempt(nowMs = this.context.clock.now()): void {
     const { state } = this;
     if (state === 'in-flight') this.notified = true;
@@ -374,6 +399,7 @@ export class PendingAcquire
     retryTimer?.clear();
   }
 
+  /** The timeout of a request sent at `nowMs`: the rest of the wait plus `GRACE_MS`, but at most the call timeout. */
   private timeoutMs(nowMs: number): number {
     const { callTimeoutMs } = this.context;
     if (this.waitMs === 0) return callTimeoutMs;
@@ -383,7 +409,10 @@ export class PendingAcquire
     return Math.min(callTimeoutMs, Math.max(0, this.deadlineMs - nowMs) + GRACE_MS);
   }
 
-  /** A request that only its caller's deadline has cut short shows no outage, and must not fail other callers. */
+  /**
+   * Whether the request timed out only because this caller's wait ended before the call timeout. That is no sign of an
+   * outage, so it must not fail other callers.
+   */
   private isOwnTimeout({ certainty }: Failure): boolean {
     if (certainty !== 'unknown') return false;
     const { clock, callTimeoutMs } = this.context;
@@ -395,7 +424,10 @@ export class PendingAcquire
     return this.mode === 'permits' && !this.waitQueue.isHead(this);
   }
 
-  /** Nothing renews a withheld grant, so it is returned when its first renewal would be due. */
+  /**
+   * Holds a grant of permits back until the local waiters ahead have theirs. The permits are released if the head has
+   * to wait, and at the latest when their first renewal would be due, because nothing renews them here.
+   */
   private withhold(grant: Grant): void {
     const { clock } = this.context;
     this.withheld = grant;
@@ -404,6 +436,7 @@ export class PendingAcquire
     this.retryTimer = clock.setTimer(() => this.endProbe(), untilMs - clock.now());
   }
 
+  /** Settles with the grant, unless it is dated in the future or its lease has expired on the way here. */
   private onGrant(grant: Grant): void {
     const { ttlMs } = grant.claim;
     const nowMs = this.context.clock.now();
@@ -420,16 +453,20 @@ export class PendingAcquire
     this.settle({ kind: 'unavailable', certainty: 'denied', error });
   }
 
+  /** Handles the response that the key is busy: a single attempt fails, and any other call waits. */
   private onPlace(place: PendingClaim): void {
     this.context.requests.succeeded(this.server, this.name);
     if (this.waitMs === 0) return this.settle({ kind: 'busy', busy: place.busy });
     const isFirst = !this.wasBusy;
     this.wasBusy = this.hadToWait = true;
     this.waitIn(place);
-    // Last, because a listener may abort this wait or release the key.
+    // The listeners are notified last, because one of them may abort this wait or release the key.
     if (isFirst && !this.settled) this.context.onWaiting(this);
   }
 
+  /**
+   * Keeps waiting after a busy response: listens for a notification, and schedules the next retry in case none comes.
+   */
   private waitIn(place: PendingClaim): void {
     this.heartbeatAtMs = this.context.clock.now();
     if (this.heartbeatAtMs >= this.deadlineMs) {
@@ -451,7 +488,10 @@ export class PendingAcquire
     else this.retryIn(delayMs);
   }
 
-  /** A third-party backend may throw here. A later rejection counts as a lost notification, which is allowed. */
+  /**
+   * Subscribes to the wake-up notifications of the queue entry. Returns the failure if that throws, as a third-party
+   * backend may. A later rejection is ignored: it only loses notifications, and the waiter also polls.
+   */
   private listen(place: PendingClaim): Failure | undefined {
     // A synchronous notification is treated like one that arrived before the response.
     this.hasRequest = true;
@@ -466,7 +506,7 @@ export class PendingAcquire
     }
   }
 
-  /** According to the last response. */
+  /** Whether no waiter is ahead of it in the server's queue, according to the last response. */
   private isNext({ busy }: PendingClaim): boolean {
     return (busy.ahead ?? 0) === 0;
   }
@@ -481,12 +521,16 @@ export class PendingAcquire
     return Math.max(POLLS_PER_REFRESH * intervalMs, claim.standby ? claim.ttlMs : 0);
   }
 
+  /** Changes its role, and with it whether its claim joins the server's wait queue. */
   private assume(role: WaiterRole): void {
     this.role = role;
     this.cachedClaim &&= { ...this.cachedClaim, queue: this.queues };
   }
 
-  /** Parks, unless it has become the head. A parked waiter must hold nothing, or it could block its predecessors. */
+  /**
+   * Ends a probe, which is a claim sent before the waiter's turn, and parks the waiter unless it has become the head.
+   * It gives up any permits that it has or may have, because they could block the waiters ahead of it.
+   */
   private endProbe(): void {
     this.role = 'parked';
     if (this.waitQueue.isHead(this)) return this.becomeHead(0);
@@ -504,6 +548,7 @@ export class PendingAcquire
     this.context.requests.failed(this.server, message, this.name);
   }
 
+  /** Handles a failed request: retries with backoff, unless the wait is over or a retry is unwanted or pointless. */
   private onFailure(failure: Failure): void {
     this.recordFailure(failure.error);
     this.failure = failure;
@@ -523,9 +568,11 @@ export class PendingAcquire
     this.retryTimer = this.context.clock.setTimer(() => this.attempt(), delayMs);
   }
 
+  /** Ends the wait: as unavailable if the last request for the key has failed, and otherwise as busy. */
   private onDeadline(): void {
     const { state, ticket } = this;
-    // A first claim in flight gets a grace period, because its response explains the failure.
+    // The first claim is still in flight. It gets up to `GRACE_MS` more, because only its response tells a busy key
+    // from an unavailable server.
     if (state === 'in-flight' && !this.wasBusy && !this.failure) return;
     if (state === 'withheld') return;
     const failure = this.failure ?? this.waitQueue.status.failure;
@@ -539,6 +586,7 @@ export class PendingAcquire
     this.settle({ kind: 'unavailable', certainty, error });
   }
 
+  /** Ends the acquisition, once: cleans up, reports the result and lets the next local waiter proceed. */
   private settle(result: Granted | Refused): void {
     if (this.settled) return;
     const wasSent = result.kind !== 'granted' && (this.state === 'in-flight' || this.state === 'withheld');
@@ -556,13 +604,15 @@ export class PendingAcquire
     if (this.place) this.context.heartbeat.delete(this);
     if (this.place && result.kind !== 'granted') stopNotifications(this.place);
     this.waitQueue.leave(this);
-    // After the next head has set its timer, so that Node.js keeps its list of the timers with that delay.
+    // Node.js keeps one list of timers per delay, and discards a list that is empty. This timer is cleared only after
+    // `leave` has let the next head set its own, so that the list is reused.
     this.retryTimer?.clear();
     this.context.onSettled(this, result);
     if (this.waitMs !== 0) this.waitQueue.proceed(this, result.kind === 'granted');
   }
 }
 
+/** Adapts a claim to a lease that is meant to be held for long, such as a leadership. */
 function lastingClaim(claim: Claim, { standby, keyAgeMs }: LastingLease): Claim {
   if (standby) return { ...claim, firm: true, standby };
   return { ...claim, firm: true, ...(keyAgeMs !== undefined && { keyAgeMs }) };

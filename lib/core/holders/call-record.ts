@@ -12,13 +12,14 @@ export interface CallHold {
   source: LockSource | undefined;
 }
 
+/** The limit on the locks of earlier `acquire` calls that a record remembers. */
 const MAX_EARLIER = 8;
 const NONE: readonly CallHold[] = [];
 
 /**
- * Carries an `acquire` call to the rest of its caller, because its lease has no callback that could. A later call in
- * that context then shows what the holder waits for. One serves all services, because before Node.js 24 each storage in
- * use adds to the cost of every promise.
+ * The latest `acquire` call in the current async context. `using` has a callback in whose scope its lock is known, but
+ * `acquire` has none. With this storage, a later call of the same function knows which locks it holds while it waits.
+ * All services share it, because before Node.js 24 each storage in use adds to the cost of every promise.
  */
 const lastAcquire = privateStorage<CallRecord>('acquire-chain');
 
@@ -33,21 +34,24 @@ export class CallRecord {
   hasCallback = true;
   private readonly granted: CallHold[] = [];
   /**
-   * From `acquire` calls that had completed when this one began. Calls that start together, as in `Promise.all`, also
-   * inherit each other's context, but nothing has been granted by then.
+   * The locks that the caller already held from `acquire` calls when this call began. After `await acquire('a')`, the
+   * record of `acquire('b')` has `a` here. In `Promise.all([acquire('a'), acquire('b')])` it does not: the second call
+   * inherits the context of the first, but `a` has not been granted by then.
    */
   private readonly earlier: readonly CallHold[] = lastAcquire.getStore()?.stillHeld() ?? NONE;
 
   constructor(readonly source: LockSource) {}
 
-  /** Makes the rest of the calling function count as the holder. Call before any `await`. */
+  /** Makes the later calls of the calling function see this call's locks as `earlier`. Call it before any `await`. */
   continueInCaller(): void {
     this.hasCallback = false;
-    // A promise has no later callbacks that could inherit the call.
+    // An interval or a socket would pass the record on to all its later callbacks, which `enterStore` prevents. A
+    // promise has no later callbacks, so plain `enterWith` is enough there.
     if (executionAsyncResource() instanceof Promise) lastAcquire.enterWith(this);
     else enterStore(lastAcquire, this);
   }
 
+  /** Notes a lock that this call was granted. */
   add(hold: CallHold): void {
     hold.source = this.source;
     this.granted.push(hold);
@@ -62,6 +66,7 @@ export class CallRecord {
     return [...earlier, ...this.granted, ...(this.enclosing?.holds ?? NONE)].filter(isHeld);
   }
 
+  /** The latest locks of this call and of those before it that are still held, for the next call to inherit. */
   private stillHeld(): readonly CallHold[] {
     const { earlier, granted } = this;
     if (!earlier.some(isHeld) && !granted.some(isHeld)) return NONE;

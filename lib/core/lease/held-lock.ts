@@ -72,7 +72,7 @@ export class HeldLock implements Link<HeldLock> {
   blockedMs: number | undefined;
   /** Whether the lock was left to an adopter of its handle and is not renewed here. */
   handedOver = false;
-  /** The window for local handoffs. */
+  /** The period in which the lock may pass from one local caller to the next without the server (`localHandoff`). */
   handoffWindow: HandoffWindow | undefined;
   /** Whether its fencing token was reserved for a local handoff and differs from the server's. */
   wasPassedOn = false;
@@ -80,13 +80,16 @@ export class HeldLock implements Link<HeldLock> {
   isShown = false;
   /** True when a claim of this owner may still be on its way to the server. */
   uncertain = false;
-  /** A repeated release found it gone, so it is free, but may never have lingered. */
+  /**
+   * Whether a retried release found the lock gone. The key is then free, but may never have stayed busy after the
+   * release, as `minHold` or a once-per-key marker requires.
+   */
   wasGoneOnRetry = false;
   /** The key pattern, for events. */
   pattern: string | undefined;
   /** The code that acquired it; undefined if it is not reported to other instances. */
   source: LockSource | undefined;
-  /** Whether a long hold has been reported or is intended. */
+  /** Whether a long hold needs no further report, because it has had one or is intended. */
   isKnownToLast = false;
   /** The request or transaction in which it was acquired. */
   unit: WorkUnit | undefined;
@@ -122,8 +125,8 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   /**
-   * @internal Whether only a release may free it before its TTL. It is not renewed here, and another holder of its handle
-   *   may have extended it.
+   * @internal Whether it must stay on the server until it is explicitly released or expires. This is so if it has a
+   *   handle and is not renewed here, because another holder of the handle may have extended it.
    */
   get isLeftToExpire(): boolean {
     return this.isShown && !this.renews;
@@ -151,7 +154,10 @@ export class HeldLock implements Link<HeldLock> {
     return this.waitQueue?.isSoleUser(this.grant.claim) === true;
   }
 
-  /** Whether local and server state agree and no request in flight could change that. */
+  /**
+   * Whether the lock is simple enough for a local handoff: the local and the server's state agree, no request in flight
+   * could change that, and it has no handle, no `minHold` and no longer TTL from earlier.
+   */
   get isWhole(): boolean {
     const isQuiet =
       !this.renewal && !this.looking && !this.needsRevalidation && this.stragglerTtlMs === undefined;
@@ -177,7 +183,7 @@ export class HeldLock implements Link<HeldLock> {
     return Math.min(this.reliableTtlMs / 3, this.wantedEveryMs ?? Infinity);
   }
 
-  /** Call before automatic renewal starts. */
+  /** Shortens the renewal interval, which is a third of the TTL by default. Call it before automatic renewal starts. */
   renewAtLeastEvery(ms: number): void {
     this.wantedEveryMs = ms;
     this.confirm(this.grant.sentAtMs);
@@ -193,7 +199,9 @@ export class HeldLock implements Link<HeldLock> {
     return this.renewal ? this.deadlineMs : Math.min(this.renewAtMs, this.deadlineMs);
   }
 
-  /** Reads the clock: after a blocked event loop no timer and no signal has fired yet. */
+  /**
+   * Whether the local deadline has passed. It reads the clock, because no timer fires while the event loop is blocked.
+   */
   get expired(): boolean {
     return this.clock.now() >= this.deadlineMs;
   }
@@ -254,7 +262,8 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   private diagnose(reason: LossReason, lagMs: number): LockLostError {
-    // A renewal is due with two thirds of the TTL left, so a shorter lag leaves time for retries.
+    // A renewal is due with two thirds of the TTL left. A lag of up to one third still leaves time for retries, so only
+    // a longer one is named as the cause of the loss.
     if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
     return this.lossBy(reason);
   }

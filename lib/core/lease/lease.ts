@@ -110,7 +110,9 @@ class JoinedSignal {
     if (limit) onceAborted(limit, this.abortIfEnded);
   }
 
-  /** Detaches from everything that may outlive the lease. The limit ends with the lease. */
+  /**
+   * Removes its listeners from the locks and the enclosing leases, which may outlive this lease. The limit does not.
+   */
   end(): void {
     for (const hold of this.holds) hold.offLoss(this.abortIfEnded);
     for (const signal of this.enclosing) forgetAbort(signal, this.abortIfEnded);
@@ -118,8 +120,8 @@ class JoinedSignal {
 }
 
 /**
- * A share of one or more held locks, which ends once. Other loaded copies of the package reach its members through the
- * async context, so their names must stay.
+ * The implementation of `Lease`. Reentrant leases share their `HeldLock`s, and each of them ends once. Other loaded
+ * copies of the package reach its members through the async context, so their names must stay.
  */
 export class HeldLease implements Lease {
   readonly key: string;
@@ -127,16 +129,22 @@ export class HeldLease implements Lease {
   private joined: JoinedSignal | undefined;
   private endListeners: (() => void)[] | undefined;
   private endPreparation: (() => void) | undefined;
+  /** Aborts the lease's signal without a loss, as at the end of `atMost` or of a leadership term. */
   private limit: AbortSignal | undefined;
   /** Enclosing leases whose end also aborts this work. */
   private enclosing = NO_LEASES;
   /** @internal Whether part of its work was skipped because of a shutdown. */
   leftWorkOut = false;
-  /** @internal Set if it ends before an Observable or stream that its work returns. Decorators keep the lock instead. */
+  /**
+   * @internal Whether to warn if the callback returns an Observable or a stream, which would run after the release.
+   *   Decorators do not set it, because they keep the lock for such a result.
+   */
   warnsOfLazyResult = false;
   /** @internal */
   observer: WorkObserver | undefined;
-  /** @internal The part of its limit that a shutdown aborts. */
+  /**
+   * @internal The signal through which a shutdown aborts this lease. A job run notes when user code can have seen it.
+   */
   stopSignal: AbortSignal | undefined;
   /** Whether its holder may have noticed a loss or an abort. */
   private wasChecked = false;
@@ -144,7 +152,7 @@ export class HeldLease implements Lease {
   constructor(
     private readonly host: LeaseHost,
     private readonly holds: readonly [HeldLock, ...HeldLock[]],
-    /** Whether its caller has asked for a release before any commit, with `holdUntil: 'return'`. */
+    /** Whether the caller has set `holdUntil: 'return'`, and so accepts a release before its transaction commits. */
     readonly endsOnReturn = false,
   ) {
     this.key = holds[0].name;
@@ -181,6 +189,8 @@ export class HeldLease implements Lease {
   }
 
   get signal(): AbortSignal {
+    // A job that has read the signal may return early when a shutdown aborts it. The enclosing run is told of the read,
+    // so that it does not record such a return as a success.
     if (this.stopSignal) noteStopSignalRead(this.stopSignal);
     for (const { stopSignal } of this.enclosing) if (stopSignal) noteStopSignalRead(stopSignal);
     return this.internalSignal;
@@ -288,8 +298,8 @@ export class HeldLease implements Lease {
   }
 
   /**
-   * @internal Call immediately before the work starts: other holders granted in the same tick may have blocked the
-   *   event loop.
+   * @internal Checks that the locks are still held. Call it immediately before the work starts, because other holders
+   *   that were granted in the same tick may have blocked the event loop beyond the TTL.
    *
    * @throws LockUnavailableError if a lock was already lost
    */
@@ -319,7 +329,7 @@ export class HeldLease implements Lease {
     for (const hold of this.holds) hold.handedOver = true;
   }
 
-  /** @internal Records the work that uses its locks, for shutdown. */
+  /** @internal Notes the request, transaction or guarded call that uses its locks, so that shutdown waits for it. */
   assignTo(unit: WorkUnit | undefined, isGuarded: boolean): void {
     for (const hold of this.holds) {
       hold.unit ??= unit;
@@ -375,7 +385,10 @@ export class HeldLease implements Lease {
   }
 }
 
-/** Returns `lease.signal` for this package's own use, which does not count as a read by the job run around the caller. */
+/**
+ * Returns the lease's signal for this package's own use. Reading `lease.signal` instead would tell the enclosing job
+ * run that the user's code watches the signal, and may therefore have stopped early.
+ */
 export function internalSignalOf(lease: Lease): AbortSignal {
   return lease instanceof HeldLease ? lease.internalSignal : lease.signal;
 }

@@ -23,7 +23,7 @@ import { busyReason, RefusalHandler, UNAVAILABLE } from './refusal-handler.js';
 export class LockedCallRunner {
   protected readonly refusals: RefusalHandler;
 
-  /** @param jobs for calls that bring no tracker of their own */
+  /** @param jobs the job tracker to use if a call has none of its own */
   constructor(
     protected readonly context: RuntimeContext,
     protected readonly steps: LockSteps,
@@ -32,11 +32,17 @@ export class LockedCallRunner {
     this.refusals = new RefusalHandler(context, jobs);
   }
 
-  /** @param signal replaces that of the call's options */
+  /**
+   * Runs the call's body under its lock. If the lock is busy or the server is unavailable, the call's `onBusy` or
+   * `onUnavailable` decides the result.
+   *
+   * @param signal cancels the wait, in place of the signal in the call's options
+   */
   run(call: GuardedCall, signal?: AbortSignal): Promise<unknown> {
     return rejecting(() => {
       const { site, outage, skips, once, hasOnBusy } = call;
-      // An interceptor learns its handler only from a call.
+      // The metrics start a skip counter at 0 for each of these methods. Decorated methods are added at startup, but an
+      // interceptor learns which handler it guards only when that is called.
       if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
       const options = this.steps.resolve(call.options);
       const atMostMs = call.atMostMs ?? runStorage.getStore()?.atMostMsOf?.(site);
@@ -46,7 +52,7 @@ export class LockedCallRunner {
     });
   }
 
-  /** Like {@link run}, for a scheduled method, whose admission policy is to hold the lock. */
+  /** Like {@link run}, for a scheduled method. The call becomes a job run once it has acquired its lock. */
   async runScheduled(call: GuardedCall, scheduled: ScheduledCall): Promise<unknown> {
     const { jobs = this.jobs } = call;
     return jobs.run(scheduled, {
@@ -80,9 +86,13 @@ export class LockedCallRunner {
   }
 
   /**
-   * Shutdown starts no new job, except for a tick that the other instances leave to this one. A claimed run therefore
-   * still starts, but no longer waits for its lock. A single attempt for a cron tick is completed too, because it may
-   * already have made the others skip that tick.
+   * Acquires the lock of a scheduled call, and passes the call on to the job pipeline while it holds that lock.
+   *
+   * During shutdown the call is skipped, with two exceptions, in which the other instances leave the tick to this one:
+   *
+   * - This instance has already claimed the run. It stops waiting for the lock, and makes one last attempt.
+   * - The call is a single attempt (`wait: 0`) for a cron tick. It is completed, because its brief hold of the lock may
+   *   already have made the others skip that tick.
    */
   private async admit(
     call: GuardedCall,
@@ -102,7 +112,8 @@ export class LockedCallRunner {
         signals: [internalSignalOf(lease)],
         timeLimit: call.atMostMs === undefined ? undefined : internalSignalOf(lease),
         blocksTicks: mode === 'exclusive',
-        // a lock that waits or is shared lets several instances run a tick on purpose
+        // Only an exclusive lock with `wait: 0` means "once per tick". A user who lets the lock wait, or shares it,
+        // wants several instances to run the tick.
         exclusiveKey: mode === 'exclusive' && waitMs === 0 ? lease.key : undefined,
         body: () => {
           if (lease instanceof HeldLease) lease.assertFresh();
@@ -128,6 +139,7 @@ export class LockedCallRunner {
     } catch (error) {
       if (error !== end.reason) throw error;
       if (!isClaimed || drained.aborted) return skip();
+      // Shutdown has cancelled the wait of a claimed run, which gets its last attempt here.
       return this.run({ ...call, options: { ...call.options, wait: 0 }, skips: false, whenBusy: skip });
     }
   }

@@ -25,7 +25,10 @@ const WHY_UNMARKED = {
   'rolled-back': 'the database rolled its transaction back after an error that was caught',
 } as const;
 
-/** Inherits the handling of Observables and outages, and replaces the acquisition and the release. */
+/**
+ * Runs a call unless its key is marked as done, and marks the key after a success. It inherits the handling of
+ * Observables and outages, and replaces the acquisition and the release.
+ */
 export class OnceCallRunner extends LockedCallRunner {
   private readonly gate: OnceGate;
   private readonly emptyAnswers = new EmptyAnswers((id, message) => this.refusals.warnOnce(id, message));
@@ -57,6 +60,10 @@ export class OnceCallRunner extends LockedCallRunner {
     return this.refusals.refuse(call, entry);
   }
 
+  /**
+   * Runs the body under the key's lock. `OnceAttempt` then decides whether the call has succeeded, which may be known
+   * only after a commit or a reply, and passes that outcome to `conclude`.
+   */
   private async attempt(
     call: GuardedCall,
     { sites }: OnceCall,
@@ -89,11 +96,13 @@ export class OnceCallRunner extends LockedCallRunner {
       return result;
     } finally {
       await attempt.finish(hasReturned, reply);
-      // Another once-per-key guard of this method must not record the call either.
+      // The method has failed without throwing. Any outer once-per-key guard of the method sees only a normal return,
+      // and must be told not to record the call as done.
       if (hasReturned && attempt.hasFailed) markDeclined(call.site);
     }
   }
 
+  /** Counts the attempt as failed if a handler has returned an error, or sent one, instead of throwing it. */
   private checkResult({ site, request, response }: GuardedCall, attempt: OnceAttempt): void {
     const { result } = attempt;
     // A handler that is called directly, as in a unit test, has only its `@Res()` argument.
@@ -102,7 +111,10 @@ export class OnceCallRunner extends LockedCallRunner {
     if (request && result && !attempt.hasFailed) this.emptyAnswers.onResult(site, request, result.value);
   }
 
-  /** Not reported like other skipped calls: the work is done, so a message or job that repeats it has succeeded. */
+  /**
+   * Answers a duplicate according to `onDuplicate`. Unlike other skipped calls, it does not mark the enclosing message
+   * or job as skipped: the work is done, so they have succeeded.
+   */
   private answerDuplicate(
     call: GuardedCall,
     key: string,
@@ -118,7 +130,10 @@ export class OnceCallRunner extends LockedCallRunner {
     );
   }
 
-  /** Marks or frees the key, and resolves with whether the marker is confirmed. Never rejects. */
+  /**
+   * Marks the key as done after a success, and frees it otherwise. Resolves with whether the server has confirmed a
+   * marker; an unconfirmed one is retried in the background. Never rejects.
+   */
   private async conclude(outcome: AttemptOutcome, lease: HeldLease, marker: Marker): Promise<boolean> {
     if (outcome !== 'done') {
       if (outcome === 'left-on-value') this.warnOfFirstValue(marker);

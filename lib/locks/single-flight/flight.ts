@@ -27,8 +27,9 @@ const OUTAGE_BACKOFF = { initialMs: 25, maxMs: 1_000 };
 const GRACE_MS = 200;
 
 /**
- * Acquires the key's lock, reads the cache again, loads on a miss and releases the lock. The wait for the lock belongs
- * to no caller. The read and the load are those of the first caller that is left, in its async context.
+ * Acquires the key's lock, reads the cache again, loads on a miss and releases the lock. The flight itself waits for
+ * the lock, so that any caller can leave without cancelling that wait. The earliest caller that is still waiting
+ * becomes the loader: its `cached` and `load` functions run, in its async context.
  *
  * States: acquiring, which alternates with a pause during an outage; loading; and closed, which is final.
  */
@@ -52,7 +53,7 @@ export class Flight implements CallerHost {
     private readonly close: () => void,
   ) {}
 
-  /** The first call starts the flight. */
+  /** Adds a caller, and returns the Promise of its result. The first caller starts the flight. */
   join(call: FlightCall): Promise<unknown> {
     const { key, lease } = this;
     if (lease && isInScopeOf(lease))
@@ -70,6 +71,10 @@ export class Flight implements CallerHost {
     return caller.result;
   }
 
+  /**
+   * Ends a caller's wait, with a timeout if the key is busy, and as an outage otherwise. If the server has not
+   * responded yet, the caller first gets `GRACE_MS` more.
+   */
   onDeadline(caller: FlightCaller): void {
     const { key, obstacle } = this;
     if (!obstacle && !caller.isOverdue) return caller.grantGrace(GRACE_MS);
@@ -82,6 +87,7 @@ export class Flight implements CallerHost {
     caller.reject(new LockTimeoutError(message, { key, waitedMs }));
   }
 
+  /** Removes a caller. When the last one has left, the flight closes and aborts its wait or load. */
   onLeave(caller: FlightCaller): void {
     if (!this.callers.delete(caller) || this.callers.size > 0) return;
     this.close();
@@ -90,13 +96,14 @@ export class Flight implements CallerHost {
     this.abandoned.abort(new LockError(`All callers of the load of ${quote(key)} have left.`, { key }));
   }
 
+  /** Describes the callers that wait for the load, for holder reports. */
   private readonly followers = (): Followers => {
     const waiting = [...this.callers].filter((caller) => caller !== this.loader);
     const hasUnlimitedWait = waiting.some(({ call }) => call.lockOptions.waitMs === Infinity);
     return { count: waiting.length, sinceMs: waiting[0]?.call.sinceMs ?? 0, hasUnlimitedWait };
   };
 
-  /** Never rejects. */
+  /** Acquires and loads until no caller is left. An error is passed to the callers, so this never rejects. */
   private async run({ lockOptions, record }: FlightCall): Promise<void> {
     const { signal } = this.abandoned;
     const backoff = new Backoff(OUTAGE_BACKOFF);
@@ -115,6 +122,10 @@ export class Flight implements CallerHost {
     }
   }
 
+  /**
+   * Loads without the lock if a caller has `onUnavailable: 'run'`. Otherwise, callers with a fallback get it now, and
+   * those with `throw` wait for the next attempt.
+   */
   private async handleOutage(failure: AcquireFailure, backoff: Backoff): Promise<void> {
     const error = errorOf(failure) as LockUnavailableError;
     const loader = [...this.callers].find(({ call }) => call.onUnavailable === 'run');
@@ -136,23 +147,27 @@ export class Flight implements CallerHost {
 
   private answerOutage(caller: FlightCaller, error: LockUnavailableError): void {
     const { onUnavailable } = caller.call;
-    // The next attempt either succeeds or loads for this caller.
+    // This caller stays: the next attempt either gets the lock, or loads for it without one.
     if (onUnavailable === 'run') return;
     caller.settle(() => answerUnavailable(this.context, this.key, onUnavailable, error));
   }
 
+  /** Notes why the callers have to wait, and ends the wait of those that stayed only to learn that. */
   private block(obstacle: LockUnavailableError | 'busy'): void {
     this.obstacle = obstacle;
     for (const caller of this.callers)
       if (caller.isOverdue && caller !== this.loader) this.onDeadline(caller);
   }
 
-  /** Settles all callers, unless the load has failed after its own caller left: that may be the cause. */
+  /**
+   * Runs the loader's read and load, and gives all callers the outcome. If the load fails after the loader has left,
+   * its leaving may be the cause, so the other callers stay and the next one loads.
+   */
   private async load(lease: HeldLease | undefined, loader: FlightCaller | undefined): Promise<void> {
     if (!loader) return lease?.[Symbol.asyncDispose]();
     this.lease = lease;
     this.loader = loader;
-    // The caller that started the flight may have left.
+    // Holder reports must name the loader, because the caller that started the flight may have left.
     for (const hold of lease?.holdsByKey.values() ?? []) hold.source = loader.call.record.source;
     loader.clearDeadline();
     this.block('busy');
@@ -172,6 +187,7 @@ export class Flight implements CallerHost {
     }
   }
 
+  /** Returns the cached value or else loads it. It runs under the lock, if there is one. */
   private async fill(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
     const { load, onUnavailable } = loader.call;
     const losses = lease && onUnavailable !== 'run' ? [internalSignalOf(lease)] : [];
@@ -179,7 +195,8 @@ export class Flight implements CallerHost {
     try {
       const value = (await this.readAgain(loader, lease)) ?? (await load({ signal: ends.signal }));
       if (needsSubscriber(value)) throw lazyLoadError(this.key);
-      // The release may be slow during an outage, and the value is already known.
+      // The value is known, but the release may be slow during an outage. No further caller may join in that time, and
+      // the present ones must not time out.
       this.close();
       for (const caller of this.callers) caller.clearDeadline();
       return value;
@@ -188,12 +205,15 @@ export class Flight implements CallerHost {
     }
   }
 
-  /** Bounded, because a read that hangs would keep the lock. Under `run`, no response counts as a miss. */
+  /**
+   * Reads the cache again, because the previous holder may have filled it. The read has a timeout, or a cache that
+   * hangs would keep the lock held. With `onUnavailable: 'run'`, a timeout counts as a miss.
+   */
   private async readAgain(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
     const { context, key } = this;
     const { cached, onUnavailable, lockOptions, sinceMs, isCacheDown } = loader.call;
     const leftMs = readLimitMs(context, lockOptions.waitMs, sinceMs);
-    // The cache may be on the lock server that has just failed.
+    // Without a lease, the lock server has just failed. The cache may be on the same server, so wait less long.
     const limitMs = lease ? leftMs : Math.min(leftMs, context.server.settings.callTimeoutMs);
     const hit = isCacheDown
       ? NO_RESPONSE

@@ -1,6 +1,7 @@
 /**
- * Looks behind the proxies with which Nest's `instrument` option, as used by `@nestjs/observe`, replaces every provider.
- * The search for libraries leaves other proxies alone, and would otherwise find almost nothing.
+ * Nest's `instrument` option, which `@nestjs/observe` uses, replaces every provider with a proxy. These functions find
+ * the objects behind them. The search for event and transaction libraries skips proxies, so it would otherwise find
+ * almost nothing.
  */
 import { isProxy } from 'node:util/types';
 import type { ModulesContainer } from '@nestjs/core';
@@ -23,7 +24,7 @@ export function unwrapProvider(instance: unknown): unknown {
   const proxy = instance as object;
   try {
     const prototype = Reflect.getPrototypeOf(proxy);
-    // Outside a trace, the proxy calls a method on its target.
+    // Outside a trace, the proxy calls methods with its target as `this`, so `valueOf()` returns the target.
     const target: unknown = targets.get(proxy) ?? (prototype && proxy.valueOf());
     const isTarget = target !== proxy && Object(target) === target;
     if (!isTarget || Reflect.getPrototypeOf(target as object) !== prototype)
@@ -31,12 +32,15 @@ export function unwrapProvider(instance: unknown): unknown {
     targets.set(proxy, target as object);
     return target;
   } catch {
-    // the proxy of another library, which is unusable outside a request
+    // This is another library's proxy, which throws when it is used outside a request.
     return instance;
   }
 }
 
-/** One identity for a provider that has been unwrapped: its methods get the proxy as `this` only inside a trace. */
+/**
+ * Returns the target of a proxy that has been unwrapped, and any other object as it is. Use it to compare providers,
+ * because `this` in their methods is the proxy inside a trace, and the target outside.
+ */
 export function targetOf<T extends object>(instance: T): T {
   return (targets.get(instance) as T | undefined) ?? instance;
 }

@@ -7,7 +7,10 @@ import { HttpReplyWatcher } from './http-reply-watcher.js';
 import { rabbitMqDeliveryOf } from './rabbitmq-delivery.js';
 import type { ReplyTerms, ReplyWatcher } from './reply-watcher.js';
 
-/** Call before the handler starts. Returns undefined if the transport takes only the handler's result. */
+/**
+ * Watches the reply that a handler sends itself: its HTTP response, or its acknowledgement of a RabbitMQ message. Call
+ * it before the handler starts. Returns undefined for other transports, which use only the handler's result.
+ */
 export function watchReply(call: HandlerCall, terms: ReplyTerms): ReplyWatcher | undefined {
   const response = rawResponseOf(call);
   if (!response) return rabbitMqDeliveryOf(call)?.watch(terms);

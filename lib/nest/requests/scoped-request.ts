@@ -36,9 +36,13 @@ export class ScopedRequest {
     );
   }
 
-  /** Returns the result for Nest, as a Promise only if it has to wait for the release of locks. */
+  /**
+   * Ends the scope, or extends it over a result that is an Observable. Returns `wrap` of the result for Nest, as a
+   * Promise only if it has to wait for the release of locks.
+   */
   finish(result: unknown, wrap: (result: unknown) => unknown): unknown {
-    // A connectable Observable would emit during the release, before Nest has subscribed.
+    // A connectable Observable needs no subscriber, but the scope is extended over it too if it holds locks. Otherwise
+    // the Observable would emit during their release, before Nest has subscribed.
     const isFollowed = isObservable(result) && (needsSubscriber(result) || this.scope.holdsLocks);
     const value = wrap(isFollowed ? this.extendOver(result) : result);
     return this.scope.end()?.then(() => value) ?? value;
@@ -49,9 +53,11 @@ export class ScopedRequest {
     throw error;
   }
 
+  /** Keeps the scope open until Nest's subscription to the result ends. A late subscriber gets a new scope. */
   private extendOver(result: Observable<unknown>): Observable<unknown> {
     let end = this.scope.extend();
-    // Nest subscribes within this tick, or never, as after an SSE client has disconnected.
+    // Nest subscribes within this tick. It may also never do so, as after an SSE client has disconnected, so the scope
+    // waits for a subscriber for only one turn of the event loop.
     setImmediate(end);
     return new Observable((subscriber) => {
       if (!this.scope.isOpen) {
@@ -66,11 +72,13 @@ export class ScopedRequest {
     });
   }
 
+  /** Calls the handler, and keeps the scope open until it settles, even if an interceptor stops waiting for it. */
   private callHandler(handler: Handler): Promise<unknown> {
     const result = handler();
     const end = this.scope.extend();
     result.then((value) => {
-      // An Observable may never end unless it is cancelled.
+      // If the handler has returned an Observable, the postponed cancellations are applied now, because it might never
+      // end without them.
       this.returnedObservable = isObservable(value);
       if (this.returnedObservable) for (const cancel of this.postponed.splice(0)) cancel();
       return end();
@@ -78,6 +86,7 @@ export class ScopedRequest {
     return result;
   }
 
+  /** Wraps an interceptor, so that the scope stays open during its `async intercept()` and its `next.handle()`. */
   private track(interceptor: NestInterceptor, index: number): NestInterceptor {
     return {
       intercept: (context, next) => {
@@ -134,7 +143,8 @@ export class ScopedRequest {
         }),
       );
       return () => {
-        // Unsubscribing from `from(promise)` would not stop its commit, only hide when it ends.
+        // The subscriber has left, perhaps while an inner interceptor commits a transaction. Unsubscribing from
+        // `from(promise)` would not stop that commit, only hide when it ends. So while locks are held, stay subscribed.
         const mayCommit = !hasResult && !this.returnedObservable && index < this.interceptors.length;
         if (mayCommit && scope.holdsLocks) this.postponed.push(cancel);
         else cancel();
@@ -142,7 +152,9 @@ export class ScopedRequest {
     });
   }
 
-  /** An interceptor that returns `of(promise)` completes before its work does. */
+  /**
+   * Keeps the scope open for an emitted Promise: an interceptor that returns `of(promise)` completes before its work.
+   */
   private extendOverPromise(value: unknown): void {
     if (!isPromise(value)) return;
     const end = this.scope.extend();
@@ -155,7 +167,8 @@ export class ScopedRequest {
 
   private openScope(): RequestScope {
     const scope = new RequestScope();
-    // a cancelled interceptor that is still subscribed to the next stage
+    // An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot
+    // see when that work ends, and so refuses new `holdUntil: 'request'` locks.
     scope.hasUntrackedWork = () =>
       this.stages.some(
         ({ cancelled, pending, subscriptions }, index) =>

@@ -33,7 +33,8 @@ const SENT_TWICE = 'the client sent it twice, and the first response was lost';
 export class ClaimOperations {
   private readonly lockAndFence = new Memo((key) => {
     const { servers } = this.connection;
-    // Without the last key, a waiter could create a second wait queue on the target node of a slot migration.
+    // The migration keys make a cluster refuse the script while the lock's slot is partly migrated. Without them, a
+    // waiter could create a second wait queue on the target node.
     return new ScriptKeys([lockName(key), servers.fenceName(key), ...servers.migrationKeys(key)]);
   });
 
@@ -50,7 +51,8 @@ export class ClaimOperations {
     const write = this.replication?.prepare(claim.key);
     const response = this.sendClaim(claim, place);
     if (!write) return response;
-    // Waiting for replicas only after a grant costs a round trip, but a refused claim never blocks the connection.
+    // The wait for replicas is sent only after a grant. That costs a round trip, but sending it with every claim would
+    // block the connection for refused claims too.
     return response.then(async (answer) => {
       if (isGrant(answer)) await write.confirmGrant(answer);
       return answer;
@@ -61,7 +63,7 @@ export class ClaimOperations {
     const { key, owner, mode } = claim;
     const { connection } = this;
     const { servers } = connection;
-    // A cluster has no direct handoff, so the release needs no fencing token key.
+    // In a cluster, a release does not grant the lock to the next waiter, so it needs no key for fencing tokens.
     const keys = servers.redirects
       ? new ScriptKeys([lockName(key), ...servers.migrationKeys(key, mode)])
       : this.lockAndFence.of(key);
@@ -81,7 +83,7 @@ export class ClaimOperations {
     });
   }
 
-  /** Implements `KeyBatching.tryKeyBatch`. */
+  /** Applies many releases and claims of one key with one script. Implements `KeyBatching.tryKeyBatch`. */
   applyKeyBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults> {
     const { connection } = this;
     const [first] = entries;
@@ -99,14 +101,14 @@ export class ClaimOperations {
       if (entry.type === 'release')
         return releaseOutcome(reply, key, wasResent) === 'released' ? 'released' : 'skipped';
       if (reply === 0 || reply === '0') {
-        // The first execution may have granted the claim.
+        // The client has sent the batch twice, and the first execution may have granted this claim.
         if (wasResent) throw unconfirmed(`acquire ${key}`, SENT_TWICE);
         return 'skipped';
       }
       const answer = this.answer(entry.claim, reply, sentAtMs, queueEntryOf(entry.place));
       if (!write || !isGrant(answer)) return answer;
       const confirmed = write.confirmGrant(answer).then(() => answer);
-      // Nothing awaits the results of a batch that has timed out.
+      // If the batch has timed out, nothing awaits this result, and its rejection would be unhandled.
       confirmed.catch(() => undefined);
       return confirmed;
     };
@@ -116,7 +118,7 @@ export class ClaimOperations {
       script: batchKeyScript,
       keys: this.lockAndFence.of(key),
       args: keyBatchArguments(entries, this.format),
-      // The server must run one batch while this process prepares the next.
+      // The batch is sent at once, so that the server runs it while this process prepares the next.
       isUrgent: true,
       parse: (replies, wasResent) =>
         entries.map((entry, nth) => {
@@ -152,6 +154,7 @@ export class ClaimOperations {
     const { key, owner, ttlMs, queue } = claim;
     const { connection, format } = this;
     const sentAtMs = connection.clock.now();
+    // `q`: join the wait queue if the key is busy. `n`: increment the fencing token without reading the clock.
     const flags = (queue ? 'q' : '') + (connection.canIncrementFence(key, sentAtMs) ? 'n' : '');
     const args = [owner, String(ttlMs), format.kindOf(claim), flags];
     const keyTtl = format.keyTtlOf(ttlMs);
@@ -166,6 +169,7 @@ export class ClaimOperations {
     });
   }
 
+  /** Parses the reply to a claim: a fencing token for a grant, or an array that describes the busy key. */
   private answer(
     claim: Claim,
     reply: unknown,
@@ -190,7 +194,7 @@ export class ClaimOperations {
     return { claim, fence, sentAtMs };
   }
 
-  /** Runs one script and settles both the release and the claim. */
+  /** Releases one owner's lock and claims it for the next with one script, whose reply settles both requests. */
   private releaseAndClaim(
     release: PendingRelease,
     claim: Claim,
@@ -213,7 +217,8 @@ export class ClaimOperations {
       args,
       parse: (reply, wasResent): Grant | Promise<Grant | PendingClaim> => {
         isReleased = true;
-        // Resume the new holder before the previous one.
+        // The reply is the new fencing token or, without a grant, the 1 or 0 of a release. The release is settled a
+        // tick later, so that the new holder resumes before the previous one.
         const isGranted = isClockFence(reply) || Number(reply) > 1;
         void RESOLVED.then(() => nextTick(settleRelease, isGranted ? 1 : reply, wasResent()));
         if (isGranted) return this.toGrant(claim, reply, sentAtMs, place);
@@ -242,7 +247,12 @@ export class ClaimOperations {
   }
 }
 
-/** @throws BackendError if the outcome is unknown */
+/**
+ * Parses the reply to a release. A 0 means that the lock was gone, unless the client has resent the request: the first
+ * one may then have released it.
+ *
+ * @throws BackendError if the outcome is unknown
+ */
 function releaseOutcome(reply: unknown, key: string, wasResent: boolean): 'released' | 'gone' {
   const code = Number(reply);
   if (code >= 1) return 'released';

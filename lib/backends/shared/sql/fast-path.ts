@@ -11,11 +11,14 @@ const MAX_KEYS = 10_000;
 export type FastVerb = LockRequest['verb'];
 
 export interface FastPathSettings {
-  /** Whether non-waiting claims qualify, which requires an UPDATE that does not wait for a held lock's row. */
+  /** Whether a single attempt may use the fast path. That needs an UPDATE that does not wait for a held lock's row. */
   readonly allowsTry: boolean;
   /** Whether the UPDATE can release a key that has waiters. `send` then calls {@link FastPath.markContended}. */
   readonly releasesContended?: boolean;
-  /** A lock held for longer probably has waiters, whose handoff should not take two statements. */
+  /**
+   * A lock that was held for longer than this probably has waiters. An UPDATE that cannot release such a key is then
+   * not tried, because it would only add a statement to their handoff.
+   */
   readonly maxHoldMs: number;
   /** Runs the UPDATE. Returns the fencing token (any string for a release), or undefined if no row matched. */
   readonly send: (request: LockRequest, parameters: (string | number)[]) => Promise<string | undefined>;
@@ -32,8 +35,10 @@ interface KeyHistory {
 
 /**
  * Handles uncontended exclusive locks with one UPDATE. If the row does not match, nothing has changed and the routine
- * decides, so the key history affects only speed. The server reads its clock before any wait for the row, which can
- * only make a key appear held for longer and a new lease end sooner.
+ * decides, so a wrong guess from the key history costs only time.
+ *
+ * The UPDATE reads the server's clock before it waits for the row, so that time may be out of date. This is safe: it
+ * can only make a key appear held for longer, and a new lease end sooner.
  */
 export class FastPath {
   private readonly keys = new Map<string, KeyHistory>();
@@ -43,7 +48,11 @@ export class FastPath {
     private readonly settings: FastPathSettings,
   ) {}
 
-  /** @param routine executes the request in the general case */
+  /**
+   * Tries the UPDATE if the request is eligible, and calls `routine` if it is not or no row matched. Either way, the
+   * result has the routine's format: `1` for a release, `g 42` for a grant with the fencing token 42, and `1 g 42` for
+   * a `pass`, which is both.
+   */
   async execute(request: LockRequest, routine: () => Promise<readonly string[]>): Promise<readonly string[]> {
     const { verb, claim } = request;
     if (this.isEligible(request)) {
@@ -55,7 +64,8 @@ export class FastPath {
       this.markContended(claim.key);
     }
     const rows = await routine();
-    if (verb !== 'release') this.recordClaim(claim, rows[0]?.[verb === 'pass' ? 2 : 0] === 'g');
+    const grantIndex = verb === 'pass' ? 2 : 0;
+    if (verb !== 'release') this.recordClaim(claim, rows[0]?.[grantIndex] === 'g');
     return rows;
   }
 
@@ -73,7 +83,7 @@ export class FastPath {
     this.historyOf(key).eligibleAtMs = Infinity;
   }
 
-  /** A claim of an unknown key needs the routine, which can create its row. */
+  /** Whether the UPDATE is likely to succeed. A claim of an unknown key needs the routine, which can create its row. */
   isEligible(request: LockRequest): boolean {
     const { verb, claim } = request;
     const { allowsTry, releasesContended, maxHoldMs } = this.settings;
@@ -85,6 +95,10 @@ export class FastPath {
     return verb === 'claim' ? claim.queue || allowsTry : nowMs - history.usedAtMs <= maxHoldMs;
   }
 
+  /**
+   * Notes the routine's response to a claim. A refusal, or a mode other than exclusive, turns the fast path off for the
+   * key until `CONTENDED_MS` after its next exclusive grant.
+   */
   private recordClaim({ key, owner, mode, queue }: Claim, isGranted: boolean): void {
     const history = this.historyOf(key);
     const isExclusive = mode === 'exclusive';
