@@ -6,7 +6,7 @@
  * - `run/` takes the call through admit, claim, record and execute;
  * - `records/` keeps the history, and from it finds and requests the runs that are still owed.
  *
- * The last of these starts runs again, as do the jobs in `stored/`. Both get the pipeline from here instead of an import.
+ * `records/` and `stored/` also start runs, such as retries. They are given the pipeline here instead of importing it.
  */
 import { shareJobs, sharedJobsOf } from '../compat/job-desks.js';
 import { runtimeOf } from '../locks/runtime-of.js';
@@ -73,7 +73,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   isBootstrapped = false;
   /** The bootstrap hook of `JobService`. */
   bootstrapHook: (() => Promise<void>) | undefined;
-  /** Set with the recorder. */
+  /** The components for stored jobs. Undefined until the job records have been loaded. */
   stored: StoredParts | undefined;
   private handlers: readonly HandlerMethod[] = [];
   private hasScheduled = false;
@@ -170,7 +170,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     });
   }
 
-  /** Undefined if records are kept. */
+  /** The reason why this service keeps no job records, for error messages; undefined if it keeps them. */
   get whyNoRecords(): string | undefined {
     const { server, traits } = this.context;
     if (!hasJobStore(server.kind) && !server.isLinkPending)
@@ -178,6 +178,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     return this.recordsEnabled ? undefined : 'LockModule has records: false';
   }
 
+  /**
+   * Runs a scheduled call of `@LeaderOnly`, `@Locked` or `@Sharded`. A cron call that is made while Nest is still
+   * creating its timers is postponed until they can be observed.
+   */
   run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
     const { timers } = this.times;
     const run = (): Promise<unknown> => {
@@ -189,8 +193,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
       : run();
   }
 
+  /** Runs a call of `@OncePerTick` or of a registered job. */
   async runTick(call: TickCall): Promise<unknown> {
-    // `cron` fires at once for a tick that it has just missed, also while Nest is registering the jobs
+    // `cron` fires at once for a tick that it has just missed, even while Nest is still registering the jobs. That
+    // registration is synchronous, so one microtask later it is complete.
     const isEarly =
       call.schedule.kind === 'cron' && (!this.times.hasJobs(call.site) || this.times.timers.isMounting);
     if (isEarly) await Promise.resolve();
@@ -233,7 +239,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     return wasRegistered;
   }
 
-  /** Starts the records and the timers. A listener alone needs the records too, to hear of jobs that no instance has. */
+  /**
+   * Opens the job records and starts the timers. A process that has only `@OnJobFailed` listeners opens the records
+   * too, so that it learns of jobs that no instance runs.
+   */
   async bootstrap(): Promise<void> {
     this.isBootstrapped = true;
     this.registry.enableStarted();
@@ -246,7 +255,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     this.listenerNames.start(this.failures.namedListeners);
   }
 
-  /** A process that stores jobs also watches for those that no instance has a handler for. */
+  /**
+   * Called when the application schedules a stored job. It opens the records, because such a process also watches for
+   * stored jobs that no instance has a handler for.
+   */
   async onSchedule(name: string): Promise<void> {
     this.requireRecords(`${name} is a stored job`);
     this.hasScheduled = true;
@@ -275,14 +287,18 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     await this.scheduler.inBackground(() => this.recording.supervisor?.poll());
   }
 
-  /** Call after the drain. */
+  /**
+   * Stops the timers, writes the last records and closes the job logs. Call it once shutdown has drained the running
+   * work. If Nest still waits for a run, the logs close in the background after that run.
+   */
   async close(): Promise<void> {
     const { recorder, supervisor } = this.recording;
     const awaitedRuns = awaitedRunsOf(this.context.shutdown);
     this.scheduler.close();
     this.stored?.runner.close();
     this.listenerNames.close();
-    // the other runs are reported now, while the listeners can still use the application
+    // A run that Nest waits for defers the flush below. The runs that have already ended are reported now, while the
+    // listeners can still use the application.
     if (awaitedRuns.has()) await this.flush();
     await awaitedRuns.runAfter(async () => {
       await this.flush();
@@ -302,12 +318,13 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   }
 
   /**
-   * A timer can fire before Nest calls the bootstrap hook, if a module between the scheduler and this one starts
-   * slowly. The run needs the records, which apply pauses and keep other instances from repeating it.
+   * Runs the bootstrap hook early if Nest's timers have already started. A timer can fire before Nest calls that hook,
+   * if a module between the scheduler and this one starts slowly. Its run needs the records, which apply pauses and
+   * keep other instances from repeating it.
    */
   private bootstrapIfScheduled(): void {
     if (this.isBootstrapped || !this.times.timers.isMounted) return;
-    // the hook rejects again when Nest calls it
+    // An error can be ignored here, because the hook rejects again when Nest calls it.
     this.scheduler.inBackground(() => void this.bootstrapHook?.().catch(() => undefined));
   }
 
@@ -319,7 +336,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     );
   }
 
-  /** Only an instance that declares a job reports its failures, so the declared jobs of others do not count. */
+  /**
+   * Whether a job that a listener names exists on the server, as a registered or a stored job. The decorated jobs of
+   * other instances do not count, because only an instance that has such a job reports its failures.
+   */
   private async isNameOnServer(name: string): Promise<boolean> {
     const state = await this.recording.recorder?.logs.read(name);
     return state?.data.plan?.isRegistered ?? (await this.stored?.jobs.isNameInUse(name)) ?? false;
@@ -329,7 +349,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     this.scheduler.schedule(job, this.recording.recorder?.schedules.inForce(job));
   }
 
-  /** The user has started a disabled timer, or given a timer another time. */
+  /** Updates the schedules after the user has started a disabled timer, or changed a timer with `setTime`. */
   private async onTimerChanged(): Promise<void> {
     if (!this.isBootstrapped) return;
     this.registry.enableStarted();

@@ -3,8 +3,9 @@ import type { Shutdown } from './shutdown.js';
 /**
  * The job runs that go on after the drain, because Nest's scheduler delays the shutdown for them.
  *
- * Their leases and records must last as long as they do. No hook may wait for them, though: such a run may end only
- * through a later hook of the application. The steps that follow them therefore run in the background.
+ * Their leases and records must stay open for as long as they run. No shutdown hook of this package may wait for them,
+ * though, because such a run may end only once a later hook of the application has run. The steps that release the
+ * leases and close the records are therefore deferred, and run in the background.
  */
 export class AwaitedRuns {
   /** The end of each run, with the lock of its election or shard group. */
@@ -14,7 +15,7 @@ export class AwaitedRuns {
   constructor(private readonly closers: Set<() => Promise<void>>) {}
 
   /**
-   * Returns the function to call when the run has ended.
+   * Registers a run, and returns the function to call when it has ended.
    *
    * @param interrupt ends the run if the lock service stops first
    */
@@ -33,13 +34,14 @@ export class AwaitedRuns {
     };
   }
 
-  /** @param groupKey default: any run */
+  /** Whether a run of this group, or without `groupKey` any run, is still in progress. */
   has(groupKey?: string): boolean {
     return this.endsOf(groupKey).length > 0;
   }
 
   /**
-   * Awaits a step, or defers it until the runs have ended.
+   * Runs and awaits the step if no run is in progress. Otherwise it resolves at once, and the step runs in the
+   * background when the runs have ended.
    *
    * @param step must be bounded, and must not reject
    * @param groupKey default: all runs
@@ -57,7 +59,7 @@ export class AwaitedRuns {
   }
 }
 
-/** Kept beside the shutdown, because the lock service may belong to an older release. */
+/** This is no field of `Shutdown`, because that object may come from the lock service of an older release. */
 const byShutdown = new WeakMap<Shutdown, AwaitedRuns>();
 
 export function awaitedRunsOf(shutdown: Shutdown): AwaitedRuns {

@@ -1,7 +1,7 @@
 /**
- * Keeps a failed attempt from vanishing with its retry. An attempt is not reported while a retry is pending, so any
- * change that drops the retry owes that report. The changing process may have no listeners, as the CLI has none, so it
- * leaves the failure in a log from which an instance claims it.
+ * Reports a failed attempt whose retry will never run. A failure is not reported while its retry is pending, so a
+ * change that drops the retry, such as removing the job, must report it. The process that makes the change may have no
+ * listeners, as with the CLI. It therefore writes the failure to a log, from which an instance claims it.
  */
 import { errorMessage } from '../../common/errors.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
@@ -22,10 +22,11 @@ export interface RetriedFailure {
   readonly retry: PendingRun;
 }
 
+/** Returns the job's failed attempts that have not been reported, because their retries are pending. */
 export function retriedFailuresOf({ data: { runs, orders } }: JobState): RetriedFailure[] {
   return orders.flatMap((retry) => {
     const run = retry.cause === 'retry' ? failureBefore(retry, runs) : undefined;
-    // a run that went on after its `atMost` was reported then
+    // A run that exceeded its `atMost` was already reported at that moment.
     return run && !run.isOverrun ? { run, retry } : [];
   });
 }
@@ -36,7 +37,7 @@ export function retriedFailuresOf({ data: { runs, orders } }: JobState): Retried
  * @param after undefined if the job was removed
  */
 export function droppedFailures(before: readonly RetriedFailure[], after: JobState | undefined): StoredRun[] {
-  // a run that was taken for crashed may end after all, and then reports for itself
+  // A run that was recorded as crashed may end after all. Its outcome then changes, and it reports for itself.
   const isUnchanged = (run: StoredRun): boolean => (after?.run(run.id) ?? run).outcome === run.outcome;
   return before
     .filter(({ run, retry }) => !isPendingOrStarted(after, retry) && isUnchanged(run))
@@ -66,7 +67,10 @@ function isPendingOrStarted(state: JobState | undefined, { id }: RunRequest): bo
   return state?.order(id) !== undefined || Boolean(state?.run(id)?.replica);
 }
 
-/** Passes over the attempts that a closing instance has handed on without running them. */
+/**
+ * Finds the failed attempt that a retry follows, going back past the attempts that were skipped for a shutdown. If its
+ * record has left the history, a placeholder is returned.
+ */
 function failureBefore(retry: RunRequest, runs: readonly StoredRun[]): StoredRun | undefined {
   const run = runs.find((one) => nextAttempt(one).id === retry.id);
   if (!run) {

@@ -1,6 +1,6 @@
 /**
- * Confirms the starts whose record is the only claim of their tick, as under `@Locked`, `@LeaderOnly` and `@Sharded`.
- * Without that record another instance could repeat the tick, so it does not run.
+ * Under `@Locked`, `@LeaderOnly` and `@Sharded`, a tick has no lock of its own. Only the record of its start keeps
+ * another instance from repeating it, so the tick waits here until the server has confirmed that record.
  */
 import { CombinedSignal } from '../../common/abort.js';
 import { backoffMs, withJitter } from '../../common/backoff.js';
@@ -28,7 +28,7 @@ interface PendingClaim {
 export class RecordClaims {
   /** By job, oldest first. */
   private readonly pending = new Map<string, readonly PendingClaim[]>();
-  /** Until when the record of an abandoned start may still appear; by job and run id. */
+  /** The runs that gave up waiting, by job and run id, each with the time until which its write may still arrive. */
   private readonly abandoned = new Map<string, Map<string, number>>();
 
   constructor(
@@ -85,8 +85,8 @@ export class RecordClaims {
   }
 
   /**
-   * Reports the abandoned starts that have a record, because the audit takes their ticks for handled. Call it after the
-   * job's log was read.
+   * Reports the abandoned runs whose record has reached the server after all. The check for missed ticks sees that
+   * record and assumes that the tick has run, so nothing else would report them. Call it after reading the job's log.
    */
   async reportAbandoned(job: string): Promise<void> {
     const { logs, replica, context } = this;
@@ -94,13 +94,14 @@ export class RecordClaims {
     for (const [id, untilMs] of ids ?? []) {
       const closed = await this.close(job, id);
       const { runs } = logs.job(job).data;
-      // an old record leaves the history as it ends
+      // The history keeps only the latest finished runs, so ending an old record can remove it at once.
       const run = logs.job(job).run(id) ?? closed;
       if (run || untilMs <= context.clock.now()) ids?.delete(id);
-      // another instance has reported it as crashed or missed
+      // There is nothing to report without a record, or if another instance has reported it as crashed or missed.
       if (!run || run.foundBy || runs.some((one) => one !== run && coversMissedTick(one, run.tickMs)))
         continue;
-      // the others record a tick as skipped if they found the job's lock held
+      // The tick ran nowhere if this instance has ended its record as missed. The same holds if the record is that of
+      // another instance, which skipped the tick because it found the job's lock held.
       const isLost = run.replica === replica ? run.outcome === 'missed' : reasonOf(run) === 'guard';
       if (isLost) this.report(job, { ...run, outcome: 'missed', ...UNCONFIRMED });
     }
@@ -113,6 +114,7 @@ export class RecordClaims {
     const state = logs.job(job);
     const run = state.run(id);
     if (run?.replica !== replica || run.outcome !== undefined) return undefined;
+    // Nothing was missed if other runs have started all of its shards.
     const hasRun =
       run.shards && (parseMask(run.shards[1]) & ~startedShards(state.data, run.tickMs, run)) === 0n;
     const ending = hasRun

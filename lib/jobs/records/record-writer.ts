@@ -37,7 +37,10 @@ export class RecordWriter {
     return this.attempt(job, () => this.send(job.name, entry), isUrgent);
   }
 
-  /** A full buffer discards output before outcomes. */
+  /**
+   * Writes an entry, or buffers it for `flushUnsent` if that fails. A full buffer discards its oldest output entry or,
+   * if it has none, its oldest entry.
+   */
   async writeOrBuffer(
     job: JobDefinition,
     entry: JobEntry | OutputEntry,
@@ -51,7 +54,12 @@ export class RecordWriter {
     await unsent.splice(Math.max(0, index), 1)[0]?.onSettled?.(false);
   }
 
-  /** @param isUrgent whether to try despite an earlier failure: a run waits for it, or a lock has just been granted */
+  /**
+   * Sends a request, and returns undefined if it fails. After a failure, further requests are not sent until the server
+   * responds again, and only the first failure is logged.
+   *
+   * @param isUrgent whether to send it anyway, because a run waits for it or a lock has just been granted
+   */
   async attempt<T>(job: JobDefinition, request: () => Promise<T>, isUrgent = false): Promise<T | undefined> {
     const wasUnavailable = this.isUnavailable;
     if (wasUnavailable && !isUrgent) return undefined;

@@ -25,6 +25,7 @@ export class RunFinisher {
 
   constructor(private readonly parts: RecorderParts) {}
 
+  /** Lets the job's next tick start, and writes the outcome in the background. */
   end(job: JobDefinition, started: StartedRun, ending: RunEnding, lines: readonly LogLine[]): void {
     const { logs, shardRuns, starts } = this.parts;
     starts.leave(started);
@@ -34,6 +35,7 @@ export class RunFinisher {
     this.reports.add(sending);
   }
 
+  /** Reports a run that is still in progress, because it has exceeded `atMost` or blocks later ticks. */
   alert(job: JobDefinition, { order, beganMs, shards, isNoted }: StartedRun, alert: RunAlert): void {
     const { listener, replica, writer } = this.parts;
     const run = { ...order, replica, beganMs, ...(shards && { shards: storedShards(shards) }) };
@@ -42,7 +44,10 @@ export class RunFinisher {
       void writer.writeOrBuffer(job, { type: 'overrun', id: order.id });
   }
 
-  /** Call after a tick has been recorded as refused by a guard. */
+  /**
+   * Reports a tick that a guard has refused, if it was the job's only tick or too many have been refused. Call it after
+   * that tick has been recorded.
+   */
   reviewDeclined(job: JobDefinition, id: string): void {
     const { listener, replica, blocked } = this.parts;
     const alert = blocked.alertFor(job, id, replica);
@@ -58,6 +63,10 @@ export class RunFinisher {
     if (this.reports.size > 0) await settledWithin(context.clock, limitMs, Promise.allSettled(this.reports));
   }
 
+  /**
+   * Writes the outcome and the output of a run, and notifies the listeners if it has failed for good. If its start was
+   * never recorded, one `late` entry stands for both the start and the end.
+   */
   private async report(
     job: JobDefinition,
     { order, isNoted, beganMs, shards, isDropped }: StartedRun,
@@ -87,10 +96,13 @@ export class RunFinisher {
     const run = { ...order, ...whole };
     if (isFinalFailure(ending) && isDropped)
       this.dropped.set(job.name, [...(this.dropped.get(job.name) ?? []), run]);
+    // A failure is not reported while its retry is pending. If the retry was not stored, or has been dropped, the
+    // failure must be reported after all.
     const checkRetry = async (isWritten: boolean): Promise<void> => {
       if (!ending.needsReport || !retry) return;
       if (!isWritten) return listener.failed(job.name, run, stack);
-      // through the log, because the process that has removed the job may have found the retry too
+      // The process that removed the job may have found the dropped retry too. Both post the failure to a log, so that
+      // it is reported once.
       if (schedules.isRemoved(job) || !hasNextAttempt(logs.job(job.name), order))
         await postFailure(logs, { job: job.name, run, stack });
     };

@@ -11,8 +11,9 @@ import { startedShards, storedShards } from './state/shard-progress.js';
 import type { RecorderParts } from './recorder-parts.js';
 
 /**
- * Writes the `begin` entry of a run, which also returns whether the job is paused. If that fails, a tick that no other
- * instance could repeat runs anyway. Any other waits in `RecordClaims`.
+ * Records the start of a run as a `begin` entry in the job's log. The response also shows whether the job is paused. If
+ * the write fails, a tick that no other instance could repeat runs anyway. Any other tick waits in `RecordClaims` until
+ * its record is confirmed.
  */
 export class RunStarter {
   /** Pending runs whose `begin` failed, with an unknown outcome; by job and run id. */
@@ -37,18 +38,26 @@ export class RunStarter {
     return schedules.isDue(job, tick) ? undefined : NOT_DUE.error;
   }
 
+  /** Records the start of a tick, and then waits for its turn behind any earlier run that has started late. */
   begin(start: RunStart): Promise<StartedRun | Refusal> {
     return this.parts.starts.join(start, this.record(start));
   }
 
-  /** Starts a pending run, unless another instance has. @param mask the shards that it is for */
+  /**
+   * Records the start of a pending run, unless another instance has started it.
+   *
+   * @param mask the shards that the run is for
+   */
   async beginRequested(job: JobDefinition, order: RunRequest, mask?: bigint): Promise<StartedRun | Refusal> {
     const shards = job.shards && mask !== undefined ? { of: job.shards.of, mask } : undefined;
     const request = { ...order, tickMs: order.rerunMs ?? order.tickMs };
     return this.noteShards(job, await this.writeBegin(job, request, { shards, isTimed: true }));
   }
 
-  /** Returns the runs that the log assigned to this instance although their `begin` failed. No other instance starts them. */
+  /**
+   * Returns the pending runs whose `begin` seemed to fail, but has reached the log. They are now assigned to this
+   * instance, so no other one will start them.
+   */
   unconfirmedStarts({ name }: JobDefinition): RunRequest[] {
     const { replica, logs } = this.parts;
     const orders = this.unconfirmed.get(name);
@@ -79,6 +88,7 @@ export class RunStarter {
     await writer.writeOrBuffer(job, { type: 'late', order, replica, ...skip });
   }
 
+  /** Writes the start of a tick. A once-per-tick job that depends on another (`after`) is only queued here. */
   private async record(start: RunStart): Promise<StartedRun | Refusal> {
     const { job, tickMs, part } = start;
     const order: RunRequest = { id: runId(job.name, tickMs, 1, part), tickMs, cause: 'cron', attempt: 1 };
@@ -94,13 +104,16 @@ export class RunStarter {
   }
 
   /**
-   * Whether another instance could repeat the tick if it ran without a record. An instance that starts later fires no
-   * earlier tick, but it does complete the shards of one. A long leadership is no substitute: the leader may hand off
-   * right after the run, to a successor whose timer is late.
+   * Whether another instance could repeat the tick if it ran without a record.
+   *
+   * A lone instance needs no confirmation, because one that starts later does not fire earlier ticks. A sharded job
+   * always does, because such an instance would run the shards that have no record. A long-standing leader is not
+   * exempt either: it may hand off right after the run, to a successor whose timer is late.
    */
   private needsConfirmation({ job, isContested = false }: RunStart): boolean {
     const { replica, logs, writer, membership } = this.parts;
-    // a server that has always rejected the records has none, as with `records: false`
+    // This instance has never joined, so it does not know the others. If the server rejects the records, there are none
+    // to rely on, and the tick runs as it would with `records: false`.
     if (membership.joinedMs === undefined) return isContested && !writer.isRejected;
     const hasRival = (): boolean =>
       logs.replicas.withJob(job.name, membership.beatMs).some((one) => one !== replica);
@@ -115,6 +128,7 @@ export class RunStarter {
       const started = await this.writeBegin(job, order, start, true);
       return 'why' in started || started.isNoted || !this.needsConfirmation(start) ? started : undefined;
     };
+    // If earlier ticks are still waiting for their confirmation, this one queues behind them without a first try.
     const isBehind = claims.oldestMs(job.name) !== Infinity;
     const first = isBehind ? undefined : await write();
     if (!isBehind && !first) this.warnIfRejected(job);
@@ -129,7 +143,10 @@ export class RunStarter {
     return { why };
   }
 
-  /** An outage has its own log line, and ends without an operator. */
+  /**
+   * Warns if the server is reachable but rejects the records, as when it is full. An outage needs no warning here: it
+   * is logged elsewhere, and ends without an operator.
+   */
   private warnIfRejected({ name }: JobDefinition): void {
     const { context, writer } = this.parts;
     if (!writer.isUnavailable || writer.lastError === undefined || isOutage(writer.lastError)) return;
@@ -138,7 +155,10 @@ export class RunStarter {
     );
   }
 
-  /** Checks a claimed tick against the state that its first write returned. Returns the reason to skip it. */
+  /**
+   * Returns the reason to skip a claimed tick after all. The write of its record has refreshed the job's state, which
+   * may now show another schedule, or a manual rerun of the tick.
+   */
   private async recheck(
     { job, tickMs, source = job.plan }: RunStart,
     { id }: RunRequest,
@@ -184,7 +204,7 @@ export class RunStarter {
         beganMs: nowMs,
         endedMs: nowMs,
       } as const;
-      // the failed write may have arrived
+      // The failed write may have arrived and replaced an earlier waiting tick, which must then be reported too.
       await writer.writeOrBuffer(job, { type: 'late', order, ...result }, reportSuperseded);
       listener.failed(job.name, { ...order, ...result });
       return error;
@@ -196,6 +216,12 @@ export class RunStarter {
     return why?.error ?? (state.data.paused ? 'the job is paused' : `it is waiting for ${after}`);
   }
 
+  /**
+   * Appends the `begin` entry, and reads from the resulting state whether this instance has got the run. A cron tick
+   * that is neither paused nor taken may also start without a record, which `isNoted: false` tells the caller.
+   *
+   * @param isAwaited whether the run waits for this record, so that the write is tried even during a known outage
+   */
   private async writeBegin(
     job: JobDefinition,
     order: RunRequest,
@@ -246,6 +272,7 @@ export class RunStarter {
       : { why: 'the run is no longer requested' };
   }
 
+  /** Notes which shards a started run works on, and passes `started` through. */
   private noteShards(job: JobDefinition, started: StartedRun | Refusal): StartedRun | Refusal {
     if ('order' in started) this.parts.shardRuns.start(job, started);
     return started;

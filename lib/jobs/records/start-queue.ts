@@ -12,18 +12,20 @@ import type { Refusal, RunStart, StartedRun } from './run-journal.js';
 const POLL_MS = 250;
 
 interface LocalRun {
-  /** How long it may hold up the next tick. */
+  /** How late the run has started, which is also the longest that the next tick waits for it. */
   readonly lateMs: number;
   readonly ended: Promise<void>;
 }
 
-/** Resolves when the previous tick has started or was refused, with the latest run. */
+/** Resolves with the latest local run, once the previous tick has started or was refused. */
 type PreviousRun = Promise<LocalRun | undefined> | undefined;
 
 /**
- * Starts the ticks of each job in order, under `rules/late-run-rule.ts`. A tick waits after it has been recorded, so
- * that its requests add no delay and no instance takes it for missed. The times of local runs are exact; those of other
- * instances come from the log.
+ * Starts the ticks of each job in order, and keeps a late start from causing overlap: a tick waits for the run before
+ * it, but at most as long as that run was late (see `rules/late-run-rule.ts`).
+ *
+ * A tick waits only after it has been recorded, so that its requests add no delay and no instance reports it as missed.
+ * The times of local runs are exact; those of other instances come from the log.
  */
 export class StartQueue {
   private readonly latest = new WeakMap<JobDefinition, PreviousRun>();
@@ -36,7 +38,11 @@ export class StartQueue {
     private readonly logs: JobLogClient,
   ) {}
 
-  /** Resolves when it is the tick's turn. @param recording the write of its start */
+  /**
+   * Resolves when it is the tick's turn to start, or with the reason why it does not.
+   *
+   * @param recording the pending write of its start
+   */
   async join(start: RunStart, recording: Promise<StartedRun | Refusal>): Promise<StartedRun | Refusal> {
     // runs on the same shard exclude each other anyway
     if (!start.isTimed || start.shards) return recording;
@@ -55,7 +61,8 @@ export class StartQueue {
       pass(run);
       return started;
     } finally {
-      // no effect if it has started
+      // If this tick has not started, the next one waits for the previous run instead. Otherwise `pass` has already
+      // been called, and this has no effect.
       pass(previous);
     }
   }
@@ -76,6 +83,10 @@ export class StartQueue {
     this.waiting.add(tracked);
   }
 
+  /**
+   * Waits for a late run before this tick, here or on another instance. Returns the started run, marked if a shutdown
+   * or a lost lock has ended the wait, and what the next tick needs to know about it.
+   */
   private async wait(
     start: RunStart,
     recorded: StartedRun,
@@ -88,25 +99,30 @@ export class StartQueue {
     const wasDrained = shutdown.drained.aborted;
     onRecorded?.();
     const isAlone = await unlessAborted(shutdown.drained, this.awaitLocal(tickMs, previous));
-    // the ticks of other jobs stay with the instance that holds their lock
+    // Only the ticks of a once-per-tick job move between instances. Those of other jobs stay with the instance that
+    // holds the job's lock.
     if (job.isOncePerTick && isQueued) await unlessAborted(shutdown.drained, this.awaitRemote(job, recorded));
-    // a tick that has not waited runs even if its leader has just resigned, because the lock is kept for it
-    const interruption = clock.now() - sinceMs >= 1 ? lostLeaseSignal() : undefined;
+    // A lock or leadership that was lost during the wait stops the tick. If it has not waited, it runs even if its
+    // leader has just resigned, because the leader lock is kept for it.
+    const hasWaited = clock.now() - sinceMs >= 1;
+    const interruption = hasWaited ? lostLeaseSignal() : undefined;
     const started = { ...recorded, interruption, isDropped: shutdown.drained.aborted && !wasDrained };
     const ended = new Promise<void>((resolve) => {
       this.ends.set(started, resolve);
     });
-    // a run that has waited in vain holds up nothing, or a job that always overlaps would stay late forever
+    // If the previous run has outlasted the wait, this one does not count as late. Otherwise a job whose runs always
+    // overlap would delay each next tick, and stay late forever.
     return { started, run: { lateMs: isAlone && isQueued ? wallNowMs() - tickMs : 0, ended } };
   }
 
-  /** Returns false if the previous run has outlasted the wait. */
+  /** Waits for the previous run in this process. Returns false if it is still running when the wait is over. */
   private async awaitLocal(tickMs: number, previous: PreviousRun): Promise<boolean> {
     const run = await previous;
     const waitMs = run ? run.lateMs - Math.max(0, wallNowMs() - tickMs) : 0;
     return !run || waitMs <= 0 || settledWithin(this.context.clock, waitMs, run.ended);
   }
 
+  /** Polls the job's log until a late run on another instance has ended, or the wait for it is over. */
   private async awaitRemote({ name }: JobDefinition, { order, beganMs }: StartedRun): Promise<void> {
     const { logs } = this;
     const { clock, shutdown } = this.context;
@@ -124,8 +140,9 @@ export class StartQueue {
 }
 
 /**
- * Under `overlap: 'skip'`, late ticks are skipped and form no queue. Only a tick that a new leader catches up holds up
- * the next one, so that a deployment costs no tick.
+ * Whether the tick takes part in the waiting for late runs. A once-per-tick job with `overlap: 'skip'` skips such ticks
+ * instead. The exception is a tick that a new leader catches up: the next one waits for it, so that a deployment costs
+ * no tick.
  */
 function formsQueue({ job, isResumed = false }: RunStart): boolean {
   const { overlap = job.skipsWhileBusy ? 'skip' : 'allow' } = job.policy;

@@ -17,6 +17,7 @@ import { TAKEOVER_MS } from '../rules/handoff-rule.js';
 import type { DueTick } from '../schedule/job-scheduler.js';
 import { LeaderJobTicks, type HandoffHost } from './leader-job-ticks.js';
 
+/** A stopping leader repeats its handoff this often, because a successor ignores one older than `TAKEOVER_MS`. */
 const REPEAT_MS = TAKEOVER_MS / 3;
 /** The longest time for which slow records delay the release of the leader lock. */
 const MAX_WRITE_MS = 2_000;
@@ -30,6 +31,10 @@ export class LeaderHandoff {
     private readonly registry: JobRegistry,
   ) {}
 
+  /**
+   * Starts tracking the ticks of the group's jobs for a new term. Once the term ends or shutdown begins, the handoff is
+   * written repeatedly, and a last time in `handOff`. Returns undefined if the group has no jobs.
+   */
   beginTerm(term: JobTerm): TermTicks | undefined {
     const { clock, log, shutdown } = this.host.context;
     const jobs = this.registry.all.filter(({ groupKey }) => groupKey === term.key);
@@ -46,7 +51,8 @@ export class LeaderHandoff {
     };
     let needsWarning = jobs.length > 1;
     const repeat = (): Promise<number> => {
-      // a run that Nest waits for may last any time
+      // Nest delays the shutdown until a run of this group ends, which can take hours. The leader lock stays here until
+      // then, so warn once that the group's other jobs run nowhere.
       if (needsWarning && awaitedRunsOf(shutdown).has(term.key)) {
         needsWarning = false;
         log.warn(heldUpWarning(jobs));
@@ -63,7 +69,10 @@ export class LeaderHandoff {
     };
   }
 
-  /** Call on the leader before it claims a tick. Resolves with the reason not to; undefined for any other call. */
+  /**
+   * Resolves with the reason why the leader must not claim this tick, such as that it is left to the next leader.
+   * Returns undefined at once for a call that is no tick of a leader-only job.
+   */
   refusalOf(
     job: JobDefinition | undefined,
     tick: DueTick | undefined,

@@ -37,7 +37,9 @@ export interface RunGrant extends CallGrant {
   readonly call?: ScheduledCall;
   /** Whether a cron timer of `@nestjs/schedule` has made that call. */
   readonly isFiredByNest?: boolean;
-  /** Absent for a stored job, which waits before it is recorded. */
+  /**
+   * Stops the run if it is paused or cancelled while it waits. A stored job has none: it waits before it is recorded.
+   */
   readonly startCheck?: StartCheck;
 }
 
@@ -47,13 +49,13 @@ class Execution {
   readonly delegation: Delegation;
   /** The mask of the shards whose work may be incomplete. */
   abandoned = 0n;
-  /** The code of `scope.leftOut`. */
+  /** The reason code to record if the run is skipped. `scope.leftOut` has the matching text. */
   skipReason: JobReason = 'guard';
-  /** Whether it holds something that the job's next ticks need. */
+  /** Whether the job's next ticks cannot start during this run, because of its lock, its shards or its timer. */
   blocksTicks: boolean;
-  /** Whether that is a lock, as opposed to its timer or shards. */
+  /** Whether it blocks them with a lock. */
   holdsLock = false;
-  /** Set if it goes on after the drain, while Nest waits for it. */
+  /** Set if the run continues after shutdown has drained, because Nest waits for it. Called when the run ends. */
   onAwaitedEnd: (() => void) | undefined;
   readonly watchdog: RunWatchdog;
 
@@ -89,6 +91,9 @@ class Execution {
     });
   }
 
+  /**
+   * Whether the run has outlasted the drain and can have seen a request to stop, so that its work may be incomplete.
+   */
   get mayHaveStoppedForShutdown(): boolean {
     return this.onAwaitedEnd !== undefined && this.scope.wasToldToStop;
   }
@@ -158,7 +163,10 @@ export class RunExecutor {
     }
   }
 
-  /** Runs the body under a further grant of a run that has started, such as that of an inner guard. */
+  /**
+   * Runs the body of a grant inside a run that has started. It is called for the run's first grant, and again for each
+   * inner decorator of the method. The run's signal aborts once all signals of the grant have aborted.
+   */
   async continue(scope: RunScope, grant: RunGrant): Promise<unknown> {
     if (this.skipIfRefused(scope, grant.call)) return undefined;
     const { body, signals = [], shards, timeLimit } = grant;
@@ -166,7 +174,8 @@ export class RunExecutor {
     if (execution && (grant.blocksTicks || shards)) execution.blocksTicks = true;
     if (execution && grant.blocksTicks) execution.holdsLock = true;
     if (timeLimit) execution?.watchdog.followLimit(timeLimit);
-    // the job's own decorators read the signals too, on the way to its method
+    // The job's own decorators read the stop signals on the way to its method. Those reads are forgotten, because only
+    // a read by the method shows that it may stop early.
     if (grant.call && !execution?.grant.startCheck?.isInMethod) scope.stopSignals.clear();
     const follow = (): void => {
       const [first] = signals;
@@ -179,6 +188,7 @@ export class RunExecutor {
     } finally {
       execution?.delegation.noteEnd();
       for (const signal of signals) forgetAbort(signal, follow);
+      // The work may be incomplete on the shards that were taken away during the call, or were never granted.
       if (execution && shards)
         execution.abandoned = (scope.shards ?? 0n) & (shards.abandoned(scope) | ~shards.mask);
     }
@@ -211,16 +221,18 @@ export class RunExecutor {
     execution.skip(why, reason);
   }
 
+  /** Decides the outcome of a run that has not thrown. It may still have been skipped, interrupted or too slow. */
   private endingOf(execution: Execution, result: unknown): RunEnding {
     const { job, scope, delegation, abandoned } = execution;
     const why = scope.leftOut ?? (result === undefined ? delegation.skipReason : undefined);
     if (why !== undefined) return this.skipOf(execution, why);
     if (execution.mayHaveStoppedForShutdown) {
-      // a skipped call would free the tick's lock, although the next attempt is requested through the records
+      // The next attempt is requested through the records, so the tick's lock must stay. Without this, a call that the
+      // shutdown has skipped would free it.
       if (execution.started.isNoted) execution.grant.retainClaim?.();
       return this.failureOf(execution, INTERRUPTED);
     }
-    // an interval has no ticks to complete: its next run continues the work
+    // Losing shards fails the run, except for a scheduled run of an interval, whose next run continues the work.
     if (abandoned !== 0n && (scope.order.cause !== 'cron' || cronOptionsOf(job.plan))) {
       const error = `Its instance lost ${describeShards(abandoned)} before it ended, so that work may be incomplete.`;
       return this.failureOf(execution, explain('shards-lost', error));
@@ -230,26 +242,30 @@ export class RunExecutor {
       : { outcome: 'done', result: storedResultOf(result), needsReport: false };
   }
 
+  /** Describes a skipped run, and decides whether it is retried and whether it is reported as a failure. */
   private skipOf(execution: Execution, why: string): RunEnding {
     const { job, scope, started } = execution;
     const reason = why === CLOSING ? 'shutdown' : execution.skipReason;
     const skip = { outcome: 'skipped', error: truncate(why), reason } as const;
     const isOnlyHere = job.isOncePerTick || scope.order.cause !== 'cron';
+    // No other instance would run it on its own, so an immediate next attempt is requested through the records.
     if (reason === 'shutdown' && isOnlyHere && started.isNoted && !job.shards && !scope.isCancelled) {
       execution.grant.retainClaim?.();
       return { ...skip, retryInMs: 0, needsReport: false };
     }
-    // no later tick makes up for the run of a one-off job or for a retry, so this counts as a failed attempt
+    // No later tick makes up for the run of a one-off job or for a retry, so the skip counts as a failed attempt.
     if ((isOneOff(job.plan) && !isTriggered(scope.order)) || scope.order.cause === 'retry')
       return { ...skip, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: true };
-    // only a once-per-tick job whose start was recorded can leave a started tick to another instance
+    // A cron tick that the shutdown has skipped is lost, and must be reported. Only a once-per-tick job whose start was
+    // recorded can leave such a tick to another instance.
     const isLost = isOnlyHere ? scope.isRecorded && !started.isNoted : cronOptionsOf(job.plan) !== undefined;
     return { ...skip, needsReport: reason === 'shutdown' && isLost && !scope.isCancelled };
   }
 
   private failureOf(execution: Execution, cause: Pick<RunEnding, 'error' | 'reason' | 'stack'>): RunEnding {
     const { isTimedOut, isReported } = execution.watchdog;
-    // a run that has lost its lock was interrupted as by a crash, and the other instances may have taken it for one
+    // A recorded run that was aborted without a timeout, as by the loss of its lock, is retried under the rule for
+    // crashes. The other instances may already have treated it as crashed.
     const isInterrupted =
       execution.started.isNoted && execution.scope.cancelling.signal.aborted && !isTimedOut;
     const retryInMs = execution.retryInMs(isInterrupted ? retryAfterCrash : retryAfterFailure);
@@ -259,6 +275,7 @@ export class RunExecutor {
       : { ...ending, outcome: 'failed' };
   }
 
+  /** Whether Nest delays the shutdown for this run, as for `waitForCompletion`, and no `shutdownTimeout` is set. */
   private isAwaitedByNest({ job, grant }: Execution): boolean {
     const { hasDefaultShutdownTimeout = false } = this.context.server.settings;
     return (
@@ -269,7 +286,10 @@ export class RunExecutor {
     );
   }
 
-  /** Keeps the run's leases and record. Its signal aborts all the same, or the shutdown would wait for all its work. */
+  /**
+   * Lets a run that Nest waits for keep its leases and its open record beyond the drain. Its signal still aborts, so
+   * that it can stop early instead of making the shutdown wait for all its work.
+   */
   private keepAfterDrain(execution: Execution): void {
     const { job, scope } = execution;
     execution.onAwaitedEnd = awaitedRunsOf(this.context.shutdown).add(job.groupKey, () =>
@@ -278,11 +298,15 @@ export class RunExecutor {
     scope.cancelling.abort(shutdownErrorOf(job));
   }
 
-  /** Records the run now, because the connection closes next. Whatever the body does later is not recorded. */
+  /**
+   * Ends a run that is still in progress when shutdown has drained. It is recorded as interrupted now, because the
+   * connection closes next. Whatever the body does later is not recorded.
+   */
   private interrupt(execution: Execution): void {
     const { job, scope, started, grant } = execution;
     const retryInMs = execution.retryInMs(retryAfterCrash);
-    // without a record, the release of its lock lets another instance take over
+    // A run without a record cannot request its retry through the log. It is left unrecorded, and the release of its
+    // lock lets another instance take over.
     if (retryInMs !== undefined && !started.isNoted) this.executions.delete(scope);
     else grant.retainClaim?.();
     this.end(execution, { ...this.failureOf(execution, INTERRUPTED), retryInMs });

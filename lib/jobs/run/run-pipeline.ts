@@ -53,7 +53,10 @@ interface Run {
   readonly call: ScheduledCall;
   /** Undefined if this process does not know the method as a job, as in a unit test. */
   readonly job: JobDefinition | undefined;
-  /** Undefined inside a run of the same job, and above `@OncePerTick`. */
+  /**
+   * The tick that the call is for. Undefined if another decorator of the method handles the tick: an outer one that has
+   * already started the run, or an inner `@OncePerTick`.
+   */
   readonly tick: DueTick | undefined;
   /** Called if the call does not get its tick. */
   readonly onRefused?: (why: string) => void;
@@ -90,13 +93,16 @@ export class RunPipeline {
     const enclosing = scopeOf(job?.name);
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
     const run = { call, job, tick };
+    // This is set only for a tick that all instances share, so not for a direct call or an interval of Nest's.
     const timed = job && tick?.tickMs !== undefined && tick.origin !== 'call' && { job, tickMs: tick.tickMs };
-    const started =
+    const startedShards =
       timed && timed.job.shards ? recording.recorder?.startedShards(timed.job, timed.tickMs) : 0n;
     let hasEntered = false;
     const policy = (): Promise<unknown> =>
       admission.admit({
-        excludedShards: enclosing?.shards === undefined ? (started ?? 0n) : ~enclosing.shards,
+        // A new run leaves out the shards that have already started for the tick. An inner guard is confined to the
+        // shards of its run.
+        excludedShards: enclosing?.shards === undefined ? (startedShards ?? 0n) : ~enclosing.shards,
         ownsTick: ownsTick(run),
         isTimed: Boolean(timed),
         decline: (key, why) =>
@@ -113,7 +119,7 @@ export class RunPipeline {
     try {
       return await this.admit(run, admission, policy);
     } catch (error) {
-      // a cancellation ends the wait for an inner lock, which is no failure
+      // Cancelling a run aborts its wait for an inner lock. The run then counts as skipped, not as failed.
       if (enclosing && !hasEntered && executor.skipIfRefused(enclosing, call)) return undefined;
       throw error;
     }
@@ -134,7 +140,8 @@ export class RunPipeline {
     const job = registry.get(settings.job);
     const requested = scopeOf(settings.job);
     if (requested?.isRecorded) {
-      // it has no lateness limit, because the log has assigned it to this instance alone
+      // This is a requested run, such as a retry, whose start is already recorded. It may start however late, because
+      // the log has assigned it to this instance alone.
       const order = claimedAs(requested.order, job?.policy.after);
       const { formerJob: _, ...rest } = settings;
       const claim = { site, order, tickMs: order.tickMs, settings: { ...rest, latestMs: Infinity } };
@@ -192,7 +199,7 @@ export class RunPipeline {
     try {
       await this.parts.executor.execute(job, started, sink, grant);
     } catch (thrown) {
-      // no scheduler is around this call to log it
+      // Nest's scheduler did not make this call, so it will not log the error.
       this.parts.log.failed({ job: job.name, handler: grant.handler }, `The run ${started.order.id}`, thrown);
     }
   }
@@ -206,7 +213,10 @@ export class RunPipeline {
     return this.resultOf(run, { key: () => call.site }, outcome);
   }
 
-  /** Applies the rules that hold for all jobs, and then the job's policy. A claimed run may start during shutdown. */
+  /**
+   * Skips the call if a rule for all jobs forbids it, as during shutdown or a crash loop. Otherwise it calls `policy`,
+   * and makes shutdown wait for it. A run that this instance has already claimed may start during shutdown.
+   */
   private admit(run: Run, subject: Subject, policy: () => Promise<unknown>): unknown {
     const { context, claimer, duplicates, recording } = this.parts;
     const { call, job, tick } = run;
@@ -214,14 +224,17 @@ export class RunPipeline {
       return this.skip(run, subject, CLOSING);
     if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
       return this.skip(run, subject, 'its last runs crashed, and this instance has only just started');
-    const isSchedulers = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
-    const duplicate = isSchedulers ? duplicates.skipReason(call) : undefined;
+    const mayComeFromNest = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
+    const duplicate = mayComeFromNest ? duplicates.skipReason(call) : undefined;
     if (duplicate !== undefined) return this.skip({ call }, subject, duplicate);
     const why = tick?.refusal;
     return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, why);
   }
 
-  /** Gives a request a claim of its own, which ends with it. Under `overlap`, it waits instead of being skipped. */
+  /**
+   * Runs a `@OncePerTick` method for a request, such as an HTTP call, instead of a tick. The request gets a lock with a
+   * unique key, which is released when it ends. If `overlap` forbids concurrent runs, it waits and is not skipped.
+   */
   private serveRequest(call: TickCall): Promise<unknown> {
     const { site } = call;
     const { formerJob: _, overlap = 'allow', ...rest } = call.settings;
@@ -241,6 +254,7 @@ export class RunPipeline {
     return this.claim(run, call, { site, settings, tickMs: wallNowMs(), part });
   }
 
+  /** Locks the tick and, if this instance gets it, records and executes the run. */
   private async claim(run: Run, call: TickCall, claim: TickClaim): Promise<unknown> {
     const { claimer, grants } = this.parts;
     const { settings, tickMs } = claim;
@@ -250,6 +264,10 @@ export class RunPipeline {
     return this.resultOf(run, { key: () => tickKey(settings.job, tickMs) }, outcome);
   }
 
+  /**
+   * Records the start of the run and executes it. The call of an inner decorator continues the enclosing run instead,
+   * and a call without a job, a tick or a journal just runs its body.
+   */
   private async record({ call, job, tick }: Run, grant: RunGrant, claim: RunClaim): Promise<RunOutcome> {
     const { registry, recording, executor } = this.parts;
     const enclosing = scopeOf(job?.name);
@@ -291,7 +309,10 @@ export class RunPipeline {
     }
   }
 
-  /** Uses the job's log as last read, which each heartbeat does while the run is open. */
+  /**
+   * Creates the check that stops a run if its job is removed or paused, or the run is cancelled, before the method is
+   * called. It sends no request, but uses the cached log, which each heartbeat refreshes while the run is open.
+   */
   private startCheckOf({ name, plan }: JobDefinition, { order }: StartedRun): StartCheck {
     const { registry, recording } = this.parts;
     return new StartCheck(() => {
@@ -320,6 +341,7 @@ export class RunPipeline {
 type Subject = Pick<AdmissionPolicy, 'key'>;
 type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'isContested'>;
 
+/** Returns the run that encloses the caller, if it is a run of this job. */
 function scopeOf(job: string | undefined): RunScope | undefined {
   const scope = currentRunScope();
   return job !== undefined && scope?.job === job ? scope : undefined;
@@ -330,7 +352,11 @@ function ownsTick({ call, job, tick }: Run): boolean {
   return !tick && call.schedule.kind === 'cron' && scopeOf(job?.name)?.order.cause === 'cron';
 }
 
-/** The log accepts one run per id, so instances that compute the same id claim the tick against each other. */
+/**
+ * Chooses the last part of the run's id, and says whether instances compete for the tick (`isContested`). The log
+ * accepts one run per id. Instances that use the same exclusive key derive the same id from it, so only one of them
+ * runs the tick. Any other run gets a random id.
+ */
 function claimOf({ job, tick }: Run, { exclusiveKey: key, shards }: CallGrant): RunClaim {
   const isTimed = tick !== undefined && tick.origin !== 'call';
   if (isTimed && key !== undefined && !job?.shards) return { part: partOf(key), isContested: true };

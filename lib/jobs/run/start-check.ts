@@ -2,8 +2,8 @@ import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { Explanation } from '../records/state/run-reasons.js';
 
 /**
- * Repeats the admission of a recorded run on the way to its method. The run may wait there for a late run, for
- * `overlap` or for an inner lock, while the operator stops it.
+ * Checks again whether a recorded run may start, at each decorator on the way to its method. The run may wait on that
+ * way, for a late run, for `overlap` or for an inner lock, and meanwhile be paused or cancelled.
  */
 export class StartCheck {
   private readonly guards: ScheduledCall[] = [];
@@ -13,10 +13,15 @@ export class StartCheck {
   /** @param check returns the reason not to start the run now */
   constructor(private readonly check: () => Explanation | undefined) {}
 
-  /** @param guard the decorator that has just admitted the run */
+  /**
+   * Returns the reason not to continue the run. Once the method is known to have started, there is none.
+   *
+   * @param guard the decorator that has just admitted the run
+   */
   refusal(guard?: ScheduledCall): Explanation | undefined {
     if (guard && !this.isInMethod) {
-      // a method that calls itself or its `super` method has started, and must be able to finish
+      // The same decorator again means that the method has called itself, and another site that it has called its
+      // `super` method. Either way it has started, and must be able to finish.
       this.isInMethod = this.guards.some((one) => one.guard === guard.guard || one.site !== guard.site);
       this.guards.push(guard);
     }

@@ -8,13 +8,13 @@ import type { FiredTick } from '../schedule/trigger.js';
 import type { RunExecutor } from './run-executor.js';
 import type { TickClaimer } from './tick-claimer.js';
 
-/** Exceeds the typical latency difference and clock skew between instances. */
+/** How long a claim is delayed per rank. It exceeds the typical latency difference and clock skew between instances. */
 const PLACEMENT_DELAY_MS = 50;
 /** Bounds the delay of a claim, so that a tick still runs soon if the preferred instances are down. */
 const MAX_PLACEMENT_RANK = 10;
 /** The warning threshold and the limit for one job's waiting runs in this process. */
 const BACKLOG = { warnAt: 3, limit: 10 };
-/** An `atMost` states that runs may take that long, so their backlog is no problem until ticks are skipped. */
+/** The same for a job with `atMost`. Its user expects long runs, so it gets no warning until ticks are skipped. */
 const TIME_LIMITED_BACKLOG = { warnAt: 100, limit: 100 };
 
 /** The admission policy of `@OncePerTick` and `register`: any instance may claim a tick of the schedule in force. */
@@ -30,7 +30,10 @@ export class TickAdmission {
     private readonly executor: RunExecutor,
   ) {}
 
-  /** Returns the reason not to claim the tick, or resolves with undefined when it is this instance's turn. */
+  /**
+   * Resolves with the reason not to claim the tick, or with undefined to claim it. With the `place` option, an instance
+   * that is not preferred waits here first, so that a preferred one claims before it.
+   */
   async refusalOf(
     call: TickCall,
     tickMs: number,
@@ -51,7 +54,10 @@ export class TickAdmission {
     return why;
   }
 
-  /** Bounds the backlog, which never clears if runs always take longer than the interval. */
+  /**
+   * Whether so many runs of the job wait for their lock that this tick must be skipped. Also warns as they pile up.
+   * Without a limit, the backlog would grow forever if runs always take longer than the interval.
+   */
   private isBacklogFull(call: TickCall): boolean {
     const { site, waitsByDefault } = call;
     const { job, overlap } = call.settings;
@@ -72,12 +78,15 @@ export class TickAdmission {
     return waiting >= limit;
   }
 
-  /** Instances with a lower rank claim earlier. */
+  /**
+   * This instance's rank under the job's `place` option. Rank 0 claims at once, and each higher rank a little later.
+   */
   private placementRankOf({ name, policy: { place = 'any' } }: JobDefinition): number {
     const { recorder } = this.recording;
     if (!recorder || place === 'any') return 0;
     if (place === 'least-busy') return this.executor.running.size;
-    // the instance that ran it most recently waits longest
+    // With `in-turn`, the instance that ran the job most recently waits longest. After runs on A, B and C, their ranks
+    // are 1, 2 and 3, and an instance without a run has 0.
     const replicas = recorder.logs.job(name).data.runs.map(({ replica }) => replica);
     const latestFirst = [...new Set(replicas.reverse())];
     const at = latestFirst.indexOf(recorder.replica);

@@ -41,7 +41,10 @@ export interface TickClaim {
   readonly order?: RunRequest;
   /** Set for a request to the method as a handler. It makes the key unique. */
   readonly part?: string;
-  /** Set if certainly no timer has made the call. Its caller must learn of an outage, so it always sends its claim. */
+  /**
+   * Set if application code, and no timer, has made the call. It sends its claim even if this process is already
+   * claiming the tick, because its caller must learn of an outage.
+   */
   readonly isDirect?: boolean;
 }
 
@@ -59,7 +62,9 @@ export type RunOutcome = { readonly result: unknown; readonly isNoted?: boolean 
 
 type NextStep = (claimed: ClaimedTick) => Promise<RunOutcome>;
 
-/** A claim that was not granted. */
+/**
+ * A claim that was not granted. `runsForMs` is the rest of the holder's lease, if its run may have to be taken over.
+ */
 type DeniedClaim = Refusal & { readonly runsForMs?: number | undefined };
 
 /**
@@ -97,7 +102,10 @@ export class TickClaimer {
     return [...(this.claims.get(job) ?? [])].filter(({ isWaiting }) => isWaiting).length;
   }
 
-  /** Takes the next step if this instance gets the tick. With `onCrash: 'retry'`, it may also do so later. */
+  /**
+   * Claims the tick, and calls `next` if this instance gets it. The ticks of one job are claimed in order. With
+   * `onCrash: 'retry'`, `next` may also be called after this has returned, if the instance that got the tick crashes.
+   */
   async run(call: TickClaim, next: NextStep): Promise<RunOutcome> {
     const { clock, shutdown } = this.context;
     const { job, isShared } = call.settings;
@@ -144,11 +152,15 @@ export class TickClaimer {
     }
   }
 
+  /**
+   * Runs the tick if its claim is granted. If another instance has it and a crash must be retried, watches that run.
+   */
   private async claimAndRun(call: TickClaim, next: NextStep, onStarted?: () => void): Promise<RunOutcome> {
     const claim = await this.claim(call).catch((error: unknown): DeniedClaim => this.giveUp(call, error));
     if (!('why' in claim)) return this.hold(call, claim, next, onStarted);
     const { job, retries } = call.settings;
-    // a second timer of this process must not repeat a local run whose release an outage prevents
+    // The holder may be a run of this process whose release an outage prevents. If a second timer has fired the same
+    // tick, it must not watch that run, or it would repeat it.
     const isLocal = [...(this.claims.get(job) ?? [])].some(
       ({ lease }) => lease.key === tickKey(job, call.tickMs),
     );
@@ -156,7 +168,10 @@ export class TickClaimer {
     return claim;
   }
 
-  /** Throws the error, unless the tick will be reported as missed. */
+  /**
+   * Handles a claim that has failed. In an outage, the tick is skipped quietly if it will later be reported as missed.
+   * In any other case, the error is thrown.
+   */
   private giveUp({ order, settings }: TickClaim, error: unknown): Refusal {
     const isAuditedLater = !order && this.recording.isAuditedLater(settings.job);
     if (!(error instanceof LockUnavailableError) || !isAuditedLater) throw error;
@@ -164,8 +179,9 @@ export class TickClaimer {
   }
 
   /**
-   * An older release takes a claim that outlasts its own TTL for a finished run, and would not take it over after a
-   * crash. The default is therefore lengthened only while no such instance is live.
+   * The TTL of a claim. A default TTL is lengthened to outlast a failover, but only while no instance of an older
+   * release is live. Such an instance mistakes a claim that outlasts its own TTL for a finished run, and would not take
+   * it over after a crash.
    */
   private ttlOf({ ttlMs, keepMs, hasDefaultTtl }: TickSettings): number {
     if (!hasDefaultTtl || this.recording.recorder?.membership.hasOlderRelease) return ttlMs;
@@ -180,7 +196,7 @@ export class TickClaimer {
     const { clock, identity, log, shutdown } = this.context;
     const { settings, tickMs } = call;
     const key = tickKey(settings.job, tickMs, call.order) + (call.part ? `/${call.part}` : '');
-    // a requested run has no lateness limit
+    // A requested run may start however late, so `keep / 2` is what limits the retries of its claim.
     const deadlineMs = clock.now() + Math.min(settings.keepMs / 2, timeLeft(call));
     let warnAtMs = clock.now() + WARN_AFTER_MS;
     let hasUnknownOutcome = false;
@@ -225,7 +241,10 @@ export class TickClaimer {
     }
   }
 
-  /** Checks lateness after the grant, which may have been slow. */
+  /**
+   * Returns the lease, or releases it if the tick is now too late or shutdown has drained. The grant may have been
+   * slow.
+   */
   private async checkLateness(
     lease: HeldLease,
     { settings, tickMs }: TickClaim,
@@ -237,7 +256,10 @@ export class TickClaimer {
     return { why: isOver ? CLOSING : `it is ${lateMs} ms late` };
   }
 
-  /** Does not assume that the holder has the same TTL as this instance. */
+  /**
+   * Describes a claim that another instance holds, and decides whether its run may still be in progress. The holder may
+   * use another TTL than this instance, so only a lock that outlasts the longest allowed TTL counts as a finished run.
+   */
   private denialOf({ holder, expiresInMs }: LockTimeoutError, settings: TickSettings): DeniedClaim {
     const { ttlMs, keepMs, retries } = settings;
     const who = holder === undefined ? 'another instance' : identityOf(holder);
@@ -247,7 +269,11 @@ export class TickClaimer {
     return { why: `it is being run by ${who}`, runsForMs: expiresInMs ?? ttlMs };
   }
 
-  /** If shutdown interrupts the run, the claim is retained for an at-most-once job, and freed otherwise. */
+  /**
+   * Calls `next` under a granted claim, and then keeps the key busy for `keep`, so that no instance repeats the tick.
+   * If shutdown has skipped the work of a job with `onCrash: 'retry'`, the key is freed for another instance instead,
+   * unless `next` has called `retain`.
+   */
   private async hold(
     { settings }: TickClaim,
     lease: HeldLease,
@@ -262,9 +288,10 @@ export class TickClaimer {
     try {
       if (!retries) claimed.retain();
       const outcome = await next(claimed);
-      // no release is needed: the TTL equals `keep`, and the record shows that the run has ended
+      // The release request can be saved if the lock expires after `keep` anyway, and the record shows that the run has
+      // ended.
       const isSettled = 'result' in outcome && outcome.isNoted && ttlMs === keepMs && !lease.leftWorkOut;
-      // ZooKeeper and etcd track a claim in this process until it is released
+      // The ZooKeeper and etcd backends always need the release, because they track a claim in this process until then.
       if (isSettled && this.context.server.kind !== 'documents') lease.leaveBehind();
       return outcome;
     } finally {

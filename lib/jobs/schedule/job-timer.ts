@@ -5,9 +5,11 @@ import { wallNowMs } from '../wall-clock.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { FiredTick } from './trigger.js';
 
-/** Ticks of this age are still fired: an instance learns of a new schedule up to one heartbeat late. */
+/**
+ * Ticks that are up to this old are still fired, because an instance learns of a new schedule up to a heartbeat late.
+ */
 const LOOK_BACK_MS = 5_000;
-/** Bounds the delay after the wall clock was adjusted. */
+/** The timer wakes at least this often, so that an adjustment of the wall clock delays a tick by no more than this. */
 const MAX_SLEEP_MS = 10_000;
 
 interface Entry {
@@ -40,11 +42,12 @@ export class JobTimer {
     const fromMs = Math.max(Math.min(source.sinceMs ?? nowMs, nowMs), nowMs - LOOK_BACK_MS);
     const nextMs = this.times.ticksOf(source)(fromMs) ?? Infinity;
     this.entries.set(job, { source, addedMs: before?.addedMs ?? nowMs, nextMs });
+    // A tick of the old schedule is due but has not been fired yet, and would be lost with that schedule.
     if (before && before.nextMs <= nowMs) this.fire(job, { tickMs: before.nextMs, source: before.source });
     if (nextMs < this.wakeMs) this.sleepUntil(nextMs);
   }
 
-  /** Whether this timer had the job at a past time, and has fired any tick that was due then. */
+  /** Whether this timer is responsible for the time `atMs`: it had the job by then, and has fired any tick due then. */
   hasCovered(job: string, atMs: number): boolean {
     const entry = this.entries.get(job);
     return entry !== undefined && entry.addedMs < atMs && atMs < entry.nextMs;
@@ -66,6 +69,7 @@ export class JobTimer {
     this.timer = outsideOfRuns(() => this.clock.setTimer(() => this.wake(), delayMs, this.isBackground));
   }
 
+  /** Fires one due tick of each job, and sleeps until the earliest next one. */
   private wake(): void {
     if (this.closing.aborted) return;
     const nowMs = wallNowMs();

@@ -37,7 +37,10 @@ interface TimerHistory {
   startedMs: number | undefined;
 }
 
-/** Covers all schedulers of the application: each import of `ScheduleModule.forRoot()` creates one. */
+/**
+ * Tracks when the timers of `@Cron` and `@Interval` run, by wrapping them and their registry. An application can have
+ * several schedulers, one for each import of `ScheduleModule.forRoot()`, and this class covers them all.
+ */
 export class SchedulerTimers {
   /**
    * True while a scheduler creates its cron timers. `cron` fires a tick that it has just missed from the timer's
@@ -77,7 +80,11 @@ export class SchedulerTimers {
     return this.registries.every((registry) => registry.getCronJobs().size === 0);
   }
 
-  /** @throws LockConfigurationError if the application has no scheduler */
+  /**
+   * The `CronTime` class that the application's scheduler uses, for evaluating cron expressions.
+   *
+   * @throws LockConfigurationError if the application has no scheduler
+   */
   get timeClass(): CronTimeClass {
     this.cachedTimeClass ??=
       (this.all[0]?.cronTime.constructor as CronTimeClass | undefined) ?? cronTimeClassOf(this.instances());
@@ -112,9 +119,13 @@ export class SchedulerTimers {
     return isDelayed ? undefined : true;
   }
 
-  /** A timer counts as running unless it is certainly not: also before it is added, and during its `initialDelay`. */
+  /**
+   * Whether a schedule's timer is `running`, was `stopped` through the registry, or is `off` by its own declaration. In
+   * doubt it counts as running, as it does before it is added and during its `initialDelay`.
+   */
   statusOf(schedule: Schedule): ReturnType<MethodTimer['status']> {
-    // it fires once, after startup, which is no reason to keep a group from its recurring work
+    // A `@Timeout` fires only once. That is no reason to hold a leadership or shards, and so keep other instances from
+    // doing the group's recurring work.
     if (schedule.kind === 'timeout') return 'off';
     if (schedule.kind === 'interval') return this.isIntervalDeleted(schedule.name) ? 'stopped' : 'running';
     if (!this.isCronStopped(schedule)) return 'running';
@@ -150,14 +161,20 @@ export class SchedulerTimers {
       .some(({ addedMs, startedMs = Infinity }) => addedMs <= tickMs && tickMs <= startedMs);
   }
 
-  /** Whether a timer may be that of a schedule. An overriding method may repeat the `@Cron` of the one that it calls. */
+  /**
+   * Whether a timer may be the one of this schedule. For an unnamed schedule, any timer with the same time counts,
+   * because an overriding method may repeat the `@Cron` of the method that it calls.
+   */
   belongsTo(timer: CronTimer, schedule: Schedule): boolean {
     if (schedule.kind !== 'cron') return false;
     if (schedule.name === undefined && isTimeOf(timer.cronTime, schedule.options)) return true;
     return this.timersOf(schedule).includes(timer);
   }
 
-  /** Continues a call that was made while {@link isMounting} in the next event-loop turn, as any other tick of its timer. */
+  /**
+   * Postpones a call that was made while {@link isMounting} to the next turn of the event loop. Its timer can be found
+   * by then, so the call is marked as a tick of that timer, like any later one.
+   */
   async afterMounting<T>(schedule: CronSchedule, call: () => Promise<T>): Promise<T> {
     await nextTurn();
     const timer = this.timersOf(schedule).find(({ lastExecution }) => lastExecution);
@@ -182,12 +199,15 @@ export class SchedulerTimers {
     }
   }
 
+  /** Whether its timers are certainly stopped. An empty registry means that they were deleted, if it ever had any. */
   private isCronStopped(schedule: CronSchedule): boolean {
     if (this.isEmpty) return this.hasSeenCronTimer;
     return this.hasSeenCronTimer && this.isStopped(schedule) === true;
   }
 
-  /** An unnamed interval is known to be deleted only when all are. */
+  /**
+   * Whether the interval was deleted. An unnamed one cannot be looked up, so it counts as deleted only when all are.
+   */
   private isIntervalDeleted(name: string | undefined): boolean {
     if (!this.hasDeletedInterval) return false;
     const names = this.registries.flatMap((registry) => registry.getIntervals());
@@ -222,8 +242,12 @@ export class SchedulerTimers {
   }
 
   /**
-   * Wraps `start`, which `setTime` calls too: a timer that is restarted during a run would otherwise inherit its async
-   * context, and later ticks would pass as nested calls. Wraps `fireOnTick` to tell ticks from direct calls.
+   * Wraps three methods of a cron timer:
+   *
+   * - `start` and `stop`, to record when it was stopped.
+   * - `start` also to leave the caller's async context. A timer that is restarted during a run, as by `setTime`, would
+   *   otherwise inherit the run's context, and its later ticks would be taken for nested calls.
+   * - `fireOnTick`, to tell ticks from direct calls.
    */
   private observeTimer(name: string, timer: CronTimer): void {
     const { start, stop, fireOnTick } = timer;
@@ -252,6 +276,7 @@ export class SchedulerTimers {
       return stop.call(timer);
     };
     timer.fireOnTick = () => {
+      // `cron` sets `lastExecution` just before it fires a tick. A user's own call of `fireOnTick()` does not.
       const isDue = timer.lastExecution !== lastExecution;
       ({ lastExecution } = timer);
       return withTrigger(isDue ? { timer } : undefined, () => fireOnTick.call(timer));
@@ -285,6 +310,7 @@ function isActive(timer: CronTimer): boolean {
   return (timer.isActive ?? timer.running) !== false;
 }
 
+/** Whether a timer's time is the one that these `@Cron` options declare, in the same time zone. */
 function isTimeOf(time: CronTime, { cronTime, timeZone, utcOffset }: CronOptions): boolean {
   if (time.realDate === true ? Number(time.source) !== Number(cronTime) : time.source !== cronTime)
     return false;

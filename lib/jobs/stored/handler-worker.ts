@@ -16,8 +16,9 @@ import type { StoredRuns } from './stored-runs.js';
 import type { WorkerHost } from './worker-host.js';
 
 const MAX_ROWS_PER_POLL = 100;
+/** The limit on the due rows that a poll reads past, because their jobs may not start here. */
 const MAX_PASSED_ROWS = 1_000;
-/** Every third poll of a worker that cannot keep up. */
+/** A worker without free slots polls once per heartbeat, so it surveys the waiting rows on every third poll. */
 const SURVEY_INTERVAL_MS = 2.5 * HEARTBEAT_MS;
 const ERROR_BACKOFF = { initialMs: 250, maxMs: HEARTBEAT_MS };
 
@@ -25,7 +26,8 @@ const ERROR_BACKOFF = { initialMs: 250, maxMs: HEARTBEAT_MS };
  * Takes the due jobs of one handler while it has free slots. It sleeps until the next one is due, it is woken, or a
  * heartbeat's time has passed, because notifications may be lost.
  *
- * A due row whose job may not start here is only tidied, and stays due for the other instances. Polls read past it.
+ * Some due jobs may not start here, as in a crash loop. Their rows are only cleaned up (see `tidy`), and stay due for
+ * the other instances. The next poll reads that many more rows, to reach the jobs behind them.
  */
 export class HandlerWorker {
   private readonly slots: HandlerSlots;
@@ -69,12 +71,12 @@ export class HandlerWorker {
     return shutdown.closing.aborted ? Infinity : this.backoff.nextMs();
   }
 
-  /** Returns the delay until the next poll. */
+  /** Reads as many due rows as it has free slots, and starts their jobs. Returns the delay until the next poll. */
   private async poll(): Promise<number> {
     const { jobs, membership, context } = this.host;
     const { name, concurrency } = this.handler;
     if (context.shutdown.closing.aborted) return Infinity;
-    // the others would take the runs of an instance without a recent heartbeat for crashed
+    // Without a recent heartbeat of this instance, the others would treat any run that it starts as crashed.
     if (!membership.isConnected) return HEARTBEAT_MS;
     if (this.isBehind || this.slots.free === 0 || this.handler.isRefused()) await this.survey();
     if (this.handler.isRefused()) return HEARTBEAT_MS;
@@ -97,7 +99,10 @@ export class HandlerWorker {
     return hasMore || offset > 0 ? 0 : Math.min(nextMs - nowMs, HEARTBEAT_MS);
   }
 
-  /** Does for the oldest due rows what needs no slot, and looks at how long they have been waiting. */
+  /**
+   * Inspects the oldest due rows when the worker cannot start them all. It tells the backlog monitor how long they have
+   * been waiting, and cleans them up, which needs no slot.
+   */
   private async survey(): Promise<void> {
     const { jobs, context } = this.host;
     if (context.clock.now() - this.surveyedAtMs < SURVEY_INTERVAL_MS) return;
@@ -105,7 +110,7 @@ export class HandlerWorker {
     const { nowMs, rows } = await this.due(MAX_ROWS_PER_POLL, 0);
     if (context.shutdown.closing.aborted) return;
     const due = rows.map((row) => ({ row, job: jobs.client.jobOf(row) }));
-    // a job that waits behind its own run is reported by that run
+    // A job that waits for its own earlier run does not count as backlog, because that run reports it.
     const first = due.find(({ job }) => job.openRuns.length === 0 && job.waitingSinceMs(nowMs) !== undefined);
     this.backlog.observe(first && { job: first.job, sinceMs: first.row.dueMs ?? 0 }, nowMs);
     await allOf(due.map(({ row, job }) => this.tidy(row, job, nowMs)));
@@ -116,7 +121,10 @@ export class HandlerWorker {
     return this.host.jobs.client.ask('take the due jobs', (store) => store.due(name, limit, offset));
   }
 
-  /** Resolves when the row has been written, or lost to another instance; with false if it stays as it is. */
+  /**
+   * Starts the job of a due row, or cleans the row up if the job may not start here. Resolves with false if the row
+   * needed no change and stays due, so that the next poll must read past it.
+   */
   private async step(row: ScheduleRow, nowMs: number): Promise<boolean> {
     const { jobs, membership } = this.host;
     // the rows before it have filled the slots, so a later poll decides
@@ -141,7 +149,10 @@ export class HandlerWorker {
     return true;
   }
 
-  /** Resolves before the run ends. Shutdown also waits for the run. */
+  /**
+   * Occupies a slot and starts the job. It resolves as soon as the run has started, or turns out not to; the slot stays
+   * occupied, and shutdown waits, until the run ends.
+   */
   private take(row: ScheduleRow, job: StoredJob, nowMs: number): Promise<void> {
     this.slots.take(job.name);
     return new Promise((onTaken, onError) => {
@@ -156,6 +167,7 @@ export class HandlerWorker {
     });
   }
 
+  /** Claims and records the job's next run with one conditional write, and executes it if that write succeeds. */
   private async takeAndRun(
     before: ScheduleRow,
     job: StoredJob,
@@ -174,7 +186,11 @@ export class HandlerWorker {
     await running;
   }
 
-  /** A run is assigned to this instance without its knowledge if the row changed before a write was resent. */
+  /**
+   * Returns an open run that the row assigns to this instance, but that is not running here. That happens if the write
+   * that started it was resent after the row had changed again, so that it seemed to have failed. If the job has been
+   * replaced since, the run is ended as skipped instead.
+   */
   private unnoticedRun(job: StoredJob, nowMs: number): StoredRun | undefined {
     const { replica } = this.host.membership;
     const run = job.openRuns.find((open) => open.replica === replica && !this.runs.has(open));

@@ -22,7 +22,7 @@ import type {
 
 /** Keeps a request with the largest rows within MariaDB's packet limit. */
 const PAGE_SIZE = 50;
-/** Consecutive conflicts over the same entry. */
+/** A pass gives up after this many consecutive write conflicts over the same entry. */
 const MAX_CONFLICTS = 100;
 const MAX_JITTER_MS = 10;
 const WHAT = 'apply the committed changes to stored jobs';
@@ -48,7 +48,10 @@ interface PlannedWrite extends OutboxWrite {
   readonly warnings: readonly string[];
 }
 
-/** Any number of processes may relay at once, because a row is written only together with the deletion of its entries. */
+/**
+ * Moves changes from the outbox into the rows of their jobs. Any number of processes may do so at once: a row is
+ * written only together with the deletion of its outbox entries, so no change is applied twice.
+ */
 export class OutboxRelay {
   private readonly passes = new Batcher<undefined, undefined>({
     send: async (callers) => {
@@ -72,9 +75,11 @@ export class OutboxRelay {
     return this.passes.add(undefined);
   }
 
+  /** Applies the outbox page by page. A page with a write conflict is read and tried again. */
   private async applyPages(): Promise<void> {
     const { access } = this.host;
-    // later entries are left to the next pass, so that this one ends under any load
+    // Entries that are inserted after the first page has been handled are left to the next pass. Otherwise a steady
+    // stream of changes would keep this one from ending.
     let untilMs = Infinity;
     let previous: OutboxEntry | undefined;
     for (let conflicts = 0; conflicts < MAX_CONFLICTS;) {
@@ -91,6 +96,7 @@ export class OutboxRelay {
     throw new LockUnavailableError(`Could not ${WHAT}: a job is being changed too often; try again.`);
   }
 
+  /** Applies one page, with one write per job. `isComplete` is false if a write has lost a conflict. */
   private async applyPage(page: readonly OutboxEntry[]): Promise<{ nowMs: number; isComplete: boolean }> {
     const { access, warn, onRelayed, onReplaced } = this.host;
     const entries = new Map<string, OutboxEntry[]>();
@@ -108,7 +114,10 @@ export class OutboxRelay {
     return { nowMs, isComplete: results.every(Boolean) };
   }
 
-  /** A change that cannot be applied is dropped, because it would block all that follow. */
+  /**
+   * Computes a job's row after its outbox entries. A change that cannot be applied is dropped with a warning, because
+   * it would otherwise block all later ones.
+   */
   private plan(
     name: string,
     before: ScheduleRow | undefined,

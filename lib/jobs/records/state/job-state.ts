@@ -27,13 +27,17 @@ export const DOUBLE_CLICK_MS = 1_000;
  * A run is pending (in `orders`), running (in `runs`, without an outcome) or finished (with a `JobOutcome`). A late
  * start can replace `missed` and `skipped`, and a late end can replace `died`.
  *
- * Older releases apply and compact the same log. The rules that decide which runs and orders exist, and `accountedMs`,
- * must therefore never change. They preserve unknown fields of a plan, an order and the snapshot. Any other addition
- * can be lost in a compaction, so losing it must neither repeat a run nor hide a missed one.
+ * Older releases apply and compact the same log, and must reach the same state. The rules that decide which runs and
+ * orders exist, and how `accountedMs` moves, must therefore never change. A compaction by an older release keeps the
+ * unknown fields of a plan, an order and the snapshot, but can lose any other addition. Such a loss must neither repeat
+ * a run nor hide a missed one.
  */
 export class JobState {
   private readonly state: JobData;
-  /** The runs that left the history as they were found dead, because they began before all that it retains. */
+  /**
+   * Crashed runs that were removed from the history before they could be reported. The history keeps only the finished
+   * runs that began last, so a run that began long ago can drop out at the moment it is marked as `died`.
+   */
   private readonly evicted = new Map<string, StoredRun>();
 
   constructor(snapshot: string | undefined) {
@@ -50,7 +54,10 @@ export class JobState {
     return asciiJson(this.state);
   }
 
-  /** Ticks after this time are not accounted for. A schedule change can leave some before `accountedMs`. */
+  /**
+   * The cursor: the time after which the check for missed ticks continues. It is normally `accountedMs`, but a change
+   * of the schedule can leave an unchecked tick before that.
+   */
   get cursorMs(): number {
     const { plan, accountedMs, nextMs = Infinity } = this.state;
     return plan?.previous ? Math.min(accountedMs, nextMs - 1) : accountedMs;
@@ -131,7 +138,9 @@ export class JobState {
     larger.splice(0, Math.floor(larger.length / 2));
   }
 
-  /** A new or changed schedule starts without missed ticks. */
+  /**
+   * Stores the job's schedule. A new or changed one moves the cursor to now, so that it starts without missed ticks.
+   */
   private plan(atMs: number, { plan, nextMs }: Entry<'plan'>): void {
     const { state } = this;
     const { plan: known } = state;
@@ -144,12 +153,18 @@ export class JobState {
     this.advanceCursor(atMs, nextMs);
   }
 
+  /**
+   * Records the start of a run. It has no effect if another start has won, if the run is no longer pending, or if the
+   * job is paused and the run is not manual.
+   */
   private begin(atMs: number, entry: Entry<'begin'>): void {
     const { state } = this;
     const { replica, nextMs, shards, isClaimed } = entry;
     let { order } = entry;
     if (state.paused && order.cause !== 'manual') return;
     let known = this.run(order.id);
+    // The instance holds the tick's lock although the tick has a record, as after a crash of the previous holder. The
+    // loop marks each open attempt of another instance as died, and makes this start the next attempt.
     const isRepeat = isClaimed && known !== undefined;
     for (
       let before = isRepeat ? known : undefined;
@@ -170,6 +185,7 @@ export class JobState {
     if (order.cause === 'cron') this.accountTick(order.tickMs, nextMs);
   }
 
+  /** Records the outcome of a run, and queues its retry. Only the instance that started the run can end it. */
   private end(atMs: number, entry: Entry<'end'>): void {
     const { id, replica, outcome, retryInMs } = entry;
     const run = this.run(id);
@@ -177,7 +193,8 @@ export class JobState {
     if (run.outcome !== undefined && run.outcome !== 'died') return;
     const next = nextAttempt(run);
     if (this.run(next.id)) {
-      // the next attempt has started and takes precedence
+      // The run was taken for crashed, and its next attempt has started. That one decides, so this outcome is only
+      // noted.
       return this.change(run, { error: `${run.error ?? ''} It later reported "${outcome}".`.trim() });
     }
     this.state.orders = this.state.orders.filter((order) => order.id !== next.id);
@@ -189,7 +206,10 @@ export class JobState {
     if (retryInMs !== undefined) this.state.orders.push({ ...next, dueMs: atMs + retryInMs });
   }
 
-  /** A success resolves the earlier attempts of its tick. A triggered one also resolves the latest tick before it. */
+  /**
+   * Marks the unsuccessful runs that a success has made up for: the earlier attempts of its tick and, if it was
+   * triggered manually, the runs of the latest scheduled tick before it.
+   */
   private resolve(success: StoredRun): void {
     const { state } = this;
     if (success.attempt === 1 && !isTriggered(success)) return;
@@ -201,6 +221,7 @@ export class JobState {
     });
   }
 
+  /** Records a finished run in one step, because it was skipped or missed, or its start could not be written. */
   private addLate(entry: Entry<'late'>): void {
     const { order, replica, outcome, beganMs, endedMs, retryInMs, shards } = entry;
     const known = this.run(order.id);
@@ -240,6 +261,10 @@ export class JobState {
     if (retryInMs !== undefined) this.state.orders.push({ ...nextAttempt(run), dueMs: atMs + retryInMs });
   }
 
+  /**
+   * Accounts for ticks that no instance has run. Those in `runs` are queued to be caught up, and the `lost` ones get
+   * one `missed` record together.
+   */
   private miss(atMs: number, entry: Entry<'missed'>): void {
     const { fromMs, toMs, nextMs, runs, lost, latestMs, by } = entry;
     const { state } = this;
@@ -266,6 +291,10 @@ export class JobState {
     });
   }
 
+  /**
+   * Adds a pending run. A manual one is ignored if another is pending, or was requested within `DOUBLE_CLICK_MS`. Any
+   * other is ignored during a pause, and otherwise replaces the pending runs with the same cause.
+   */
   private enqueue(atMs: number, { order, nextMs }: Entry<'order'>): void {
     const { state } = this;
     if (this.run(order.id) || this.order(order.id)) return;
@@ -287,7 +316,7 @@ export class JobState {
     if (order) this.skip(atMs, order, { error: why, ...(reason && { reason }) }, replica);
   }
 
-  /** Ticks that were due during the pause are not caught up. */
+  /** Ends a pause. The ticks and retries that were due during it are not caught up, except for a stored one-off job. */
   private resume(atMs: number): void {
     const { state } = this;
     if (!state.paused) return;
@@ -312,12 +341,15 @@ export class JobState {
     this.insert({ ...rest, replica, beganMs: atMs, endedMs: atMs, outcome: 'skipped', ...why });
   }
 
+  /** Notes that a tick has a record, so that it is not reported as missed. */
   private accountTick(tickMs: number, nextMs?: number): void {
-    // the cursor of other jobs passes over any gap
+    // The cursor stops at a gap only for a once-per-tick job whose next tick is known. In all other cases it jumps to
+    // this tick, so the ticks in between are kept for a later check.
     if (this.state.nextMs === undefined || !this.state.plan?.isOncePerTick) this.deferAudit(tickMs - 1);
     this.advanceCursor(tickMs, nextMs);
   }
 
+  /** Keeps the range from the cursor to `untilMs` for a later check for missed ticks, if it may contain one. */
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
@@ -342,6 +374,7 @@ export class JobState {
     this.trim();
   }
 
+  /** Adds a run's outcome to the progress of its tick. A failure does not count if a retry follows (`isRepeated`). */
   private recordShards(
     { tickMs, shards }: Pick<StoredRun, 'tickMs' | 'shards'>,
     outcome: JobOutcome,
@@ -356,7 +389,10 @@ export class JobState {
     }));
   }
 
-  /** The runs of an interval share no ticks, unless they are triggered. */
+  /**
+   * Notes which shards have started for a tick. The runs of an interval are left out unless they are triggered, because
+   * each instance has its own times for them.
+   */
   private startShards(order: RunRequest, shards: StoredShards | undefined): void {
     const { state } = this;
     if (!shards || !(isTriggered(order) || (state.plan && isAudited(state.plan)))) return;
@@ -404,7 +440,10 @@ function detailsOf({ error, reason, missedTicks, missedSinceMs, result }: RunDet
   };
 }
 
-/** A stored one-off job has no later tick. Its row is not replayed, so older releases need not share this rule. */
+/**
+ * Whether the runs that were due during a pause still start after it. They do for a stored one-off job, which has no
+ * later tick. Older releases need not share this rule, because a stored job's row is not replayed from a log.
+ */
 export function keepsOverdueRuns(plan: JobPlan | undefined): boolean {
   return plan?.isStored === true && isOneOff(plan);
 }
@@ -413,7 +452,8 @@ export function keepsOverdueRuns(plan: JobPlan | undefined): boolean {
 function canRunAgain({ outcome, replica, endedMs = 0 }: StoredRun, byReplica: string, atMs: number): boolean {
   if (outcome === undefined) return replica !== byReplica;
   if (outcome === 'missed' || outcome === 'skipped') return false;
-  // a lock that was lost early must not cause a second run
+  // A tick's lock is kept for at least `MIN_KEEP_MS`. If it was free sooner after a finished run, it has been lost,
+  // which must not cause a second run.
   return outcome === 'died' || atMs - endedMs >= MIN_KEEP_MS;
 }
 

@@ -23,8 +23,9 @@ interface OpenTick {
 }
 
 /**
- * Sees to it that every shard of a tick runs or is reported. Each instance runs those of the remaining shards that it
- * owns, until a crashed owner has certainly been replaced. Shards that are left after that are reported.
+ * Ensures that every shard of a tick either runs or is reported as missed. Shards can be left over, as when their owner
+ * has crashed. Each instance runs the leftover shards that it now owns, for as long as it can take to replace a crashed
+ * owner. Any that remain after that are reported.
  */
 export class ShardCompleter {
   /** Jobs whose remaining shards are being run here. */
@@ -37,6 +38,14 @@ export class ShardCompleter {
     private readonly failures: DetectedFailures,
   ) {}
 
+  /**
+   * Runs or reports the leftover shards of each tick. The tick's age decides:
+   *
+   * - Below `SETTLE_MS`, a scheduled tick is left alone, because its runs may not be recorded yet.
+   * - Below `windowMs`, this instance runs the shards that it owns.
+   * - For one more heartbeat nothing happens, so that a run that started at the last moment is not also reported.
+   * - After that, the shards are reported as missed.
+   */
   async complete(job: JobDefinition, shards: JobShards): Promise<void> {
     const open = this.openTicks(job, shards);
     if (open.length > 0) await this.unrecorded.probeGroup(job);
@@ -44,24 +53,31 @@ export class ShardCompleter {
     const due: number[] = [];
     for (const tick of open) {
       const own = tick.left & shards.owned();
-      if (!tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs)))
-        continue;
-      // a run that starts at the end of the window must not be reported as well
+      // An older release may have run the tick without a record, or the job's timer was stopped at the time.
+      const needsNoRun =
+        !tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs));
+      if (needsNoRun) continue;
       if (tick.ageMs >= windowMs + HEARTBEAT_MS) await this.report(job, shards, tick);
       else if (tick.ageMs >= windowMs || own === 0n) continue;
       else if (tick.isManual) await this.requestRest(job, shards, tick);
-      else if (tick.ageMs >= SETTLE_MS && (own & ~(await this.skipBusy(job, shards, tick, own))) !== 0n)
-        due.push(tick.tickMs);
+      else if (tick.ageMs >= SETTLE_MS) {
+        const skipped = await this.skipBusy(job, shards, tick, own);
+        if ((own & ~skipped) !== 0n) due.push(tick.tickMs);
+      }
     }
     if (due.length > 0 && !this.resuming.has(job)) void this.resume(job, due);
   }
 
-  /** Takes a manual request if this instance has shards for it. The other owners then request their own runs. */
+  /**
+   * Starts a manually triggered run on this instance's idle shards that have not started for it, if there are any. The
+   * owners of the other shards then request their own runs, in `requestRest`.
+   */
   async startTriggered(job: JobDefinition, shards: JobShards, order: PendingRun): Promise<void> {
     const { recorder } = this;
     const mask = this.idleShards(job, shards) & ~recorder.startedShards(job, order.rerunMs ?? order.tickMs);
     if (mask !== 0n) return void this.host.runRequested(job, order, mask);
-    // the request of a crashed owner would block all further triggers
+    // The request may come from another owner that has since crashed. Only one manual request can be pending, so it is
+    // dropped after two heartbeats, or it would block all further triggers.
     if (order.rerunMs !== undefined && recorder.logs.nowMs - order.dueMs > 2 * HEARTBEAT_MS)
       await recorder.starter.drop(
         job,
@@ -70,19 +86,26 @@ export class ShardCompleter {
       );
   }
 
+  /**
+   * Returns the ticks and triggered runs that have shards left, oldest first. The candidates are the ticks that this
+   * instance has declined, those whose progress the log tracks, and those in the history of runs.
+   */
   private openTicks(job: JobDefinition, { of }: JobShards): OpenTick[] {
     const { logs, schedules, declined } = this.recorder;
     const { cursorMs, data } = logs.job(job.name);
     const { plan, paused, parts, runs, unaudited = [] } = data;
-    // resuming moves the cursor past the ticks of the pause
+    // A declined tick counts only while the log has not accounted for it. That excludes the ticks of a pause, because
+    // resuming the job moves the cursor past them.
     const isUnaccounted = (ms: number): boolean =>
       ms > cursorMs || unaudited.some(({ afterMs, untilMs }) => afterMs < ms && ms <= untilMs);
+    // Maps the time of each candidate to whether it was triggered manually.
     const ticks = new Map<number, boolean>();
     for (const { tickMs } of declined.of(job))
       if (tickMs < (paused?.atMs ?? Infinity) && isUnaccounted(tickMs)) ticks.set(tickMs, false);
     for (const part of parts)
       if (part.of === of && hasShardsLeft(part)) ticks.set(part.tickMs, part.isTriggered === true);
-    // an older release keeps no list of started shards, so its ticks are judged while their history is complete
+    // An older release does not track the started shards, so they must be read from its runs. The history keeps only
+    // the latest runs, and a tick whose runs may have left it cannot be judged.
     const oldestMs =
       runs.length < RETAINED_RUNS ? -Infinity : (runs.at(-RETAINED_RUNS)?.beganMs ?? 0) + GRACE_MS;
     for (const run of runs)
@@ -96,13 +119,14 @@ export class ShardCompleter {
       const sinceMs = isManual ? (runs.find((run) => run.tickMs === tickMs)?.beganMs ?? tickMs) : tickMs;
       if (left !== 0n && (isManual || isDue())) open.push({ tickMs, isManual, left, ageMs: nowMs - sinceMs });
     }
-    // once a shard has started, the log keeps track of the tick
+    // A declined tick must be remembered here only while none of its shards has started. After that, the log tracks it.
     for (const { tickMs } of declined.of(job))
       if (!open.some((tick) => tick.tickMs === tickMs && tick.left === allShards(of)))
         declined.delete(job, tickMs);
     return open.sort((a, b) => a.tickMs - b.tickMs);
   }
 
+  /** Fires the ticks again, one after another. Each run leaves out the shards that have already started. */
   private async resume(job: JobDefinition, ticks: readonly number[]): Promise<void> {
     this.resuming.add(job);
     for (const tickMs of ticks)
@@ -110,7 +134,10 @@ export class ShardCompleter {
     this.resuming.delete(job);
   }
 
-  /** Records the shards that an earlier run of this instance was working on at the tick, and returns them. */
+  /**
+   * Finds the shards on which an earlier run of this instance was still working when the tick was due. Records them as
+   * skipped for overlap, and returns their mask.
+   */
   private async skipBusy(
     job: JobDefinition,
     { of }: JobShards,
@@ -135,7 +162,10 @@ export class ShardCompleter {
     return mask;
   }
 
-  /** A manual run needs a request, which the log accepts while no other one is pending. */
+  /**
+   * Requests a run of this instance's leftover shards of a triggered run. The log accepts one manual request at a time,
+   * so this does nothing while a run is pending.
+   */
   private async requestRest(
     job: JobDefinition,
     shards: JobShards,
@@ -146,7 +176,8 @@ export class ShardCompleter {
     if ((left & this.idleShards(job, shards)) === 0n || orders.length > 0) return;
     const by = runs.find((run) => run.tickMs === tickMs)?.by;
     const id = runId(job.name, tickMs, 1, `${randomPart()}~manual`);
-    // its own `tickMs` must be far from the tick, or it would be merged with the first request
+    // The log merges manual requests whose `tickMs` are close, as a double click. This one has 0 to avoid that, and
+    // carries the real tick in `rerunMs`.
     const order = {
       id,
       tickMs: 0,
@@ -158,6 +189,7 @@ export class ShardCompleter {
     await logs.add(job.name, { type: 'order', order });
   }
 
+  /** Records the leftover shards as missed, and reports them. */
   private async report(
     job: JobDefinition,
     { of }: JobShards,
@@ -180,6 +212,7 @@ export class ShardCompleter {
     await this.failures.reportAfter(write, job.name, { id, outcome: 'missed' });
   }
 
+  /** The mask of the shards that this instance owns, and on which it has no open run of the job. */
   private idleShards({ name }: JobDefinition, shards: JobShards): bigint {
     const { logs, replica } = this.recorder;
     const open = logs
