@@ -12,9 +12,9 @@ import type { Lease } from './lease.js';
 export interface QueueView {
   readonly waitQueue: readonly Entry[];
   readonly revision: bigint;
-  /** Includes all predecessors of the reader. */
+  /** Whether `waitQueue` includes every entry ahead of the claim that has read it. */
   readonly isComplete: boolean;
-  /** This request created the claim's entry. */
+  /** Whether this request has created the claim's entry. */
   readonly isNew: boolean;
   /** The length of the whole queue, if known. */
   readonly count?: number | undefined;
@@ -24,7 +24,7 @@ export class WaitQueues {
   readonly batcher = new TxnBatcher();
   /** Consecutive claims, on any key, that found an empty queue. */
   private foundEmpty = 0;
-  /** Whether the last queue read was short. */
+  /** Whether the last queue that was read, of any key, had at most `SHORT_QUEUE` entries. */
   private wasShort = true;
 
   constructor(
@@ -37,7 +37,7 @@ export class WaitQueues {
    * Joins and reads a queue in one transaction. After several uncontended claims it skips the read, and joins on the
    * condition that the queue is empty.
    *
-   * @param onlyIfEmpty only reads a queue that has entries
+   * @param onlyIfEmpty whether to join only an empty queue; one that has entries is then just read
    * @param leaving an entry to delete in the same transaction
    * @returns undefined if the caller must retry, because the epoch, `leaving` or the queue was not as expected
    */
@@ -50,7 +50,8 @@ export class WaitQueues {
   ): Promise<QueueView | undefined> {
     const expectsEmpty = !leaving && this.foundEmpty >= EMPTY_IN_A_ROW;
     const needsEmpty = onlyIfEmpty || expectsEmpty;
-    // These two cases rarely fail, and the retry then reads the cause.
+    // A failed transaction normally reads why it has failed. One that expects an empty queue or deletes `leaving`
+    // rarely fails, so it saves those reads and leaves them to the caller's retry.
     const readsOnFailure = !expectsEmpty && !leaving;
     const { key, rangeEnd } = this.names.rangeOf(claim.key);
     const timed: Timed | undefined = lease.isShared ? undefined : 'lasting';
@@ -91,7 +92,8 @@ export class WaitQueues {
     const [epochKey, own] = responses.map((one) => one.responseRange?.kvs[0]);
     const isChanged = epochKey?.modRevision !== this.epochKey.revision;
     this.epochKey.observe(epochKey, epoch);
-    // An existing entry comes from a request whose response was lost.
+    // If the claim's entry exists, an earlier request has created it and its response was lost, so the claim has
+    // joined. Without one, the caller must retry, unless it wanted only an empty queue and the epoch is unchanged.
     if (!own && (isChanged || !onlyIfEmpty)) return undefined;
     return this.viewOf(claim.key, revision, responses.slice(2), false);
   }
@@ -123,7 +125,10 @@ export class WaitQueues {
     return responses[0]?.responseDeleteRange?.deleted === '1';
   }
 
-  /** Deletes an entry that is still in its lease. Tries one comparison first, because each costs the server a read. */
+  /**
+   * Deletes an entry unless it has moved to another lease. It first tries with one comparison, that the entry is
+   * unchanged, because each comparison costs the server a read. Only if that fails does it use the two of `remove`.
+   */
   async removeOwn(entry: Entry): Promise<boolean> {
     return (await this.removeIfUnchanged(entry)) || this.remove(entry, entry.lease);
   }
@@ -161,10 +166,11 @@ export class WaitQueues {
   }
 
   /**
-   * An exclusive claim needs only the head and its nearest predecessors.
+   * Returns the reads with which a claim finds its position. An exclusive claim needs only the head of the queue and
+   * its own nearest predecessors; any other reads the whole queue.
    *
    * @param until the reader's creation revision; default: the latest
-   * @param isShort the predecessors probably include the head
+   * @param isShort whether to omit the read of the head, which is probably among those predecessors
    */
   private readOperations(claim: Claim, until?: string, isShort = false): Operation[] {
     const { key, rangeEnd } = this.names.rangeOf(claim.key);
@@ -176,6 +182,7 @@ export class WaitQueues {
     return isShort ? [before] : [before, part('ASCEND', 1)];
   }
 
+  /** Merges the reads of a transaction into one view. If they show too little, it reads the whole queue instead. */
   private async viewOf(
     key: string,
     revision: string,
@@ -188,8 +195,11 @@ export class WaitQueues {
     const waitQueue = queueOf([...kvs.values()]);
     const isComplete = ranges[0]?.more === false;
     this.wasShort = isComplete && kvs.size <= SHORT_QUEUE;
-    // The head was not requested, or keys without a lease displaced predecessors from the result.
-    if (!isComplete && (ranges.length === 1 || waitQueue.length < kvs.size)) {
+    // Keys without a lease are no queue entries, but count towards the limit of a read, and so can displace the claim's
+    // predecessors from it.
+    const mayLackPredecessors = waitQueue.length < kvs.size;
+    const lacksHead = ranges.length === 1;
+    if (!isComplete && (lacksHead || mayLackPredecessors)) {
       const response = await this.client.txn({ success: [{ requestRange: this.names.rangeOf(key) }] });
       return { ...(await this.viewOf(key, response.header.revision, response.responses, false)), isNew };
     }
@@ -200,12 +210,18 @@ export class WaitQueues {
 
 /** The number of entries that an exclusive claim reads. Most queues are shorter. */
 export const SHORT_QUEUE = 8;
-/** Wrongly expecting an empty queue costs a request, which is what three or four correct guesses save. */
+/**
+ * After this many claims in a row have found an empty queue, the next one expects that too. A wrong guess costs an
+ * extra request, which is as much as three or four correct guesses save.
+ */
 const EMPTY_IN_A_ROW = 8;
 /** The creation revision of a missing key. */
 const ABSENT = '0';
 
-/** The entry exists although the read failed, so the claim must not count as denied. */
+/**
+ * The join has created the entry, but the read after it has failed. The error is rethrown with an unknown outcome,
+ * because a denial would mean that nothing is left on the server.
+ */
 function rethrowAsUnknown(error: unknown): never {
   const { message, shouldFailOver } = EtcdFailure.of(error);
   throw new EtcdFailure(message, false, shouldFailOver);

@@ -14,20 +14,21 @@ export const DOCUMENT_MARK = '#';
 
 /** How long the server holds a read that finds no event. */
 const AWAIT_MS = 100;
-/** The same during a long wait, such as that of a standby for leadership. */
+/** How long it holds a read during a long wait, such as that of a standby for leadership. */
 const LONG_AWAIT_MS = 2_500;
 /** A wait counts as long after this many consecutive reads without an event. */
 const LONG_WAIT_READS = 20;
 /**
- * The interval between reads while only evictions matter. Every write to the replica set wakes a held read, which
- * makes a lock cycle about a third more expensive for the server, per process.
+ * The pause between reads while this process has no waiters or watchers, and listens only for evictions. Reading
+ * without a pause is costly: every write to the replica set wakes a held read, so each such process makes a lock cycle
+ * about a third more expensive for the server.
  */
 const IDLE_MS = 900;
 /** A longer silence after the await time means a broken connection. */
 const SILENCE_LIMIT_MS = 5_000;
 /** How long startup and shutdown wait for the stream. */
 const WAIT_LIMIT_MS = 1_000;
-/** Fewer consecutive failures are normal in an election. */
+/** The stream is reported as broken at this many consecutive failures. Fewer are normal during an election. */
 const REPORTED_FAILURE = 5;
 
 interface Change {
@@ -36,7 +37,10 @@ interface Change {
   readonly notice?: string;
 }
 
-/** Reopens the stream after any failure instead of resuming it, and then tells all listeners of the gap. */
+/**
+ * Delivers wake-ups, evictions and document changes from one change stream. After a failure it opens a new stream
+ * instead of resuming the old one. Events may have been missed in between, so it then wakes all listeners.
+ */
 export class ChangeFeed extends NotificationRouter {
   /** Stored in this process's queue entries, so that the server sends it only its own wake-ups. */
   readonly channel = `${randomBytes(6).toString('hex')}=`;
@@ -86,6 +90,7 @@ export class ChangeFeed extends NotificationRouter {
     };
   }
 
+  /** Keeps a stream open until `stop()`, reconnecting with backoff. Calls `opened` whenever one has opened. */
   private async run(opened: () => void): Promise<void> {
     const { clock } = this.context;
     const { signal } = this.stopping;
@@ -93,6 +98,7 @@ export class ChangeFeed extends NotificationRouter {
     while (!signal.aborted) {
       try {
         let isOpen = false;
+        // The driver opens a stream lazily. Its first resume token shows that the server has opened it.
         this.open(AWAIT_MS).on('resumeTokenChanged', () => {
           if (isOpen) return;
           isOpen = true;
@@ -113,7 +119,12 @@ export class ChangeFeed extends NotificationRouter {
     return (this.stream = this.connection.watch<Change>(this.pipeline(), awaitMs, resumeAfter));
   }
 
-  /** Reads until the feed stops or fails. A stream has one await time, so it is replaced when a long wait begins or ends. */
+  /**
+   * Reads and dispatches events until the feed stops or the stream fails.
+   *
+   * The server holds each read for the stream's await time, which is short at first and longer during a long wait. That
+   * time is fixed when a stream is opened, so changing it means opening a new stream that resumes where this one ends.
+   */
   private async read(onResponse: () => void): Promise<void> {
     const longAwaitMs = Math.max(AWAIT_MS, Math.min(LONG_AWAIT_MS, this.connection.maxAwaitMs));
     let awaitMs = AWAIT_MS;
@@ -127,7 +138,8 @@ export class ChangeFeed extends NotificationRouter {
       else if (stream.closed) throw new Error('the server closed it');
       if (this.stopping.signal.aborted) return;
       emptyReads = this.isAwaited && !change ? emptyReads + 1 : 0;
-      const isLong = this.isAwaited && (awaitMs > AWAIT_MS || emptyReads >= LONG_WAIT_READS);
+      const wasLong = awaitMs > AWAIT_MS;
+      const isLong = this.isAwaited && (wasLong || emptyReads >= LONG_WAIT_READS);
       const nextAwaitMs = isLong ? longAwaitMs : AWAIT_MS;
       if (nextAwaitMs !== awaitMs) {
         const { resumeToken } = stream;
@@ -137,6 +149,7 @@ export class ChangeFeed extends NotificationRouter {
     }
   }
 
+  /** Whether a lock waiter or a document watcher in this process needs events promptly. */
   private get isAwaited(): boolean {
     return this.hasWaiters || this.watchers.size > 0;
   }
@@ -147,18 +160,20 @@ export class ChangeFeed extends NotificationRouter {
     await pause(this.context.clock, IDLE_MS, this.idling.signal);
   }
 
+  /** Selects the events that this process needs: its own wake-ups, all evictions, and changes to documents. */
   private pipeline(): object[] {
-    // The server logs a pipeline update as a delta or as a replacement, whichever is smaller.
+    // The server logs a pipeline update as a delta or as a replacement, whichever is smaller, so the notice can be in
+    // either field.
     const [updated, replaced] = ['updateDescription.updatedFields.notice', 'fullDocument.notice'] as const;
     const isOurs = { $regex: ` (!|${this.channel})` };
-    // Otherwise every add to a counter would cost each process a read.
+    // Counters are excluded, because every addition to one would otherwise cost each process a read.
     const isDocument = { $regex: `^${DOCUMENT_MARK}(?!${COUNTER_COLLECTION}/)` };
     return [
       {
         $match: {
           $or: [
             { [updated]: isOurs },
-            // The type lets the server skip other updates in its oplog scan.
+            // Naming the operation type lets the server skip other updates in its oplog scan.
             { operationType: 'replace', [replaced]: isOurs },
             { 'documentKey._id': isDocument },
           ],
@@ -176,6 +191,7 @@ export class ChangeFeed extends NotificationRouter {
     }
   }
 
+  /** Wakes all waiters and watchers, which may have missed events. After a failure, held locks are revalidated too. */
   private announceGap(hasFailed: boolean): void {
     if (hasFailed) this.context.revalidate();
     this.wakeAll();

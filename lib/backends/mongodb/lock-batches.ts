@@ -33,8 +33,9 @@ export type EntryResult = BatchResult | Promise<never>;
 type Applied = (readonly [Claim, EntryResult])[];
 
 /**
- * Sends one insert for new keys, one multi-document update for the other claims and one for the releases. Such an update
- * costs the server half as much as a statement per key, but reports only a count, so a read tells what it has changed.
+ * Sends one insert for the new keys, one multi-document update for the other claims, and one for the releases. Such an
+ * update costs the server half as much as a statement per key. It reports only how many documents it has changed,
+ * though, so a read afterwards finds out which.
  */
 export class LockBatches {
   constructor(
@@ -60,12 +61,16 @@ export class LockBatches {
       const claim = claimOf(entry);
       return (firsts.get(claim.key) === entry && applied.get(claim)) || 'skipped';
     });
-    // The request limiter has to learn that the server does not respond.
+    // A result is a Promise only if its outcome is unknown. If all are, the whole batch rejects, so that the request
+    // limiter learns that the server does not respond.
     if (results.every((result) => result instanceof Promise)) await Promise.all(results);
     return results;
   }
 
-  /** A multi-document update cannot insert, so a read first finds the new keys, and the server's time for them. */
+  /**
+   * Inserts the keys that have no document yet, and updates those that are free. A multi-document update cannot insert,
+   * so a read first tells the two apart. It also returns the server's time, which the new documents need.
+   */
   private async acquire(claims: readonly Claim[]): Promise<Applied> {
     if (claims.length === 0) return [];
     const sentAtMs = this.clock.now();
@@ -85,7 +90,10 @@ export class LockBatches {
     );
   }
 
-  /** Any use of a key since the read has created its document, so that the insert fails. */
+  /**
+   * Acquires new keys by inserting their documents. If another caller has used a key since the read, its document
+   * exists by now, so that insert fails and the claim is skipped.
+   */
   private async insert(claims: readonly Claim[], sentAtMs: number, nowMs: number): Promise<Applied> {
     if (claims.length === 0) return [];
     const documents = claims.map((claim) => fastUpdates.newDocument(claim, this.lockDelayMs, nowMs));
@@ -98,8 +106,9 @@ export class LockBatches {
   }
 
   /**
-   * A grant can be gone before it is read, because its caller has aborted or it was force-released. No caller has seen
-   * it, so its claim counts as skipped.
+   * Acquires free keys with one update, and reads them back to learn which were granted, with which fencing tokens. A
+   * grant can be gone again by then, because its caller has aborted or it was force-released. No caller has seen that
+   * grant, so its claim counts as skipped.
    */
   private async update(claims: readonly Claim[], sentAtMs: number): Promise<Applied> {
     if (claims.length === 0) return [];
@@ -121,8 +130,11 @@ export class LockBatches {
   }
 
   /**
-   * A lease that is gone was released or had been lost, and the next update of its key erases the record of which. All
-   * such leases then count as released, as does one that is gone after a release with an unknown outcome.
+   * Finds out which claims an update has released, when it has changed only `count` of their documents.
+   *
+   * A lease that is gone was either released by the update or lost before it. The document's `released` field tells
+   * which, but the next update of the key overwrites it. If fewer or more than `count` releases are on record, all
+   * leases that are gone count as released, like a lease that is gone after a release with an unknown outcome.
    */
   private async findReleased(claims: readonly Claim[], count: number): Promise<Claim[]> {
     const after = await this.readBack(RELEASE, claims);
@@ -131,6 +143,7 @@ export class LockBatches {
     return recorded.length === count ? recorded : gone;
   }
 
+  /** Reads the locks after an update. That update has been applied, so a failure here means an unknown outcome. */
   private async readBack(what: string, claims: readonly Claim[]): Promise<Map<string, StoredLock>> {
     const keys = claims.map(({ key }) => key);
     try {
@@ -154,7 +167,7 @@ function holderOf(locks: Map<string, StoredLock>, { key, owner }: Claim): Stored
 async function appliedOf(...parts: (readonly [readonly Claim[], Promise<Applied>])[]): Promise<Applied> {
   const settled = parts.map(([claims, part]) =>
     part.catch((error: unknown): Applied => {
-      // Single requests then report the error.
+      // The command had no effect, so its claims count as skipped. They are sent again singly, which reports the error.
       if (error instanceof BackendError && error.certainty === 'denied') return [];
       return claims.map((claim) => [claim, failedResult(error)]);
     }),

@@ -23,15 +23,22 @@ export interface LockLocation {
   /** Options for pg. */
   readonly options: DriverOptions;
   readonly names: PostgresNames;
-  /** Set if the options selected another database than the URL; see {@link pinLocation}. */
+  /**
+   * Set if the options name another database than the URL, and theirs is used. {@link pinLocation} writes this marker
+   * into the comment of the lock table, so that later starts make the same choice.
+   */
   readonly pin?: string;
-  /** The same for the URL's database, if that of the options has rejected the login. */
+  /**
+   * Set if the options' database has rejected the login, and the URL's is used instead. With this marker in its lock
+   * table, a later start can choose the URL's database even if the other one does not respond.
+   */
   readonly fallbackPin?: string;
 }
 
 type Warn = (message: string) => void;
 type Prober = (options: DriverOptions, names: PostgresNames) => Promise<Probe>;
 
+/** The result of connecting to a database and looking for the lock table. */
 interface Probe {
   /** Set if the database rejected the login or does not exist. */
   readonly refusal?: BackendError;
@@ -42,8 +49,9 @@ interface Probe {
 }
 
 /**
- * PgBouncer has one SQLSTATE for all its errors, including those that it relays. With `auth_type = any` it reports an
- * unlisted database as a configuration error.
+ * The messages with which PgBouncer rejects a login. They are matched by text, because it has one SQLSTATE for all its
+ * errors, including those that it relays. With `auth_type = any` it reports an unlisted database as a configuration
+ * error.
  */
 const POOLER_REJECTIONS =
   /requires a password|authentication failed|no such (?:database|user)|(?:database|role) ".*" does not exist|permission denied for database|bouncer config error/;
@@ -73,7 +81,8 @@ export async function locateLocks(
     return location;
   const usual = await probe(location.options, names);
   if (usual.refusal) throw usual.refusal;
-  // `fenceGuard()` and `migration()` default to "public" and cannot see the URL, so it stays in use where it works.
+  // `fenceGuard()` and `migration()` cannot see the URL, and default to "public". That schema is therefore kept if it
+  // has the tables, or if they can be created there and the URL's schema has none.
   const keepsDefault =
     usual.hasTables || (usual.mayCreate && !(await probe(location.options, { ...names, schema })).hasTables);
   if (!keepsDefault) return { ...location, names: postgresNames(schema, names.name) };
@@ -84,8 +93,8 @@ export async function locateLocks(
 }
 
 /**
- * Records the choice in the comment of the lock table, so that it stands if another application later creates
- * lock tables in the URL's database. Only the table's owner can do that.
+ * Records the choice of database by adding `pin` to the comment of the lock table. The choice then stands even if
+ * another application later creates lock tables in the URL's database. Only the table's owner can set its comment.
  *
  * @returns whether it is recorded
  */
@@ -107,6 +116,13 @@ END $pin$`);
   }
 }
 
+/**
+ * Chooses between two readings of the configuration: the current one (`options`, `now`), and that of earlier releases
+ * (`previous`, `before`). The current one wins, except in two cases:
+ *
+ * - They name the same database, but only the earlier login can use the lock tables.
+ * - They name different databases, the earlier one has lock tables, and no pin has settled the choice.
+ */
 async function selectDatabase(
   config: PostgresConfig,
   names: PostgresNames,
@@ -140,9 +156,10 @@ async function selectDatabase(
   const isSameServer = serverOf(now) === serverOf(before);
   const fallbackPin = `[interlock replaces ${hashOf(now)}]`;
   const requested = await probe(options, names).catch(async (error: unknown): Promise<Probe> => {
-    // An ignored `host` may never have been reachable.
+    // Earlier releases ignored this server, so it may never have been reachable. That must not fail the startup.
     if (!isSameServer) return {};
-    // After it has rejected one instance, PgBouncer leaves the next ones without a response for 15 s.
+    // After PgBouncer has rejected one instance's login, it leaves the next ones without a response for 15 s. If the
+    // rejected instance has left its `fallbackPin`, this one continues without that response.
     const earlier = await probe(previous, names).catch((): Probe => ({}));
     if (earlier.hasTables && earlier.comment?.includes(fallbackPin)) return {};
     throw error;
