@@ -1,37 +1,18 @@
 /** `@Locked`: runs a method while holding a lock. */
-import { currentLease } from '../core/context/context.js';
-import type { GuardOptions } from '../core/input/options.js';
-import {
-  outageHandlerOf,
-  splitOptions,
-  type GuardedCall,
-  type LockedOptions,
-} from './invocation/guarded-call.js';
-import { applyFallback } from './invocation/fallback.js';
-import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
-import { callGuarded, type DeclaredMethod } from './call-guarded.js';
-import { guardedMethod } from '../nest/invocation/guarded-method.js';
-import { isRequest } from '../nest/invocation/handler-requests.js';
-import { returnsObservable } from '../nest/invocation/late-observable.js';
-import { keyOfClass, methodKeys, type KeySource } from './method-key.js';
-import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { scheduleOfMethod } from '../nest/internals/schedule.js';
-import { currentHandlerCall } from '../nest/requests/handler-call.js';
-import { HandlerResponse } from '../nest/requests/handler-response.js';
-import { injectLockService, serviceOf } from '../nest/tokens/service-property.js';
-import { methodLabel } from '../nest/discovery/method-label.js';
-import { invoke } from '../nest/invocation/invoke.js';
-import type { JobTracker } from '../nest/invocation/job-tracker.js';
-import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
-import { runtimeFinder } from './runtime-of.js';
 import { recordDeclaration } from '../nest/discovery/declared-options.js';
-
-const DECORATOR = "@Locked('key')";
+import { recordGuard } from '../nest/discovery/guard-record.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
+import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { injectLockService } from '../nest/tokens/service-property.js';
+import { splitOptions, type LockedOptions } from './invocation/guarded-call.js';
+import { DECORATOR, wrapLockedMethod } from './locked-method.js';
+import { keyOfClass, methodKeys, type KeySource } from './method-key.js';
 
 /**
- * Rejects a method whose arguments do not fit a key function of A. TypeScript then infers P as its constraint
- * and accepts it, because method parameters are bivariant. Unlike an inferred tuple, the constraint is
- * readonly.
+ * Causes a compile error if the parameters P of a method do not fit the parameters A of its key function.
+ *
+ * TypeScript does not reject such a method by itself: it infers P as its constraint, and accepts that. The constraint
+ * is a readonly tuple and a real parameter list is not, so `P extends unknown[]` tells the two apart.
  */
 type Fits<P extends readonly unknown[], A extends readonly unknown[]> = A extends readonly []
   ? unknown
@@ -81,23 +62,23 @@ export function Locked(key: string | readonly string[], options?: LockedOptions)
 export function Locked<A extends readonly unknown[] = [], T extends object = object>(
   key: KeySource<A, T>,
   options?: LockedOptions,
+  // The last type argument is `NoInfer<T>`, in a form that works before TypeScript 5.4. T is thus inferred only from the
+  // `this` of the key function, and not from the place where the decorator is used.
 ): KeyedDecorator<A, [T][T extends unknown ? 0 : never]>;
 export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecorator {
   return (target, property, descriptor) => {
     const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
-    const { options: lock, onBusy, onUnavailable, locks, atMostMs } = splitOptions(site, options, key);
-    const keyFactory = methodKeys(key, method, target, property, site);
-    const declared: DeclaredMethod = {
-      decorator: DECORATOR,
-      site,
-      lazy: 'hold',
-      isObservable: returnsObservable(method, target, property),
-      runtimeOf: runtimeFinder(locks, site),
-    };
-    injectLockService(target, locks);
+
+    // Parse the options and the key now, so that a mistake fails when the class is defined.
+    const parsed = splitOptions(site, options, key);
+    const keysOf = methodKeys(key, method, target, property, site);
+
+    // Record the guard, for the checks at startup and for `LockInventory`.
+    const { options: lock, locks, atMostMs } = parsed;
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
+    injectLockService(target, locks);
     recordGuard(target, {
       kind: 'locked',
       property,
@@ -109,47 +90,14 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     });
     recordDeclaration(target, { property, options, key, lock });
 
-    const wrapper = wrapMethod(method, property, (self, args) => {
-      const timer = scheduleOfMethod(wrapper, self, property);
-      // a request gets the defaults of any handler, or a busy lock would answer it with nothing done
-      const schedule = timer && !isRequest(self, property) ? timer : undefined;
-      // also checks the declaring class, because a scheduled override may call this method
-      const isClaimed =
-        schedule !== undefined && [self, target].some((owner) => hasClaimedRuns(owner, property));
-      const busy = onBusy ?? (schedule && !isClaimed ? 'skip' : 'throw');
-      const call: GuardedCall = {
-        site,
-        skips: busy === 'skip',
-        hasOnBusy: onBusy !== undefined,
-        keys: () => keyFactory(args, self),
-        options: schedule && lock.wait === undefined ? withJobWait(lock, isClaimed) : lock,
-        atMostMs,
-        jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
-        body: () => invoke(declared, method, self, args),
-        request: currentHandlerCall(site, property),
-        response: () => HandlerResponse.ofMethod(target, property, args),
-        whenBusy: (error) => applyFallback(busy, { error, args }, self),
-        outage: onUnavailable && outageHandlerOf(onUnavailable, args, self),
-      };
-      return callGuarded(
-        declared,
-        call,
-        self,
-        args,
-        schedule && { site, self, property, guard: wrapper, schedule },
-      );
+    // Replace the method with one that acquires the lock first.
+    Object.assign(descriptor, {
+      value: wrapLockedMethod({ target, property, method, site, keysOf }, parsed),
     });
-    Object.assign(descriptor, { value: wrapper });
   };
 }
 
-/** No other instance will execute a claimed run, so it waits indefinitely, or until the claim's `atMost`. */
-function withJobWait(lock: GuardOptions, isClaimed: boolean): GuardOptions {
-  if (!isClaimed) return { ...lock, wait: 0 };
-  const signal = lock.signal ?? currentLease()?.signal;
-  return { ...lock, wait: Infinity, ...(signal && { signal }) };
-}
-
+/** Describes a key for lists and messages. */
 export function describeKey(key: unknown): string {
   return typeof key === 'function' ? 'a function of the arguments' : [key].flat().join(', ');
 }

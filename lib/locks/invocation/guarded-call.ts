@@ -119,7 +119,7 @@ export interface OnceCall {
   readonly whenDuplicate: (error: LockDuplicateError) => unknown;
 }
 
-interface SplitOptions {
+export interface SplitOptions {
   readonly options: GuardOptions;
   readonly onBusy: OnBusy | undefined;
   readonly onUnavailable: OnUnavailable | undefined;

@@ -42,6 +42,7 @@ export function OncePerKey(key: string, options: OncePerKeyOptions): MethodDecor
 export function OncePerKey<A extends readonly unknown[] = [], T extends object = object>(
   key: string | ((this: T, ...args: A) => string),
   options: OncePerKeyOptions,
+  // The last type argument stands for `NoInfer<T>`, as in `Locked`.
 ): KeyedDecorator<A, [T][T extends unknown ? 0 : never]>;
 export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDecorator {
   return (target, property, descriptor) => {

@@ -1,0 +1,99 @@
+/** Turns each call of a method with `@Locked` into a guarded call. */
+import { currentLease } from '../core/context/context.js';
+import type { GuardOptions } from '../core/input/options.js';
+import { hasClaimedRuns } from '../nest/discovery/guard-record.js';
+import { scheduleOfMethod } from '../nest/internals/schedule.js';
+import { isRequest } from '../nest/invocation/handler-requests.js';
+import { invoke } from '../nest/invocation/invoke.js';
+import type { JobTracker } from '../nest/invocation/job-tracker.js';
+import { returnsObservable } from '../nest/invocation/late-observable.js';
+import { wrapMethod, type Method } from '../nest/invocation/method-wrapper.js';
+import { currentHandlerCall } from '../nest/requests/handler-call.js';
+import { HandlerResponse } from '../nest/requests/handler-response.js';
+import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
+import { serviceOf } from '../nest/tokens/service-property.js';
+import { callGuarded, type DeclaredMethod } from './call-guarded.js';
+import { applyFallback } from './invocation/fallback.js';
+import { outageHandlerOf, type GuardedCall, type SplitOptions } from './invocation/guarded-call.js';
+import type { methodKeys } from './method-key.js';
+import { runtimeFinder } from './runtime-of.js';
+
+/** The decorator as error messages name it. */
+export const DECORATOR = "@Locked('key')";
+
+interface LockedMethod {
+  /** The prototype that declares the method. */
+  readonly target: object;
+  readonly property: string | symbol;
+  readonly method: Method;
+  /** Its name in messages, such as `Seats.sell`. */
+  readonly site: string;
+  readonly keysOf: ReturnType<typeof methodKeys>;
+}
+
+/** Returns the function that takes the method's place. */
+export function wrapLockedMethod(
+  { target, property, method, site, keysOf }: LockedMethod,
+  { options: lock, onBusy, onUnavailable, locks, atMostMs }: SplitOptions,
+): Method {
+  const declared: DeclaredMethod = {
+    decorator: DECORATOR,
+    site,
+    lazy: 'hold',
+    isObservable: returnsObservable(method, target, property),
+    runtimeOf: runtimeFinder(locks, site),
+  };
+  const wrapper = wrapMethod(method, property, (self, args) => {
+    const timer = scheduleOfMethod(wrapper, self, property);
+    // A scheduled method can also be a handler. Its requests are no ticks, or a busy lock would answer them with
+    // nothing done.
+    const schedule = timer && !isRequest(self, property) ? timer : undefined;
+    const job = schedule && jobDefaults(lock, isTickClaimed(self, target, property));
+    const busy = onBusy ?? job?.onBusy ?? 'throw';
+    const call: GuardedCall = {
+      site,
+      keys: () => keysOf(args, self),
+      options: job?.options ?? lock,
+      atMostMs,
+      body: () => invoke(declared, method, self, args),
+      skips: busy === 'skip',
+      hasOnBusy: onBusy !== undefined,
+      whenBusy: (error) => applyFallback(busy, { error, args }, self),
+      outage: onUnavailable && outageHandlerOf(onUnavailable, args, self),
+      jobs: schedule && (serviceOf(self, jobRuntimeToken(locks)) as JobTracker | undefined),
+      request: currentHandlerCall(site, property),
+      response: () => HandlerResponse.ofMethod(target, property, args),
+    };
+    return callGuarded(
+      declared,
+      call,
+      self,
+      args,
+      schedule && { site, self, property, guard: wrapper, schedule },
+    );
+  });
+  return wrapper;
+}
+
+/**
+ * Whether `@OncePerTick` has claimed the tick before the call gets here. The declaring class counts as well as that of
+ * the instance, because a scheduled override may call this method through `super`.
+ */
+function isTickClaimed(self: object, target: object, property: string | symbol): boolean {
+  return hasClaimedRuns(self, property) || hasClaimedRuns(target, property);
+}
+
+/**
+ * The defaults of a scheduled call. Normally all instances fire the tick, so one that finds the lock busy skips it. No
+ * other instance will run a claimed tick, so that one waits indefinitely, or until its claim's `atMost`.
+ */
+function jobDefaults(
+  lock: GuardOptions,
+  isClaimed: boolean,
+): { options: GuardOptions; onBusy: 'skip' | 'throw' } {
+  const onBusy = isClaimed ? 'throw' : 'skip';
+  if (lock.wait !== undefined) return { options: lock, onBusy };
+  if (!isClaimed) return { options: { ...lock, wait: 0 }, onBusy };
+  const signal = lock.signal ?? currentLease()?.signal;
+  return { options: { ...lock, wait: Infinity, ...(signal && { signal }) }, onBusy };
+}
