@@ -8,6 +8,7 @@ import type { JobPolicy } from './definitions/job-definition.js';
 import { jobsOf, type JobRuntime } from './job-runtime.js';
 import { mayBeMangled } from '../nest/discovery/mangled-name.js';
 import { tickSettings, type OncePerTickOptions, type TickSettings } from './definitions/tick-settings.js';
+import type { GuardOptions } from '../core/input/options.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { isRequest } from '../nest/invocation/handler-requests.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
@@ -54,8 +55,10 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       return isSafe ? { job } : { job: name, formerJob: job };
     };
     injectLockService(target, locks);
-    // the decorators below this one have been applied
-    const isLocked = guardsOf(target).some((below) => below.kind === 'locked' && below.property === property);
+    // The decorators below this one have been applied already.
+    const isLocked = guardsOf(target).some(
+      (below) => below.kind === 'locked' && below.property === property && isExclusive(below.lock),
+    );
     const guard: OncePerTickGuard = {
       kind: 'once-per-tick',
       property,
@@ -86,7 +89,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       return jobs.runTick({
         site,
         self,
-        isRequest: isRequest(self, property),
+        isRequest: isRequest(site, property),
         guard: wrapper,
         schedule,
         settings: ofInstance,
@@ -103,4 +106,8 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
 
 function isNamedSubclass({ constructor }: object, target: object): boolean {
   return constructor !== target.constructor && isNamed(constructor);
+}
+
+function isExclusive({ mode, permits }: GuardOptions = {}): boolean {
+  return mode !== 'shared' && permits === undefined;
 }

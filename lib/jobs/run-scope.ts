@@ -36,7 +36,7 @@ export class RunScope implements StopListener {
   readonly cancelling = new AbortController();
   isCancelled = false;
   /** The signals that the job has read, among those that a shutdown aborts. */
-  readonly stopSignals = new Set<AbortSignal>();
+  private readonly stopSignals = new Set<AbortSignal>();
   private hasSeenStop = false;
   /** The reason why an inner guard skipped the run. */
   leftOut: string | undefined;

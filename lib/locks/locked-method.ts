@@ -1,6 +1,7 @@
 /** Turns each call of a method with `@Locked` into a guarded call. */
 import { currentLease } from '../core/context/context.js';
 import type { GuardOptions } from '../core/input/options.js';
+import { internalSignalOf } from '../core/lease/lease.js';
 import { hasClaimedRuns } from '../nest/discovery/guard-record.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { isRequest } from '../nest/invocation/handler-requests.js';
@@ -47,7 +48,7 @@ export function wrapLockedMethod(
     const timer = scheduleOfMethod(wrapper, self, property);
     // A scheduled method can also be a handler. Its requests are no ticks, or a busy lock would answer them with
     // nothing done.
-    const schedule = timer && !isRequest(self, property) ? timer : undefined;
+    const schedule = timer && !isRequest(site, property) ? timer : undefined;
     const job = schedule && jobDefaults(lock, isTickClaimed(self, target, property));
     const busy = onBusy ?? job?.onBusy ?? 'throw';
     const call: GuardedCall = {
@@ -94,6 +95,7 @@ function jobDefaults(
   const onBusy = isClaimed ? 'throw' : 'skip';
   if (lock.wait !== undefined) return { options: lock, onBusy };
   if (!isClaimed) return { options: { ...lock, wait: 0 }, onBusy };
-  const signal = lock.signal ?? currentLease()?.signal;
+  const claim = currentLease();
+  const signal = lock.signal ?? (claim && internalSignalOf(claim));
   return { options: { ...lock, wait: Infinity, ...(signal && { signal }) }, onBusy };
 }

@@ -9,12 +9,8 @@ const WINDOW_LEASES = 12;
 
 /** An instance that has recently joined the group. */
 interface Newcomer {
-  readonly first: HolderSnapshot;
   readonly firstSeenMs: number;
   last: HolderSnapshot;
-  lastSeenMs: number;
-  /** ZooKeeper and etcd report the whole TTL of a lease, however much of it is left. */
-  hasCountdown: boolean;
 }
 
 /**
@@ -53,23 +49,17 @@ export class CrashLoopDetector {
 
   private note(member: HolderSnapshot, nowMs: number): void {
     const newcomer = this.newcomers.get(member.fence);
-    const sighting = { last: member, lastSeenMs: nowMs };
-    if (newcomer) {
-      newcomer.hasCountdown ||= member.expiresInMs !== newcomer.first.expiresInMs;
-      Object.assign(newcomer, sighting);
-    } else if (this.known && !this.known.has(member.fence))
-      this.newcomers.set(member.fence, {
-        ...sighting,
-        first: member,
-        firstSeenMs: nowMs,
-        hasCountdown: false,
-      });
+    if (newcomer) newcomer.last = member;
+    else if (this.known && !this.known.has(member.fence))
+      this.newcomers.set(member.fence, { firstSeenMs: nowMs, last: member });
   }
 
-  /** Tells a crash from a graceful exit, before which the lease is renewed in time. */
-  private hasExpired({ firstSeenMs, last, lastSeenMs, hasCountdown }: Newcomer): boolean {
-    const halfMs = this.settings.leaseMs / 2;
-    return hasCountdown ? last.expiresInMs < halfMs : lastSeenMs - firstSeenMs >= halfMs;
+  /**
+   * Tells a crash from a graceful exit, before which the lease is renewed in time. ZooKeeper and etcd always report a
+   * lease's whole TTL, so no crash is recognized there.
+   */
+  private hasExpired({ last }: Newcomer): boolean {
+    return last.expiresInMs < this.settings.leaseMs / 2;
   }
 
   private onFailedStart({ last }: Newcomer, nowMs: number): void {

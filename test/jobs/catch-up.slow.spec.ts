@@ -109,3 +109,69 @@ describe("misfire: 'all' after a long downtime", () => {
     },
   );
 });
+
+describe('a catch-up', () => {
+  const fixture = new ClusterFixture();
+
+  /** Stops the only instance after the tick of 03:00, and starts the next one at `backAt`. */
+  async function restart(providers: Parameters<ClusterFixture['start']>[0], backAt: string): Promise<void> {
+    const first = await fixture.start(providers);
+    await fixture.until('03:00:10');
+    await fixture.cluster.stop(first);
+    await fixture.until(backAt);
+    fixture.ran.length = fixture.alerts.length = 0;
+    await fixture.start(providers);
+  }
+
+  it.each<[string, () => MethodDecorator[]]>([
+    ["overlap: 'queue'", () => [OncePerTick({ misfire: 'all', overlap: 'queue' })]],
+    [
+      'a shared @Locked',
+      () => [OncePerTick({ misfire: 'all', atMost: '5m' }), Locked('job', { mode: 'shared' })],
+    ],
+  ])('goes on under %s although the job is never idle', async (_name, guards) => {
+    const work = async (one: Instance): Promise<void> => {
+      fixture.note(one.jobs.current);
+      await sleep(one, 61_000);
+    };
+    await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
+    await fixture.until('03:11:00');
+    expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
+  });
+
+  it('gives each of its retries the whole atMost', async () => {
+    const options = {
+      misfire: 'all',
+      overlap: 'skip',
+      atMost: '3s',
+      retry: { times: 1, backoff: '20s' },
+    } as const;
+    const work = async (one: Instance): Promise<void> => {
+      const run = one.jobs.current;
+      if (run?.cause === 'misfire') throw new Error('not yet');
+      await sleep(one, 2_000);
+      fixture.note(run);
+    };
+    await restart((one) => [providerWith([Cron(HOURLY), OncePerTick(options)], () => work(one))], '15:10:00');
+    await fixture.pass(120_000);
+    expect([fixture.runsOf(JOB), fixture.reported]).toEqual([MISSED, []]);
+  });
+
+  it('that lags behind its dependency skips only the tick whose dependency failed', async () => {
+    const options = { misfire: 'all', overlap: 'skip' } as const;
+    const quarterly = (): MethodDecorator => Cron('*/15 * * * *');
+    const first = ({ jobs }: Instance): void => {
+      if (Number(jobs.current?.tick) === at('03:30:00')) throw new Error('bad input');
+    };
+    const second = (one: Instance): Promise<void> => (fixture.note(one.jobs.current), sleep(one, 3_000));
+    await restart(
+      (one) => [
+        providerWith([quarterly(), OncePerTick(options)], () => first(one), 'First'),
+        providerWith([quarterly(), OncePerTick({ ...options, after: 'First.run' })], () => second(one)),
+      ],
+      '13:01:00',
+    );
+    await fixture.pass(200_000);
+    expect([fixture.runsOf(JOB).length, fixture.runsOf(JOB).includes('03:30:00')]).toEqual([39, false]);
+  });
+});

@@ -5,9 +5,10 @@ import {
   Module,
   Post,
   type INestApplication,
+  type INestApplicationContext,
   type Type,
 } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { ExternalContextCreator, NestFactory } from '@nestjs/core';
 import { EventPattern, MessagePattern } from '@nestjs/microservices';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -36,6 +37,12 @@ const GUARDS: [string, () => MethodDecorator][] = [
 ];
 
 type Job = Type<{ run(): Promise<unknown> }>;
+
+/** Calls the method as Nest's transports call a handler. */
+function request(app: INestApplicationContext, type: Job): Promise<unknown> {
+  const instance = app.get(type);
+  return app.get(ExternalContextCreator).create(instance, Reflect.get(instance, 'run'), 'run')();
+}
 
 describe('an HTTP request to a route that is also a job', () => {
   async function listen(controller: Type, alerts: string[]): Promise<INestApplication> {
@@ -136,7 +143,7 @@ describe('a scheduled method that is also a handler', () => {
     const { app, jobs } = await fixture.start(() => [Job]);
     await fixture.cluster.finish(jobs.pause(JOB));
     await fixture.pass(11_000);
-    await fixture.cluster.finish(app.get(Job).run());
+    await fixture.cluster.finish(request(app, Job));
     expect(fixture.ran).toEqual(['call']);
   });
 
@@ -154,6 +161,22 @@ describe('a scheduled method that is also a handler', () => {
     expect(fixture.ran).toEqual(['cron', 'manual']);
   });
 
+  it('runs each tick once under @OncePerTick if a timer of the application calls it', async () => {
+    const start = async (): Promise<void> => {
+      const Job = providerWith([Post(), Cron('0 * * * * *'), OncePerTick()], () =>
+        fixture.ran.push('tick'),
+      ) as Job;
+      const { app } = await fixture.start(() => [
+        Job,
+        providerWith([Cron('0 * * * * *')], () => app.get(Job).run(), 'Caller'),
+      ]);
+    };
+    await start();
+    await start();
+    await fixture.until('03:00:05');
+    expect(fixture.ran).toEqual(['tick']);
+  });
+
   it.each([
     ["overlap: 'skip'", () => OncePerTick({ overlap: 'skip' })],
     ['@Locked', () => Locked('job')],
@@ -166,7 +189,7 @@ describe('a scheduled method that is also a handler', () => {
         fixture.ran.push('end');
       }) as Job),
     ]);
-    await fixture.cluster.finish(Promise.all([app.get(Job).run(), app.get(Job).run()]));
+    await fixture.cluster.finish(Promise.all([request(app, Job), request(app, Job)]));
     expect(fixture.ran).toEqual(['start', 'end', 'start', 'end']);
   });
 });

@@ -223,6 +223,26 @@ describe('a waitForCompletion run that the shutdown tells to stop', () => {
     expect([outcome, seconds, fixture.reported]).toEqual(['done', 19, []]);
   });
 
+  it('stays done if it has read the signal of a lock that was released before the shutdown', async () => {
+    const work = async (one: Instance): Promise<void> => {
+      await one.locks.using('item', ({ signal }) => signal.throwIfAborted());
+      await sleep(one, 20_000);
+    };
+    expect([(await deploy(fixture, { work })).outcome, fixture.reported]).toEqual(['done', []]);
+  });
+
+  it('through a signal that a decorator between its guards passes on is reported', async () => {
+    let signal!: AbortSignal;
+    const passing = (): MethodDecorator => (_target, _property, descriptor: PropertyDescriptor) => {
+      descriptor.value = new Proxy(descriptor.value as () => unknown, {
+        apply: (method, self, args) => ((signal = currentLease()!.signal), Reflect.apply(method, self, args)),
+      });
+    };
+    const guard = stacked(OncePerTick, passing, locked);
+    const { outcome } = await deploy(fixture, { guard, work: untilAborted(() => signal) });
+    expect([outcome, fixture.reported]).toEqual(['failed', INTERRUPTED]);
+  });
+
   it('stays done if the signal that it has read does not abort', async () => {
     const work = loop(() => !currentLease()!.signal.aborted);
     expect([(await deploy(fixture, { guard: locked, work })).outcome, fixture.reported]).toEqual([

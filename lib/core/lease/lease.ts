@@ -2,7 +2,7 @@
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { LockError, LockUnavailableError, type LockLostError, quote } from '../../common/errors.js';
 import type { Duration } from '../../common/duration.js';
-import { noteStopSeen, noteStopSignalRead } from '../context/stop-notices.js';
+import { noteInnerSignalRead, noteStopSeen, noteStopSignalRead } from '../context/stop-notices.js';
 import { describeLoss } from './loss-text.js';
 import type { LockSource } from '../holders/lock-source.js';
 import type { HeldLock, WorkUnit } from './held-lock.js';
@@ -192,8 +192,9 @@ export class HeldLease implements Lease {
     // A job that has read the signal may return early when a shutdown aborts it. The enclosing run is told of the read,
     // so that it does not record such a return as a success.
     if (this.stopSignal) noteStopSignalRead(this.stopSignal);
-    for (const { stopSignal } of this.enclosing) if (stopSignal) noteStopSignalRead(stopSignal);
-    return this.internalSignal;
+    const signal = this.internalSignal;
+    for (const { stopSignal } of this.enclosing) if (stopSignal) noteInnerSignalRead(signal, stopSignal);
+    return signal;
   }
 
   /** @internal See {@link internalSignalOf}. */

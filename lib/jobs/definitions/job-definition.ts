@@ -24,7 +24,7 @@ export interface JobPolicy {
   readonly repeatsForMs?: number;
   /** The option as declared, for {@link rulesOf}. A stored job keeps it outside its policy. */
   readonly overlap?: string | undefined;
-  /** Whether its method also has `@Locked`. */
+  /** Whether its method also has an exclusive `@Locked`. */
   readonly isLocked?: boolean;
 }
 

@@ -174,9 +174,6 @@ export class RunExecutor {
     if (execution && (grant.blocksTicks || shards)) execution.blocksTicks = true;
     if (execution && grant.blocksTicks) execution.holdsLock = true;
     if (timeLimit) execution?.watchdog.followLimit(timeLimit);
-    // The job's own decorators read the stop signals on the way to its method. Those reads are forgotten, because only
-    // a read by the method shows that it may stop early.
-    if (grant.call && !execution?.grant.startCheck?.isInMethod) scope.stopSignals.clear();
     const follow = (): void => {
       const [first] = signals;
       if (first && signals.every(({ aborted }) => aborted)) scope.cancelling.abort(first.reason);

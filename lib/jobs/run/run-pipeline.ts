@@ -88,7 +88,7 @@ export class RunPipeline {
   /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
     const { context, registry, scheduler, recording, handoff, executor } = this.parts;
-    if (isRequest(call.self, call.property)) return context.shutdown.track(() => admission.admit(UNTRACKED));
+    if (isRequest(call.site, call.property)) return context.shutdown.track(() => admission.admit(UNTRACKED));
     const job = registry.jobOf(call);
     const enclosing = scopeOf(job?.name);
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;

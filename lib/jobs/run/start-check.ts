@@ -8,7 +8,7 @@ import type { Explanation } from '../records/state/run-reasons.js';
 export class StartCheck {
   private readonly guards: ScheduledCall[] = [];
   /** Whether the method has been called. Known only once it has called itself or its `super` method. */
-  isInMethod = false;
+  private isInMethod = false;
 
   /** @param check returns the reason not to start the run now */
   constructor(private readonly check: () => Explanation | undefined) {}

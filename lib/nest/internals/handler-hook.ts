@@ -16,6 +16,8 @@ import { runAsHandler, type HandlerCall } from '../requests/handler-call.js';
 import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
 import { followedByInterceptor, trackHandler } from '../requests/handler-tracking.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
+import { isHandlerMethod } from './handler-metadata.js';
+import { methodOf, scheduleOf } from './schedule.js';
 import { nestLogSink } from '../logging/log-sink.js';
 import { holdBackUndefined } from './rpc-replies.js';
 import { watchRpcServers } from './rpc-servers.js';
@@ -52,12 +54,12 @@ const selective = new WeakSet<ModulesContainer>();
 const lockUsers = new WeakSet<object>();
 /** The prototypes for which `lockUsers` has been determined. Any other may reach a lock. */
 const analysed = new WeakSet<object>();
-/** By prototype: whether it has a method with `@OncePerKey`. */
-const onceUsers = new WeakMap<object, boolean>();
+/** The results of `needsHandlerCall`, by prototype. */
+const callUsers = new WeakMap<object, boolean>();
 
 /**
  * Observes the requests of an application by wrapping Nest's InterceptorsConsumer, once per process, and only if request
- * scopes, a lock interceptor or `@OncePerKey` need it.
+ * scopes, a lock interceptor, `@OncePerKey` or a scheduled handler need it.
  *
  * A global interceptor cannot do this. It misses the microservices of a hybrid application, and it turns every result
  * into a cold Observable: event handlers are no longer awaited, a custom transport that does not subscribe never runs
@@ -97,7 +99,7 @@ export class HandlerHook {
 
   private get isNeeded(): boolean {
     if (this.scoped !== 'none' || hasLockInterceptors() || tracksManualTransactions()) return true;
-    return [...this.providers].some(({ prototype }) => prototype && usesOncePerKey(prototype));
+    return [...this.providers].some(({ prototype }) => prototype && needsHandlerCall(prototype));
   }
 
   private install(): void {
@@ -132,13 +134,17 @@ export function isObserved(context: ExecutionContext): boolean {
 const UNSUPPORTED_NEST =
   "Could not observe request handlers on this version of Nest: holdUntil: 'request' needs locks.scope(), and a timeout interceptor must come before LockInterceptor. Upgrade nestjs-interlock.";
 
-function usesOncePerKey(prototype: object): boolean {
-  if (!onceUsers.has(prototype))
-    onceUsers.set(
-      prototype,
-      guardsOf(prototype).some(({ kind }) => kind === 'once-per-key'),
-    );
-  return onceUsers.get(prototype) === true;
+/** `@OncePerKey` judges a handler's reply, and a scheduled handler must tell its requests from its ticks. */
+function needsHandlerCall(prototype: object): boolean {
+  let isNeeded = callUsers.get(prototype);
+  if (isNeeded === undefined) {
+    isNeeded = guardsOf(prototype).some(({ kind, property }) => {
+      const method = methodOf(prototype, property);
+      return kind === 'once-per-key' || (scheduleOf(method) !== undefined && isHandlerMethod(method));
+    });
+    callUsers.set(prototype, isNeeded);
+  }
+  return isNeeded;
 }
 
 function isGuarded(
@@ -160,7 +166,7 @@ function patch(consumer: Consumer): Hosts {
     const prototype = (Object.getPrototypeOf(instance ?? {}) ?? Object.prototype) as object;
     const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
     // An async context has a cost, so only the decorators that use the call get one.
-    const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || usesOncePerKey(prototype);
+    const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || needsHandlerCall(prototype);
     const run = isCallNeeded ? () => runAsHandler(call, next) : next;
     const handler = interceptors?.length ? () => trackHandler(method, run) : run;
     const isScoped =

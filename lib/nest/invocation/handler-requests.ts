@@ -1,17 +1,13 @@
 import { LockUnavailableError } from '../../common/errors.js';
-import { isHandlerMethod } from '../internals/handler-metadata.js';
-import { methodOf } from '../internals/schedule.js';
+import { currentHandlerCall } from '../requests/handler-call.js';
 import { isTickOf } from './handler-ticks.js';
 
 /**
- * Whether the caller serves a request to a scheduled method that is also a handler, of any transport. Only the timers
- * mark their calls, so a direct call of such a method counts as a request too.
+ * Whether a transport has called this scheduled method as its handler. Any other call counts as a tick, because a tick
+ * that was taken for a request would run on every instance.
  */
-export function isRequest(self: object, property: string | symbol | undefined): boolean {
-  if (property === undefined) return false;
-  const method = methodOf(self, property);
-  // a tick is marked with the function's name if a proxy around the provider hides its property
-  return isHandlerMethod(method) && !isTickOf(property) && !isTickOf((method as () => unknown).name);
+export function isRequest(site: string, property: string | symbol | undefined): boolean {
+  return property !== undefined && currentHandlerCall(site, property) !== undefined && !isTickOf(property);
 }
 
 /** A request fails where a tick would be skipped, or its client would take it for done. */

@@ -1,11 +1,17 @@
-import { latestTickOf, type JobState } from '../state/job-state.js';
+import type { JobPlan } from '../../definitions/job-plan.js';
+import type { TickFinder } from '../../schedule/latest-tick.js';
+import { latestTickOf, RETAINED_RUNS, type JobState } from '../state/job-state.js';
 import { isTriggered } from '../state/run-id.js';
 
 /**
  * Returns the status of the job named in `after`: that of its latest tick up to `tickMs`, with all shards and attempts.
  * It is `open` while that tick is pending or running.
  */
-export function dependencyStatus(state: JobState, tickMs: number): 'open' | 'done' | 'failed' {
+export function dependencyStatus(
+  state: JobState,
+  tickMs: number,
+  timelineOf: (plan: JobPlan) => TickFinder,
+): 'open' | 'done' | 'failed' {
   const { plan, nextMs, runs, orders, unrecordedMs = -Infinity } = state.data;
   // the job is not registered yet, or its tick has not started
   if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
@@ -18,6 +24,10 @@ export function dependencyStatus(state: JobState, tickMs: number): 'open' | 'don
   // it was not due since it was deployed
   if (parts.length === 0) return 'done';
   if (parts.some(({ outcome }) => outcome === undefined)) return 'open';
+  // The history keeps failures longer than successes. A catch-up that lags behind can therefore find an old failure in
+  // place of a later tick that succeeded.
+  const isOld = !runs.slice(-RETAINED_RUNS).some((run) => parts.includes(run));
+  if (isOld && (timelineOf(plan)(lastMs) ?? Infinity) <= tickMs) return 'done';
   const isRerun = parts.some(({ rerunMs, outcome }) => rerunMs !== undefined && outcome === 'done');
   if (isRerun || parts.at(-1)?.resolvedBy !== undefined) return 'done';
   return state.shardOutcome(lastMs) ?? (parts.at(-1)?.outcome === 'done' ? 'done' : 'failed');

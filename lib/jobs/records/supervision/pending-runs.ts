@@ -1,8 +1,9 @@
 import { excludesOwnRuns, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
+import type { RunRequest } from '../../definitions/run-request.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
-import type { PendingRun } from '../state/job-data.js';
+import type { PendingRun, StoredRun } from '../state/job-data.js';
 import { isCatchUp, isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
@@ -36,30 +37,39 @@ export class PendingRuns {
     const catchUps = due.filter(isCatchUp).sort((a, b) => a.tickMs - b.tickMs);
     const starting: PendingRun[] = [];
     for (const order of [...due.filter((one) => !isCatchUp(one)), ...catchUps]) {
-      if (isCatchUp(order) && !this.hasRoomForCatchUp(job, starting)) return;
-      if (!(await this.prepare(job, order))) continue;
-      if (isCatchUp(order) && (await this.isOverlapLockHeld(job))) return;
+      if (!this.hasRoomFor(job, order, starting) || !(await this.prepare(job, order))) continue;
+      if (isCatchUp(order) && (await this.isBlockedByCrashedRun(job))) return;
       starting.push(order);
       void this.host.runRequested(job, order);
     }
   }
 
   /**
-   * A catch-up run stays pending until it can call its method, because a pending run has no time limit and survives a
-   * crash. All instances try the oldest one first, so their starts do not add up.
+   * A run stays pending until it can call its method, because a pending run has no time limit and survives a crash. All
+   * instances try the oldest one first, so their starts do not add up.
    *
    * @param starting the runs whose start the log may not show yet
    */
-  private hasRoomForCatchUp(job: JobDefinition, starting: readonly PendingRun[]): boolean {
-    const open = this.recorder.logs.job(job.name).data.runs.filter(({ outcome }) => outcome === undefined);
-    const active = [...open, ...starting];
-    if (excludesOwnRuns(job)) return active.length === 0;
-    return new Set(active.filter(isCatchUp).map(({ id }) => id)).size < MAX_CONCURRENT_CATCH_UP;
+  private hasRoomFor(job: JobDefinition, order: PendingRun, starting: readonly PendingRun[]): boolean {
+    if (!isCatchUp(order) && !isRetry(order)) return true;
+    const active = [...this.openRuns(job), ...starting];
+    const catchUps = new Set(active.filter(isCatchUp).map(({ id }) => id)).size;
+    const isExclusive = excludesOwnRuns(job);
+    // With `atMost`, a run that waits for another one uses up its own time.
+    if (isExclusive && job.policy.atMostMs !== undefined)
+      return isCatchUp(order) ? active.length === 0 : catchUps === 0 && !active.some(isRetry);
+    // Otherwise a catch-up may wait behind a regular run. It would never start if the job is never idle.
+    return isRetry(order) || catchUps < (isExclusive ? 1 : MAX_CONCURRENT_CATCH_UP);
   }
 
-  /** The lock of a crashed run outlasts its open record. */
-  private async isOverlapLockHeld(job: JobDefinition): Promise<boolean> {
-    return excludesOwnRuns(job) && Boolean((await this.host.inspect(overlapKey(job.name)))?.holders.length);
+  /** The overlap lock of a crashed run outlasts its open record. */
+  private async isBlockedByCrashedRun(job: JobDefinition): Promise<boolean> {
+    if (!excludesOwnRuns(job) || this.openRuns(job).length > 0) return false;
+    return Boolean((await this.host.inspect(overlapKey(job.name)))?.holders.length);
+  }
+
+  private openRuns({ name }: JobDefinition): StoredRun[] {
+    return this.recorder.logs.job(name).data.runs.filter(({ outcome }) => outcome === undefined);
   }
 
   /** Returns whether to start a due run now. Skips one that can never run, and passes on that of a sharded job. */
@@ -88,7 +98,12 @@ export class PendingRuns {
   }
 
   private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
-    const status = dependencyStatus(this.recorder.logs.job(job), tickMs);
+    const { logs, schedules } = this.recorder;
+    const status = dependencyStatus(logs.job(job), tickMs, (plan) => schedules.timelineOf(plan));
     return status === 'done' && (await this.unrecorded.isRunning(job, tickMs)) ? 'open' : status;
   }
+}
+
+function isRetry({ cause }: RunRequest): boolean {
+  return cause === 'retry';
 }
