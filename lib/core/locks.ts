@@ -469,7 +469,13 @@ export class Locks {
     return { name: this.name, prefix, identity, backend: this.backend.traits.name };
   }
 
-  /** @internal Records the caller of a running entry point whose acquisition starts later. */
+  /**
+   * @internal Creates the diagnostic record of a call to `once`, `singleFlight` or `wrap`, with the application's call
+   * site. Call it synchronously from that method (`entryPoint`): the site is read from the stack, which may no longer
+   * show the caller when the lock is acquired.
+   *
+   * @param keys used only to limit the rate of stack captures for similar keys
+   */
   protected recordCall(keys: unknown, entryPoint: EntryPoint): CallRecord {
     const record = new CallRecord(new LockSource(entryPoint));
     this.callSites.record(record.source, keys);

@@ -17,9 +17,10 @@ const MAX_EARLIER = 8;
 const NONE: readonly CallHold[] = [];
 
 /**
- * The latest `acquire` call in the current async context. `using` has a callback in whose scope its lock is known, but
- * `acquire` has none. With this storage, a later call of the same function knows which locks it holds while it waits.
- * All services share it, because before Node.js 24 each storage in use adds to the cost of every promise.
+ * The record of the latest `acquire` call in the current async context. After `await acquire('a')`, it lets a later
+ * lock call, such as `acquire('b')`, report that its caller holds `a` while waiting. `using` needs no such record,
+ * because its lock is known within its callback. All services share this storage, because before Node.js 24 each
+ * storage in use adds to the cost of every promise.
  */
 const lastAcquire = privateStorage<CallRecord>('acquire-chain');
 

@@ -224,6 +224,8 @@ export class RunPipeline {
       return this.skip(run, subject, CLOSING);
     if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
       return this.skip(run, subject, 'its last runs crashed, and this instance has only just started');
+    // Nest fires a job twice if its class is provided twice, or `ScheduleModule.forRoot()` is imported twice. Ticks that
+    // this package fires, and nested calls within the job's own run, cannot be such duplicates.
     const mayComeFromNest = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
     const duplicate = mayComeFromNest ? duplicates.skipReason(call) : undefined;
     if (duplicate !== undefined) return this.skip({ call }, subject, duplicate);

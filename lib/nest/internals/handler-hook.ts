@@ -134,7 +134,11 @@ export function isObserved(context: ExecutionContext): boolean {
 const UNSUPPORTED_NEST =
   "Could not observe request handlers on this version of Nest: holdUntil: 'request' needs locks.scope(), and a timeout interceptor must come before LockInterceptor. Upgrade nestjs-interlock.";
 
-/** `@OncePerKey` judges a handler's reply, and a scheduled handler must tell its requests from its ticks. */
+/**
+ * Whether the class's handlers need the transport's call (`HandlerCall`) in their async context. `@OncePerKey` uses it
+ * to tell from the response whether the handler has failed. A guarded method that is both scheduled and a handler uses
+ * it to tell a request from a tick.
+ */
 function needsHandlerCall(prototype: object): boolean {
   let isNeeded = callUsers.get(prototype);
   if (isNeeded === undefined) {
