@@ -385,7 +385,7 @@ export class Locks {
   }
 
   /**
-   * Resolves options against the settings of this service. Subclasses rely on its name.
+   * Validates the options, and fills in this service's defaults. Do not rename it, because subclasses call it.
    *
    * @throws LockConfigurationError if an option is invalid
    */
@@ -393,7 +393,10 @@ export class Locks {
     return options === undefined ? this.resolvedDefaults : this.resolvedOptionsCache.of(options);
   }
 
-  /** Runs the body in the scope of the lease, and ends both. */
+  /**
+   * Runs the body with the lease in its async context, so that nested calls can share the locks, and then disposes of
+   * the lease. The body does not start if a lock is already lost, or if a shutdown refuses new work.
+   */
   protected async guard<T>(
     lease: HeldLease,
     options: ResolvedLockOptions,
@@ -482,6 +485,7 @@ export class Locks {
     return record;
   }
 
+  /** Implements `using` and `wrap`: acquires the keys, and runs the body under them. */
   private runLocked<T>(
     keys: Keys,
     given: GuardOptions | undefined,
@@ -515,6 +519,7 @@ export class Locks {
     });
   };
 
+  /** Creates the object that starts and stops the backend, and routes the backend's notices to this service. */
   private lifeOf(backend: LockBackend): BackendLifecycle {
     return new BackendLifecycle(backend, this.settings, {
       limiters: this.acquirer.limiters,
@@ -538,8 +543,8 @@ export class Locks {
 }
 
 /**
- * The original methods, whose callers are named in holder reports. They are taken from the prototype, because a
- * subclass or a spy may replace those of an instance.
+ * The public lock methods. A holder report names the code that called one of them, which it finds in the stack. They
+ * are taken from the prototype, because a subclass or a spy may replace those of an instance.
  */
 const ENTRY_POINTS: Readonly<Record<'acquire' | 'tryAcquire' | 'using' | 'wrap' | 'adopt', EntryPoint>> =
   Locks.prototype;

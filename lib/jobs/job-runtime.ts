@@ -265,7 +265,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     if (this.isBootstrapped) await this.recording.open();
   }
 
-  /** Executes a run that needs no claim, outside the caller's async context. Never rejects. */
+  /**
+   * Executes a run that is already recorded as this instance's, and so needs no claim. It runs outside the caller's
+   * async context, and shutdown waits for it. Never rejects.
+   */
   runAssigned(
     job: RunnableJob,
     started: StartedRun,

@@ -57,7 +57,10 @@ export function createRuntime(
   return runtime;
 }
 
-/** Nest logs nothing while a hook waits for a lock, so a long wait during the startup is logged with its holder. */
+/**
+ * Makes the service log a long wait for a lock during the application's startup, with the lock's holder. Nest itself
+ * logs nothing while a lifecycle hook waits.
+ */
 function watchStartup(locks: Locks, { settings, log, pipeline }: ServiceInternals): StartupWaits {
   const waits = new StartupWaits(settings.clock, (message) => log.warn(message));
   pipeline.onAcquire = (keys, result) => {
@@ -66,6 +69,7 @@ function watchStartup(locks: Locks, { settings, log, pipeline }: ServiceInternal
   return waits;
 }
 
+/** Creates the immutable context that all features of the service share. */
 function createContext(
   { backend, settings, log, events, life }: ServiceInternals,
   startupWaits: StartupWaits,
@@ -88,7 +92,10 @@ function createContext(
   });
 }
 
-/** Elections, shards and ticks each need a lease of their own, so reentrancy and local handoff are off. */
+/**
+ * Creates the API through which elections, shards and ticks acquire their locks. Each of them needs a lease of its own,
+ * so reentrancy and local handoff are off.
+ */
 function createLeaseSource(locks: Locks, { pipeline, steps }: ServiceInternals): LeaseSource {
   return {
     acquire: async (key, given, { onQueued, ...lasting } = {}) => {

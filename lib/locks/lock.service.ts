@@ -183,7 +183,12 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     ) as Promise<T>;
   }
 
-  /** @throws LockUnavailableError if the lock server is not usable, which fails application startup */
+  /**
+   * Connects to the lock server. Warns if the locks are local to this process, although the application seems to run in
+   * several.
+   *
+   * @throws LockUnavailableError if the lock server is not usable, which fails application startup
+   */
   async onModuleInit(): Promise<void> {
     const { name, remote } = this.backend.traits;
     const starting = this.settings.startWithoutServer ? this.life.boot() : this.start();
@@ -220,7 +225,10 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return this[RUNTIME].context.shutdown.runStep(() => this.work.finish(closingMs, shutdownTimeoutMs));
   }
 
-  /** @internal Closes the features first, because they need the connection to return their messages. */
+  /**
+   * @internal Closes the features, and then stops the service. The features go first, because they need the connection
+   *   to return their unprocessed messages to the server.
+   */
   override stop(): Promise<void> {
     const { closers } = this[RUNTIME].context.shutdown;
     if (closers.size === 0) return super.stop();
@@ -233,5 +241,8 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   }
 }
 
-/** A holder is named after the code that called one of these methods. `Locks` has a list for its own methods. */
+/**
+ * The public methods that this class adds. A holder report names the code that called one of them, which it finds in
+ * the stack. `Locks` has such a list for its own methods.
+ */
 const ENTRY_POINTS: Readonly<Record<'once' | 'singleFlight', EntryPoint>> = LockService.prototype;

@@ -32,7 +32,10 @@ interface LockedMethod {
   readonly keysOf: ReturnType<typeof methodKeys>;
 }
 
-/** Returns the function that takes the method's place. */
+/**
+ * Returns the function that replaces a `@Locked` method. For each call, it puts together the keys, options and
+ * fallbacks, and has `callGuarded` run the original method under the lock.
+ */
 export function wrapLockedMethod(
   { target, property, method, site, keysOf }: LockedMethod,
   { options: lock, onBusy, onUnavailable, locks, atMostMs }: SplitOptions,
@@ -46,8 +49,8 @@ export function wrapLockedMethod(
   };
   const wrapper = wrapMethod(method, property, (self, args) => {
     const timer = scheduleOfMethod(wrapper, self, property);
-    // A scheduled method can also be a handler. Its requests are no ticks, or a busy lock would answer them with
-    // nothing done.
+    // A scheduled method can also be a request handler. A request must not get the defaults of a tick, because a busy
+    // lock would then skip the method, and the client would get a normal response although nothing was done.
     const schedule = timer && !isRequest(site, property) ? timer : undefined;
     const job = schedule && jobDefaults(lock, isTickClaimed(self, target, property));
     const busy = onBusy ?? job?.onBusy ?? 'throw';
@@ -85,8 +88,10 @@ function isTickClaimed(self: object, target: object, property: string | symbol):
 }
 
 /**
- * The defaults of a scheduled call. Normally all instances fire the tick, so one that finds the lock busy skips it. No
- * other instance will run a claimed tick, so that one waits indefinitely, or until its claim's `atMost`.
+ * Returns the lock options and the default `onBusy` of a scheduled call. An explicit `wait` is kept.
+ *
+ * Normally all instances fire the tick, so one that finds the lock busy skips it. If `@OncePerTick` has claimed the
+ * tick, no other instance will run it, so the call waits indefinitely, or until the claim's `atMost`.
  */
 function jobDefaults(
   lock: GuardOptions,

@@ -229,7 +229,10 @@ function rejectDuplicateServices(modules: ModulesContainer): void {
   }
 }
 
-/** Names the modules whose `@Module` metadata imports a provider of the token. */
+/**
+ * Returns a sentence for an error message that names the modules which import a provider of the token, or '' if none
+ * does. Only the `imports` in their `@Module` metadata are searched.
+ */
 function importers(modules: ModulesContainer, token: symbol): string {
   const names = [...modules.values()].flatMap(({ metatype }) => {
     const imports = [Reflect.getMetadata('imports', metatype)].flat() as readonly Partial<DynamicModule>[];

@@ -54,6 +54,7 @@ export class WaitQueues {
     // rarely fails, so it saves those reads and leaves them to the caller's retry.
     const readsOnFailure = !expectsEmpty && !leaving;
     const { key, rangeEnd } = this.names.rangeOf(claim.key);
+    // An entry with a lease of its own is marked `lasting`, which means that it is held and not yet released.
     const timed: Timed | undefined = lease.isShared ? undefined : 'lasting';
     const epoch = this.epochKey.revision;
     const compare: Compare[] = [
@@ -78,6 +79,7 @@ export class WaitQueues {
       failure: readsOnFailure ? this.diagnosticReads(claim.key, name) : [],
     });
     const { revision } = header;
+    // The claim is alone if the queue had to be empty, or if the read after the writes has counted only its entry.
     const isAlone = succeeded && (needsEmpty || responses[writes.length]?.responseRange?.count === '1');
     this.foundEmpty = isAlone ? this.foundEmpty + 1 : 0;
     if (isAlone) {
@@ -90,6 +92,8 @@ export class WaitQueues {
       return this.viewOf(claim.key, revision, responses.slice(writes.length), true).catch(rethrowAsUnknown);
     if (!readsOnFailure) return undefined;
     const [epochKey, own] = responses.map((one) => one.responseRange?.kvs[0]);
+    // Every join is conditional on the revision of this process's epoch key, which advances to invalidate delayed
+    // requests. A different revision therefore explains the failure.
     const isChanged = epochKey?.modRevision !== this.epochKey.revision;
     this.epochKey.observe(epochKey, epoch);
     // If the claim's entry exists, an earlier request has created it and its response was lost, so the claim has
@@ -219,8 +223,8 @@ const EMPTY_IN_A_ROW = 8;
 const ABSENT = '0';
 
 /**
- * The join has created the entry, but the read after it has failed. The error is rethrown with an unknown outcome,
- * because a denial would mean that nothing is left on the server.
+ * Rethrows an error as one with an unknown outcome. It is used when a join has created its entry, but the read after it
+ * has failed. Reporting a denial would wrongly say that nothing is left on the server.
  */
 function rethrowAsUnknown(error: unknown): never {
   const { message, shouldFailOver } = EtcdFailure.of(error);

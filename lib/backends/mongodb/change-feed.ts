@@ -56,7 +56,10 @@ export class ChangeFeed extends NotificationRouter {
     super(context);
   }
 
-  /** Never rejects: without a stream, waiters learn of releases from their heartbeats. */
+  /**
+   * Opens the stream in the background, and waits up to `WAIT_LIMIT_MS` for it. Never rejects: without a stream,
+   * waiters learn of releases from their heartbeats.
+   */
   async start(): Promise<void> {
     await settledWithin(
       this.context.clock,
@@ -80,6 +83,7 @@ export class ChangeFeed extends NotificationRouter {
     this.idling?.abort();
   }
 
+  /** Calls `onChange` whenever the document may have changed. Returns a function that ends the subscription. */
   watch(id: string, onChange: () => void): () => void {
     this.idling?.abort();
     const watchers = this.watchers.get(id) ?? new Set();
@@ -138,6 +142,7 @@ export class ChangeFeed extends NotificationRouter {
       else if (stream.closed) throw new Error('the server closed it');
       if (this.stopping.signal.aborted) return;
       emptyReads = this.isAwaited && !change ? emptyReads + 1 : 0;
+      // Switch to the long await time after `LONG_WAIT_READS` empty reads, and keep it until no listener is left.
       const wasLong = awaitMs > AWAIT_MS;
       const isLong = this.isAwaited && (wasLong || emptyReads >= LONG_WAIT_READS);
       const nextAwaitMs = isLong ? longAwaitMs : AWAIT_MS;
@@ -183,6 +188,7 @@ export class ChangeFeed extends NotificationRouter {
     ];
   }
 
+  /** Passes an event to the watchers of its document, and delivers the evictions and our wake-ups in its notice. */
   private dispatch({ documentKey, notice }: Change): void {
     if (documentKey) this.notifyWatchers(documentKey._id);
     for (const message of notice?.split(' ') ?? []) {

@@ -44,7 +44,10 @@ export class LockBatches {
     private readonly lockDelayMs: number,
   ) {}
 
-  /** Tries the first entry of each eligible key. Rejects only if the outcome of every entry is unknown. */
+  /**
+   * Tries the first entry of each eligible key, and returns one result per entry: `skipped` for those that were not
+   * applied. Rejects only if the outcome of every entry is unknown.
+   */
   async apply(entries: readonly BatchEntry[], isEligible: (key: string) => boolean): Promise<EntryResult[]> {
     const firsts = new Map<string, BatchEntry>();
     for (const entry of entries) {
@@ -121,6 +124,7 @@ export class LockBatches {
     });
   }
 
+  /** Releases the claims with one update, and returns the results of those that it has released. */
   private async release(claims: readonly Claim[]): Promise<Applied> {
     if (claims.length === 0) return [];
     const count = await this.connection.updateMany(RELEASE, fastUpdates.releaseAll(claims));
@@ -163,7 +167,10 @@ function holderOf(locks: Map<string, StoredLock>, { key, owner }: Claim): Stored
   return locks.get(key)?.holders.find((holder) => holder.owner === owner);
 }
 
-/** Awaits the commands of a batch, each with its claims. A failed command affects only those. */
+/**
+ * Awaits the commands of a batch, and joins their results. Each command comes with the claims that it carries, so that
+ * its failure affects only those claims.
+ */
 async function appliedOf(...parts: (readonly [readonly Claim[], Promise<Applied>])[]): Promise<Applied> {
   const settled = parts.map(([claims, part]) =>
     part.catch((error: unknown): Applied => {

@@ -77,6 +77,7 @@ export async function locateLocks(
   const location = await selectDatabase(config, names, probe, warn);
   const parameters = parametersOf(config.url);
   const schema = parameters.get('schema') ?? parameters.get('currentSchema');
+  // The URL's schema matters only if it is not "public", and no option has chosen a schema.
   if (!schema || schema === 'public' || names.schema !== 'public' || config.options['schema'] !== undefined)
     return location;
   const usual = await probe(location.options, names);
@@ -138,6 +139,7 @@ async function selectDatabase(
   const fallback = { ...given, ...pickLogin(before), ...(Boolean(given['ssl']) && { ssl: now['ssl'] }) };
   const previous = config.wasUrlIgnored ? legacy : await mergeOptions(config.url, fallback);
 
+  // Both readings name the same database, so only the login (user, password and TLS) is left to choose.
   if (describe(now) === describe(before)) {
     const differs = (name: string): boolean => Boolean(before[name]) && before[name] !== now[name];
     if (!differs('user') && !differs('password') && !(before['ssl'] && !now['ssl']))
@@ -152,6 +154,8 @@ async function selectDatabase(
     return { options: previous, names };
   }
 
+  // The readings name different databases. The current one is used if its lock table carries `pin` from an earlier
+  // start, or if the earlier database has no lock tables.
   const pin = `[interlock overrides ${hashOf(before)}]`;
   const isSameServer = serverOf(now) === serverOf(before);
   const fallbackPin = `[interlock replaces ${hashOf(now)}]`;
@@ -167,6 +171,7 @@ async function selectDatabase(
   if (requested.comment?.includes(pin)) return { options, names };
   const conflict = `postgres() is configured for the database ${describe(now)}, but earlier releases use ${describe(before)} with these settings`;
   const remedy = 'Name the server and the database in one URL string, and in no option';
+  // On the same server, the earlier database is also tried with the current login.
   const withNewLogin = await mergeOptions(config.url, { ...given, database: before.database });
   for (const candidate of isSameServer ? [previous, withNewLogin] : [previous]) {
     const { hasTables } = await probe(candidate, names).catch((cause: unknown) => {
@@ -209,7 +214,11 @@ function hashOf(parameters: ConnectionParameters): string {
   return createHash('sha256').update(describe(parameters)).digest('hex').slice(0, 16);
 }
 
-/** @throws BackendError for a failure that may be temporary, and so says nothing about the tables */
+/**
+ * Connects to a database and looks for the lock table. A rejected login or a missing database is returned as `refusal`.
+ *
+ * @throws BackendError for any other failure, which may be temporary, and so says nothing about the tables
+ */
 async function probeDatabase(
   options: DriverOptions,
   { schema, name }: PostgresNames,

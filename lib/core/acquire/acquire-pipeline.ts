@@ -56,8 +56,8 @@ export class AcquirePipeline {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
     assertSupported(this.backend, options);
-    // A call without context skips `applyLimits` and `LeaseSharing`, so this must be true for every call that either of
-    // them could affect.
+    // `hasContext` says whether the call may be inside a lock, request, job or transaction. Other calls can skip
+    // `applyLimits` and `LeaseSharing`, so it must be true for every call that either of them could affect.
     const hasContext =
       hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
     const result =
@@ -80,8 +80,9 @@ export class AcquirePipeline {
   }
 
   /**
-   * Inside a leadership term or an `atMost` limit, both the wait and the new lease abort when that ends. An abandoned
-   * request scope cancels only the wait.
+   * Ties the acquisition to the work around it, and passes it on to `trace`. Inside a leadership term or an `atMost`
+   * limit, both the wait and the new lease abort when that term or limit ends. If the enclosing request is abandoned,
+   * only the wait is cancelled.
    */
   private applyLimits(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     const enclosing = limitedLeases();
@@ -99,6 +100,10 @@ export class AcquirePipeline {
     });
   }
 
+  /**
+   * Acquires the keys, inside the tracer's span if there is a tracer. The span names a server only if all keys share
+   * it.
+   */
   private trace(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     const { tracer, backend, sharing } = this;
     const next = (): Promise<AcquireResult> =>

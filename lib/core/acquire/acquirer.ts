@@ -165,6 +165,8 @@ export class Acquirer {
     call: LockCall,
     pass?: SharingPass,
   ): Promise<AcquireResult> {
+    // If this process is just about to release one of the keys, a single attempt would needlessly find it busy. It
+    // therefore waits briefly for that release.
     const releases = options.waitMs === 0 ? this.waitQueues.announced.of(wanted) : undefined;
     if (releases)
       return outcomeOf(this.settings.clock, ANNOUNCED_RELEASE_MS, () => releases).then(() =>
@@ -226,6 +228,7 @@ export class Acquirer {
     const holds: HeldLock[] = [];
     try {
       for (const one of wanted) {
+        // Use a lock that the caller's context already holds, which may take a wait. Otherwise ask the server.
         const shared = pass?.share(one);
         const result =
           (shared instanceof HeldLock || !shared ? shared : await shared) ??

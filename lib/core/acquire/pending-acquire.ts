@@ -122,7 +122,10 @@ export class PendingAcquire
     this.limiter = this.server = context.limiters.of(waitQueue.key);
   }
 
-  /** The state is computed from the fields, which overlap: during a retry, `place` and `failure` are still set. */
+  /**
+   * The current state, derived from the fields. The order of the checks matters, because several fields can be set at
+   * once: during a retry, `place` and `failure` still hold the results of the previous requests.
+   */
   private get state(): AcquireState {
     if (this.settled) return 'settled';
     if (this.withheld) return 'withheld';
@@ -175,7 +178,8 @@ export class PendingAcquire
   }
 
   /**
-   * Sends the first claim, or parks behind other local waiters. Call it at once, because it takes `startMs` for now.
+   * Sends the first claim, or parks behind other local waiters. Call it directly after the constructor, because it uses
+   * `startMs` as the current time.
    */
   start(): void {
     const { signal } = this.options;
@@ -211,7 +215,10 @@ export class PendingAcquire
     this.attempt();
   }
 
-  /** Parks a probing waiter again, because the head has to wait. A probe that is in flight is left to finish. */
+  /**
+   * Parks this waiter again if it is probing, that is, claiming before its turn. Called when the head of the local
+   * queue has to wait. A probe that is already in flight is left to finish.
+   */
   recall(): void {
     if (this.settled || this.role !== 'probing') return;
     if (this.ticket) {
@@ -222,6 +229,9 @@ export class PendingAcquire
     if (!this.hasRequest) this.endProbe();
   }
 
+  /**
+   * Settles with the permits that were granted before this waiter's turn, if any. Called once it is first in the queue.
+   */
   acceptWithheldGrant(): void {
     const { withheld } = this;
     if (!withheld || this.settled) return;
@@ -245,7 +255,10 @@ export class PendingAcquire
     return this.settled;
   }
 
-  /** A request of the head has failed. A parked caller that does not wait through outages fails with the same error. */
+  /**
+   * Called when a request of the first local waiter has failed. If this waiter is parked behind it, and does not wait
+   * through outages, it fails with the same error.
+   */
   onHeadFailure({ error }: Failure): void {
     if (this.call.failsFast && this.role === 'parked')
       this.settle({ kind: 'unavailable', certainty: 'denied', error });
@@ -257,6 +270,7 @@ export class PendingAcquire
     else if (!this.place || this.isNext(this.place)) this.attempt();
   }
 
+  /** When its entry in the server's wait queue was last refreshed; undefined if it needs no heartbeat now. */
   get lastHeartbeatMs(): number | undefined {
     const { state } = this;
     // After a failure, the retry serves as the heartbeat.
@@ -289,6 +303,8 @@ export class PendingAcquire
   isBatchable({ takesContendedKeys }: GroupCommit): boolean {
     // A claim that has failed is retried on its own, so that it cannot make a whole batch fail.
     if (this.sendsSingly || this.failure || this.mode !== 'exclusive') return false;
+    // Some batches take only keys that are probably free. A key counts as such if this caller has neither claimed it
+    // nor waited for it yet, and this process does not hold it.
     return takesContendedKeys || (!this.isContended && !this.waitQueue.isHeld);
   }
 
@@ -302,7 +318,10 @@ export class PendingAcquire
     return this.mode !== 'exclusive' || this.waitMs === 0;
   }
 
-  /** Concurrent claims for one key go through a limiter of that key. All others use the limiter of the server. */
+  /**
+   * Returns the limiter for the next request. Concurrent claims for one key go through a limiter of that key, as does
+   * any claim while that limiter is active. All others use the limiter of the server.
+   */
   private selectLimiter(): Limiter {
     const { limiters } = this.context;
     const { waitQueue } = this;
@@ -319,6 +338,7 @@ export class PendingAcquire
     this.context.calls.run(call, nowMs, this.timeoutMs(nowMs));
   }
 
+  /** Notes that a claim is being sent, and resets the flags that describe the previous one. */
   private beginAttempt(nowMs: number): void {
     this.sentAtMs = nowMs;
     this.isContended = true;
@@ -351,6 +371,7 @@ export class PendingAcquire
     this.onResponse(outcome);
   }
 
+  /** Handles the outcome of a claim, whether it was sent alone or in a batch: a failure, a busy key or a grant. */
   private onResponse(outcome: Outcome<Grant | PendingClaim>): void {
     // The caller has already left, but the failure still counts for the health check. Otherwise callers that abort
     // before the call timeout would hide an unresponsive server.
@@ -419,7 +440,7 @@ export class PendingAcquire
     return clock.now() >= this.deadlineMs && this.timeoutMs(this.sentAtMs) < callTimeoutMs;
   }
 
-  /** Whether the grant of its probe may consist of permits that an earlier local waiter needs. */
+  /** Whether permits that it was granted before its turn may be the ones that an earlier local waiter needs. */
   private get mayOvertake(): boolean {
     return this.mode === 'permits' && !this.waitQueue.isHead(this);
   }
@@ -479,6 +500,8 @@ export class PendingAcquire
     this.place = place;
     const listenFailure = this.listen(place);
     if (listenFailure) return this.onFailure(listenFailure);
+    // The busy response may already be out of date if a notification arrived during the request, or if this process
+    // released the key while no other waiter was ahead.
     const isNotified = this.notified || (this.releasedLocally && this.isNext(place));
     const backoff = (this.backoff ??= new RetryBackoff());
     const delayMs = isNotified
@@ -578,6 +601,7 @@ export class PendingAcquire
     const failure = this.failure ?? this.waitQueue.status.failure;
     if (failure) return this.settleUnavailable(failure);
     const busy = this.busy ?? this.waitQueue.status.busy;
+    // If the claim is still queued in the limiter and no holder is known, the error describes that queue instead.
     const unsent = ticket && !busy ? this.limiter.progressOf(ticket) : undefined;
     this.settle({ kind: 'busy', busy: busy ?? {}, unsent });
   }
@@ -598,6 +622,7 @@ export class PendingAcquire
     if (result.kind === 'granted') {
       this.waitQueue.granted(result.grant.claim);
     } else if (wasSent || this.uncertain || this.place) {
+      // The server may have a grant or a queue entry for this claim, so have it removed in the background.
       this.context.abandon(this.name, this.claim);
     }
     this.context.pending.delete(this);

@@ -59,8 +59,8 @@ export class CallRecord {
   }
 
   /**
-   * The locks that stay held while it waits for `key`. A lease from `acquire` on that same key is left out, because
-   * its holder may only have started this call without awaiting it.
+   * Returns the locks that the caller keeps while this call waits for `key`. A lease from an earlier `acquire` of that
+   * same key is left out, because its holder may only have started this call without awaiting it.
    */
   holdsWhileWaitingFor(key: string): CallHold[] {
     const earlier = this.earlier.filter(({ grant }) => grant.claim.key !== key);

@@ -221,7 +221,7 @@ export class HeldLock implements Link<HeldLock> {
     this.minHoldMs = Math.max(this.minHoldMs, this.clock.now() - this.sinceMs + ms);
   }
 
-  /** Aborts with a LockLostError on loss; already aborted if read after the loss. */
+  /** A signal that aborts with a LockLostError when the lock is lost. If it is read after the loss, it has aborted. */
   get signal(): AbortSignal {
     this.controller ??= new AbortController();
     if (this.loss) this.controller.abort(this.loss);
@@ -261,6 +261,7 @@ export class HeldLock implements Link<HeldLock> {
     return true;
   }
 
+  /** Returns the error for a loss, and notes in `blockedMs` whether a blocked event loop has caused it. */
   private diagnose(reason: LossReason, lagMs: number): LockLostError {
     // A renewal is due with two thirds of the TTL left. A lag of up to one third still leaves time for retries, so only
     // a longer one is named as the cause of the loss.

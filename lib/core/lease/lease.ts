@@ -88,7 +88,10 @@ export interface LeaseHost {
   overdue(hold: HeldLock): void;
 }
 
-/** Aborts when any lock is lost, the limit aborts or an enclosing lease does. */
+/**
+ * Combines the reasons for a lease's work to stop into one signal. It aborts when one of the locks is lost, when
+ * `limit` (an `atMost` or a leadership term) aborts, or when the signal of an enclosing lease does.
+ */
 class JoinedSignal {
   private readonly controller = new AbortController();
   readonly signal = this.controller.signal;
@@ -111,7 +114,8 @@ class JoinedSignal {
   }
 
   /**
-   * Removes its listeners from the locks and the enclosing leases, which may outlive this lease. The limit does not.
+   * Removes its listeners from the locks and the enclosing leases, which may outlive this lease. The listener on
+   * `limit` can stay, because that signal does not outlive the lease.
    */
   end(): void {
     for (const hold of this.holds) hold.offLoss(this.abortIfEnded);
@@ -197,7 +201,10 @@ export class HeldLease implements Lease {
     return signal;
   }
 
-  /** @internal See {@link internalSignalOf}. */
+  /**
+   * @internal The same signal as `signal`, but reading it does not tell the enclosing job run that user code watches
+   *   it. A lease with one lock and no limits uses that lock's signal; any other gets a combined one.
+   */
   get internalSignal(): AbortSignal {
     this.wasChecked = true;
     this.checkExpiry();
@@ -368,6 +375,10 @@ export class HeldLease implements Lease {
     return this.endOnce('leave');
   }
 
+  /**
+   * Ends the lease on the first call, and returns the same result on later ones. `release` frees the locks on the
+   * server, and `leave` keeps them there, for an adopter or until they expire.
+   */
   private endOnce(how: 'release' | 'leave'): Promise<boolean> {
     if (this.released) return this.released;
     const { host, holds } = this;

@@ -74,6 +74,7 @@ function isPendingOrStarted(state: JobState | undefined, { id }: RunRequest): bo
 function failureBefore(retry: RunRequest, runs: readonly StoredRun[]): StoredRun | undefined {
   const run = runs.find((one) => nextAttempt(one).id === retry.id);
   if (!run) {
+    // Rebuild the id of the previous attempt. The first attempt has no suffix, and later ones end in `#2`, `#3`, ...
     const attempt = retry.attempt - 1;
     const id = firstAttemptId(retry.id) + (attempt > 1 ? `#${attempt}` : '');
     const order = { id, tickMs: retry.tickMs, cause: attempt > 1 ? 'retry' : 'cron', attempt } as const;

@@ -44,7 +44,8 @@ export class RecordClaims {
   }
 
   /**
-   * Repeats a failed write until the server responds. Only the oldest tick of a job sends requests.
+   * Repeats the failed write of a tick's start until the server responds, and returns the result. The ticks of one job
+   * take turns, so only the oldest one sends requests.
    *
    * @param write resolves with undefined if it has failed
    * @returns undefined if the tick has lost its permission to run, or is too late
@@ -108,7 +109,10 @@ export class RecordClaims {
     if (ids?.size === 0) this.abandoned.delete(job);
   }
 
-  /** Ends the record of an abandoned start, if it is open, and returns it. */
+  /**
+   * Ends the record of an abandoned start as missed or skipped, and returns the ended record. Returns undefined if the
+   * log has no open record of this instance with that id.
+   */
   private async close(job: string, id: string): Promise<StoredRun | undefined> {
     const { logs, replica } = this;
     const state = logs.job(job);

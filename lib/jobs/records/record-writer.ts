@@ -79,7 +79,7 @@ export class RecordWriter {
     }
   }
 
-  /** Sends the buffered entries. */
+  /** Clears the failure flags, and sends the buffered entries in order. If one fails, it rejects and keeps the rest. */
   async flushUnsent(): Promise<void> {
     this.isUnavailable = false;
     this.isRejected = false;
@@ -87,6 +87,7 @@ export class RecordWriter {
       const [first] = this.unsent;
       if (!first) return;
       await this.send(first.job, first.entry);
+      // During the request, a full buffer or another flush may already have removed this entry.
       if (this.unsent[0] === first) await this.unsent.shift()?.onSettled?.(true);
     }
   }

@@ -45,8 +45,8 @@ export class RunFinisher {
   }
 
   /**
-   * Reports a tick that a guard has refused, if it was the job's only tick or too many have been refused. Call it after
-   * that tick has been recorded.
+   * Notifies the failure listeners of a tick that a guard, such as a busy `@Locked`, has refused. It does so only if
+   * that was the job's only tick, or if too many have been refused. Call it after the tick has been recorded.
    */
   reviewDeclined(job: JobDefinition, id: string): void {
     const { listener, replica, blocked } = this.parts;
@@ -94,6 +94,7 @@ export class RunFinisher {
     };
     const hasOutput = lines.length > 0 || stack !== undefined;
     const run = { ...order, ...whole };
+    // The ticks that a shutdown drops are collected, so that `flush` reports them once per job.
     if (isFinalFailure(ending) && isDropped)
       this.dropped.set(job.name, [...(this.dropped.get(job.name) ?? []), run]);
     // A failure is not reported while its retry is pending. If the retry was not stored, or has been dropped, the

@@ -30,7 +30,10 @@ export class RunStarter {
     });
   }
 
-  /** The reason not to claim a tick. The cached schedule may be outdated, so a refusal is confirmed with the server. */
+  /**
+   * Returns the reason not to claim a tick, if its job has been removed or has another schedule now. The cached
+   * schedule may be outdated, so it is read from the server again before a tick is refused.
+   */
   async skipReason(job: JobDefinition, tick: FiredTick): Promise<string | undefined> {
     const { schedules } = this.parts;
     if (schedules.isDue(job, tick)) return undefined;
@@ -124,6 +127,7 @@ export class RunStarter {
   private async claim(start: RunStart, order: RunRequest): Promise<StartedRun | Refusal> {
     const { context, writer, claims, declined } = this.parts;
     const { job, tickMs, part = '' } = start;
+    // Tries to record the start. Returns undefined if that has failed and the tick may not run without a record.
     const write = async (): Promise<StartedRun | Refusal | undefined> => {
       const started = await this.writeBegin(job, order, start, true);
       return 'why' in started || started.isNoted || !this.needsConfirmation(start) ? started : undefined;
@@ -133,6 +137,7 @@ export class RunStarter {
     const first = isBehind ? undefined : await write();
     if (!isBehind && !first) this.warnIfRejected(job);
     const outcome = first ?? (await claims.confirm(start, write));
+    // If the tick does not start, a write that seemed to fail may still reach the log. That record must then be ended.
     if (!outcome || ('why' in outcome && writer.isUnavailable)) claims.abandon(job.name, order.id);
     if (outcome) return outcome;
     const { error: why, reason } = UNCONFIRMED;
@@ -179,6 +184,7 @@ export class RunStarter {
     const { job } = call;
     const order = { ...tick, cause: 'after' } as const;
     const nextMs = schedules.timeline(job)(order.tickMs);
+    // A new tick replaces an earlier one that is still waiting for the dependency. That one is reported as failed.
     const reportSuperseded = async (): Promise<void> => {
       for (const run of logs.job(job.name).data.runs)
         if (run.supersededBy === order.id)
@@ -248,7 +254,9 @@ export class RunStarter {
         job.name,
         (this.unconfirmed.get(job.name) ?? new Map<string, RunRequest>()).set(order.id, order),
       );
-    // the response to an earlier attempt may have arrived after its timeout
+    // Look for this instance's open record of the run. An awaited write looks in the cached log, even if it has failed,
+    // because the response to an earlier try may have arrived after its timeout. With the tick's lock, any attempt of
+    // the tick counts, because the log may have turned this start into the next attempt.
     const known = isAwaited ? logs.job(job.name) : state;
     const own = known?.data.runs.findLast(
       (run) =>
@@ -258,6 +266,7 @@ export class RunStarter {
     );
     const started = { beganMs: logs.nowMs, shards, dueShards: shards?.mask };
     if (known && own) {
+      // Leave out the shards that other runs have already started for this tick.
       if (shards && isTimed) started.dueShards = shards.mask & ~startedShards(known.data, own.tickMs, own);
       if (started.dueShards === 0n) return this.withdraw(job, own, SHARDS_HAVE_RUN);
       return { ...started, order: orderOf(own), isNoted: true };

@@ -47,6 +47,7 @@ export class StartQueue {
     // runs on the same shard exclude each other anyway
     if (!start.isTimed || start.shards) return recording;
     const previous = this.latest.get(start.job);
+    // The job's next tick awaits `turn`. `pass` resolves it with the run that this next tick has to wait for.
     let pass!: (run: LocalRun | PreviousRun) => void;
     const turn: PreviousRun = new Promise((resolve) => {
       pass = resolve;
@@ -77,6 +78,7 @@ export class StartQueue {
     await Promise.all(this.waiting);
   }
 
+  /** Keeps a wait in `waiting` until it has settled, so that `emptied` can await it. */
   private track(wait: Promise<void>): void {
     const forget = (): void => void this.waiting.delete(tracked);
     const tracked = wait.then(forget, forget);
@@ -118,6 +120,8 @@ export class StartQueue {
   /** Waits for the previous run in this process. Returns false if it is still running when the wait is over. */
   private async awaitLocal(tickMs: number, previous: PreviousRun): Promise<boolean> {
     const run = await previous;
+    // Wait until this tick is as late as the previous run was. After a run that was 5 s late, a tick that is itself 2 s
+    // late waits for at most 3 s.
     const waitMs = run ? run.lateMs - Math.max(0, wallNowMs() - tickMs) : 0;
     return !run || waitMs <= 0 || settledWithin(this.context.clock, waitMs, run.ended);
   }
@@ -126,7 +130,8 @@ export class StartQueue {
   private async awaitRemote({ name }: JobDefinition, { order, beganMs }: StartedRun): Promise<void> {
     const { logs } = this;
     const { clock, shutdown } = this.context;
-    // the log measures lateness by the server's clock, which may be ahead
+    // The wait counts from this tick's recorded start. The log measures lateness by the server's clock, so if that
+    // clock is ahead of ours, the difference is subtracted.
     const sinceMs = beganMs - Math.max(0, logs.nowMs - wallNowMs());
     const leftMs = (): number => {
       const waitMs = remoteWaitMs(logs.job(name).data.runs, order.id);
@@ -140,9 +145,9 @@ export class StartQueue {
 }
 
 /**
- * Whether the tick takes part in the waiting for late runs. A once-per-tick job with `overlap: 'skip'` skips such ticks
- * instead. The exception is a tick that a new leader catches up: the next one waits for it, so that a deployment costs
- * no tick.
+ * Whether the next tick waits for this one if it starts late, and this one for a late run on another instance. That is
+ * not so for a once-per-tick job with `overlap: 'skip'`, which skips overlapping ticks instead. The exception is a tick
+ * that a new leader catches up: the next one waits for it, so that a deployment costs no tick.
  */
 function formsQueue({ job, isResumed = false }: RunStart): boolean {
   const { overlap = job.skipsWhileBusy ? 'skip' : 'allow' } = job.policy;

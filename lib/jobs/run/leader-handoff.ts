@@ -45,6 +45,7 @@ export class LeaderHandoff {
       this.jobs.set(job.name, ticks);
       return ticks;
     });
+    // Records the handoff of each job while the leader lock is still held. Returns the delay until the next write.
     const write = async (): Promise<number> => {
       if (term.isHeld()) await Promise.all(all.map((ticks) => ticks.handOff()));
       return REPEAT_MS;

@@ -92,7 +92,8 @@ class Execution {
   }
 
   /**
-   * Whether the run has outlasted the drain and can have seen a request to stop, so that its work may be incomplete.
+   * Whether the run may have stopped early for a shutdown, leaving its work incomplete. That is so if it was still
+   * running when the shutdown stopped waiting for jobs (the drain), and its code can have seen the request to stop.
    */
   get mayHaveStoppedForShutdown(): boolean {
     return this.onAwaitedEnd !== undefined && this.scope.wasToldToStop;
@@ -144,6 +145,7 @@ export class RunExecutor {
     if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
     try {
       if (this.skipIfRefused(scope)) return this.end(execution, this.endingOf(execution, undefined));
+      // The run fails without calling its body if a shutdown or a lost lock has ended its wait for an earlier run.
       if (started.isDropped) {
         scope.cancelling.abort(shutdownErrorOf(job));
         return this.end(execution, this.failureOf(execution, DROPPED));
@@ -164,8 +166,9 @@ export class RunExecutor {
   }
 
   /**
-   * Runs the body of a grant inside a run that has started. It is called for the run's first grant, and again for each
-   * inner decorator of the method. The run's signal aborts once all signals of the grant have aborted.
+   * Runs the body of a grant (a decorator's permission to run) inside a run that has started, and returns its result.
+   * It is called for the run's first grant, and again for each inner decorator of the method. The run's signal aborts
+   * once all signals of the grant have aborted.
    */
   async continue(scope: RunScope, grant: RunGrant): Promise<unknown> {
     if (this.skipIfRefused(scope, grant.call)) return undefined;
@@ -209,7 +212,10 @@ export class RunExecutor {
     return true;
   }
 
-  /** Marks the enclosing run as skipped, if `site` is one of its guards or the method that it delegates to. */
+  /**
+   * Called when a decorator has skipped a call of the method `site`. The enclosing run is marked as skipped if that is
+   * the job's own method. A skip of another method counts only if the job does nothing but call it (see `Delegation`).
+   */
   markSkipped(site: string, why: string, reason: JobReason = 'guard'): void {
     const scope = currentRunScope();
     const execution = scope && this.executions.get(scope);
@@ -244,6 +250,7 @@ export class RunExecutor {
     const { job, scope, started } = execution;
     const reason = why === CLOSING ? 'shutdown' : execution.skipReason;
     const skip = { outcome: 'skipped', error: truncate(why), reason } as const;
+    // The run belongs to this instance alone if it has claimed the tick, or if it was requested, as a retry is.
     const isOnlyHere = job.isOncePerTick || scope.order.cause !== 'cron';
     // No other instance would run it on its own, so an immediate next attempt is requested through the records.
     if (reason === 'shutdown' && isOnlyHere && started.isNoted && !job.shards && !scope.isCancelled) {
@@ -259,6 +266,7 @@ export class RunExecutor {
     return { ...skip, needsReport: reason === 'shutdown' && isLost && !scope.isCancelled };
   }
 
+  /** Describes a run that has failed or timed out, and decides whether and when it is retried. */
   private failureOf(execution: Execution, cause: Pick<RunEnding, 'error' | 'reason' | 'stack'>): RunEnding {
     const { isTimedOut, isReported } = execution.watchdog;
     // A recorded run that was aborted without a timeout, as by the loss of its lock, is retried under the rule for
@@ -310,6 +318,7 @@ export class RunExecutor {
     scope.cancelling.abort(shutdownErrorOf(job));
   }
 
+  /** Stops the run's watchdog, and passes its outcome to the journal and the metrics, unless it has already ended. */
   private end(
     { job, scope, started, journal, grant, watchdog, onAwaitedEnd }: Execution,
     ending: RunEnding,

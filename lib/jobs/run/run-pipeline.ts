@@ -85,12 +85,16 @@ export class RunPipeline {
     this.directCalls = new DirectCallWarner(parts.context);
   }
 
-  /** Runs a call of `@LeaderOnly`, `@Locked` or `@Sharded`. */
+  /**
+   * Runs a scheduled call of `@LeaderOnly`, `@Locked` or `@Sharded`. The decorator's `admission` decides whether this
+   * instance may run it, and if so calls `enter`, which records and executes the run.
+   */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
     const { context, registry, scheduler, recording, handoff, executor } = this.parts;
     if (isRequest(call.site, call.property)) return context.shutdown.track(() => admission.admit(UNTRACKED));
     const job = registry.jobOf(call);
     const enclosing = scopeOf(job?.name);
+    // This call has no tick of its own if `@OncePerTick` handles it, or an outer decorator has started the run.
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
     const run = { call, job, tick };
     // This is set only for a tick that all instances share, so not for a direct call or an interval of Nest's.
@@ -149,6 +153,8 @@ export class RunPipeline {
     }
     const tick = scheduler.claimedTickOf(call);
     const { tickMs, source } = tick;
+    // A call is direct if no cron timer has made it. An early call does not count, because its timer could not be
+    // observed yet.
     const isDirect = tick.origin === 'call' && !isEarly;
     const run = {
       call,
@@ -288,7 +294,8 @@ export class RunPipeline {
       isResumed,
       shards,
       signals,
-      // after a stall, the scheduler's interval can start a shared tick, and the next one must wait for that late run
+      // An interval of Nest's looks like a direct call, but with `@OncePerTick` it counts as timed. After a stall it
+      // can start a tick that all instances share, and the next tick must wait for that late run.
       isTimed: tick.origin !== 'call' || (job.isOncePerTick && call.schedule.kind === 'interval'),
       onRecorded,
     };
@@ -330,6 +337,7 @@ export class RunPipeline {
     return 'why' in outcome ? this.skip(run, subject, outcome.why) : outcome.result;
   }
 
+  /** Reports that the call is skipped, and returns undefined as its result. It throws if `onRefused` does. */
   private skip(
     { call: { site }, onRefused }: Pick<Run, 'call' | 'onRefused'>,
     subject: Subject,

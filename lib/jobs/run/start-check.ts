@@ -20,8 +20,8 @@ export class StartCheck {
    */
   refusal(guard?: ScheduledCall): Explanation | undefined {
     if (guard && !this.isInMethod) {
-      // The same decorator again means that the method has called itself, and another site that it has called its
-      // `super` method. Either way it has started, and must be able to finish.
+      // If the run passes one decorator twice, the method has called itself. If it passes a decorator of another method
+      // (`site`), it has called its `super` method. Either way the method has started, and must be able to finish.
       this.isInMethod = this.guards.some((one) => one.guard === guard.guard || one.site !== guard.site);
       this.guards.push(guard);
     }

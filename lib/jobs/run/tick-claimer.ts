@@ -90,7 +90,7 @@ export class TickClaimer {
     private readonly recording: Recording,
   ) {}
 
-  /** Returns the claim that encloses the caller. */
+  /** Returns the claimed tick in whose run the caller is executing, if any. With `job`, only that job's ticks count. */
   enclosing(job?: string): ClaimedTick | undefined {
     for (const claims of job === undefined ? this.claims.values() : [this.claims.get(job) ?? []])
       for (const claimed of claims) if (isInScopeOf(claimed.lease)) return claimed;
@@ -109,6 +109,7 @@ export class TickClaimer {
   async run(call: TickClaim, next: NextStep): Promise<RunOutcome> {
     const { clock, shutdown } = this.context;
     const { job, isShared } = call.settings;
+    // Requested runs, handler requests and shared claims need not wait for the job's earlier ticks.
     if (call.order || call.part || isShared) return this.claimAndRun(call, next);
     // a busy event loop can make both the scheduler's timer and ours fire a tick
     if (this.backlog.has(job, call.tickMs))
@@ -123,6 +124,7 @@ export class TickClaimer {
       if (turn) await turn;
       if (turn && shutdown.closing.aborted) return { why: CLOSING };
       const outcome = await this.claimAndRun(call, next, leave);
+      // If another instance has got a tick that an outage delayed, give it time to record that before the next claim.
       const isDelayed = turn && wallNowMs() - call.tickMs > DELAYED_MS;
       if (isDelayed && 'why' in outcome) await pause(clock, YIELD_MS, shutdown.closing);
       return outcome;
@@ -218,7 +220,8 @@ export class TickClaimer {
       } catch (error) {
         const isOver = isLast || clock.now() >= deadlineMs;
         if (error instanceof LockTimeoutError) {
-          // the holder may be our own earlier claim with an unknown outcome, whose cleanup is pending
+          // The key is busy, which normally ends the attempts. But the holder may be our own earlier claim with an
+          // unknown outcome, whose cleanup is pending. No run uses that lock, so keep trying.
           const isOurs = error.holder !== undefined && identityOf(error.holder) === identity;
           const isLeftOver = hasUnknownOutcome && isOurs && !this.granted.has(key);
           if (!isLeftOver || isOver) return this.denialOf(error, settings);
@@ -232,6 +235,8 @@ export class TickClaimer {
           }
         }
       }
+      // An unconfirmed claim may have made the other instances skip the tick, so it is retried even during shutdown,
+      // until the drain ends.
       const end = hasUnknownOutcome ? shutdown.drained : shutdown.closing;
       const leftMs = deadlineMs - clock.now();
       const delayMs = backoffMs(CLAIM_BACKOFF, retries);
@@ -242,8 +247,8 @@ export class TickClaimer {
   }
 
   /**
-   * Returns the lease, or releases it if the tick is now too late or shutdown has drained. The grant may have been
-   * slow.
+   * Checks after a grant, which may have been slow, that the tick can still start, and returns the lease. If the tick
+   * is now too late or shutdown has drained, it releases the lease and returns the reason instead.
    */
   private async checkLateness(
     lease: HeldLease,
@@ -301,7 +306,11 @@ export class TickClaimer {
     }
   }
 
-  /** Monitors another instance's run, and takes over if its lease expires. */
+  /**
+   * Takes over another instance's run if that instance crashes. It sleeps until the holder's lease would expire, and
+   * claims the tick again. This repeats while the holder keeps renewing, until the run has ended or the tick is too
+   * late.
+   */
   private async watch(call: TickClaim, runsForMs: number, next: NextStep): Promise<void> {
     if (this.watched >= MAX_WATCHED) return;
     this.watched++;

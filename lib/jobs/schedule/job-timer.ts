@@ -39,6 +39,7 @@ export class JobTimer {
     const before = this.entries.get(job);
     if (before && isSameSchedule(before.source, source)) return;
     const nowMs = wallNowMs();
+    // Start from when the schedule came into force, but no later than now and no earlier than `LOOK_BACK_MS` ago.
     const fromMs = Math.max(Math.min(source.sinceMs ?? nowMs, nowMs), nowMs - LOOK_BACK_MS);
     const nextMs = this.times.ticksOf(source)(fromMs) ?? Infinity;
     this.entries.set(job, { source, addedMs: before?.addedMs ?? nowMs, nextMs });
@@ -61,6 +62,7 @@ export class JobTimer {
     this.timer?.clear();
   }
 
+  /** Sets the timer for `atMs`, or clears it for Infinity. The timer does not inherit the context of a running job. */
   private sleepUntil(atMs: number): void {
     this.timer?.clear();
     this.wakeMs = atMs;

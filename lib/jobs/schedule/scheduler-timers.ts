@@ -97,6 +97,7 @@ export class SchedulerTimers {
   /** The current options of a timer. They may have been changed with `setTime`. */
   optionsOf(schedule: CronSchedule): CronOptions {
     const { options } = schedule;
+    // Look for a timer whose time differs from the one that `@Cron` declares.
     const time = this.timersOf(schedule).find(({ cronTime }) => !isTimeOf(cronTime, options))?.cronTime;
     if (!time) return options;
     const isDefaultZone = options.timeZone === undefined && time.timeZone === systemZone();
@@ -113,6 +114,7 @@ export class SchedulerTimers {
     if (this.isEmpty) return undefined;
     const own = this.timersOf(schedule);
     if (own.some(isActive)) return false;
+    // A timer that has not started yet because of its `initialDelay` is inactive, but was not stopped.
     const isDelayed =
       Boolean(schedule.options.initialDelay) &&
       own.some((timer) => this.histories.get(timer)?.startedMs === undefined);
@@ -181,7 +183,7 @@ export class SchedulerTimers {
     return withTrigger(timer && { timer }, call);
   }
 
-  /** Observes the present and future timers. */
+  /** Wraps the schedulers' timers, and their registries so that later timers are wrapped too. Idempotent. */
   observe(): void {
     if (this.isObserving) return;
     this.isObserving = true;
@@ -214,6 +216,7 @@ export class SchedulerTimers {
     return name === undefined ? names.length === 0 : !names.includes(name);
   }
 
+  /** Wraps the method in which a scheduler creates its cron timers, to maintain `isMounting` and `isMounted`. */
   private observeMounting(orchestrator: Orchestrator): void {
     const mount = orchestrator.mountCron.bind(orchestrator);
     orchestrator.mountCron = () => {
@@ -227,6 +230,7 @@ export class SchedulerTimers {
     };
   }
 
+  /** Wraps the registry's methods for intervals, to record when each one is added and deleted. */
   private observeIntervals(registry: Registry): void {
     const add = registry.addInterval.bind(registry);
     const remove = registry.deleteInterval.bind(registry);
@@ -266,6 +270,7 @@ export class SchedulerTimers {
       outsideOfRuns(() => {
         this.cronStops.onStarted(name);
         withTrigger(undefined, () => start.call(timer));
+        // Only the first start and a start with a new time change the schedule. A plain restart does not.
         if (cronTime === timer.cronTime && history.startedMs !== undefined) return;
         ({ cronTime } = timer);
         history.startedMs ??= wallNowMs();
@@ -291,6 +296,7 @@ export class SchedulerTimers {
     return name === undefined ? (this.names.get(options) ?? []) : [name];
   }
 
+  /** Returns the timers that are registered for a `@Cron`, in all schedulers. */
   private timersOf(schedule: CronSchedule): CronTimer[] {
     return this.namesOf(schedule).flatMap((name) =>
       this.registries.flatMap((registry) => registry.getCronJobs().get(name) ?? []),

@@ -63,7 +63,7 @@ export class HandlerWorker {
     void this.loop.close();
   }
 
-  /** Returns the retry delay. */
+  /** Logs a failed poll, and returns the delay until the next one: Infinity during shutdown. */
   private handlePollError(error: unknown): number {
     const { log, shutdown } = this.host.context;
     log.warn(`Could not take the due jobs of ${this.handler.name}; retrying: ${errorMessage(error)}`, error);
@@ -82,6 +82,7 @@ export class HandlerWorker {
     if (this.handler.isRefused()) return HEARTBEAT_MS;
     // in a burst, each instance starts at another row, so that they do not compete for the same ones
     const rank = this.isBehind ? Math.max(0, jobs.instancesOf(name).indexOf(membership.replica)) : 0;
+    // Assume that rows are waiting until the read shows otherwise, so that a slot that becomes free wakes the worker.
     this.isBehind = true;
     if (this.slots.free === 0) return HEARTBEAT_MS;
     const limit = Math.min(this.slots.free, MAX_ROWS_PER_POLL) + this.passedRows;
@@ -90,11 +91,13 @@ export class HandlerWorker {
     if (context.shutdown.closing.aborted) return Infinity;
     this.isBehind = rows.length === limit;
     if (offset === 0 && !this.isBehind) this.backlog.clear();
+    // `passed` has one entry for each row that stays due and unchanged, which the next poll must read past.
     const passed = (await allOf(rows.map((row) => this.step(row, nowMs)))).filter((isChanged) => !isChanged);
     const passedBefore = this.passedRows;
     if (offset === 0) this.passedRows = Math.min(passed.length, MAX_PASSED_ROWS);
     this.backoff.reset();
-    // a row that was changed may be due again, with another tick
+    // Poll again at once if a row was changed, because it may be due again with another tick. Do so too if a full page
+    // had more unchanged rows than the last, because jobs that can start may lie behind them.
     const hasMore = passed.length < rows.length || (this.isBehind && this.passedRows > passedBefore);
     return hasMore || offset > 0 ? 0 : Math.min(nextMs - nowMs, HEARTBEAT_MS);
   }

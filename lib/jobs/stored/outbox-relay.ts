@@ -53,6 +53,7 @@ interface PlannedWrite extends OutboxWrite {
  * written only together with the deletion of its outbox entries, so no change is applied twice.
  */
 export class OutboxRelay {
+  /** Combines concurrent callers of `applyCommitted` into shared passes over the outbox. */
   private readonly passes = new Batcher<undefined, undefined>({
     send: async (callers) => {
       await this.applyPages();

@@ -9,6 +9,8 @@ import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
 
 /**
+ * Keeps a guarded Observable subscribed, and so locked, after its request has timed out or its client has left.
+ *
  * Unsubscribing does not stop remote work, such as that of `ClientProxy.send()`; it only hides its end. Work that leads
  * to one response is therefore awaited, for `atMost` or one TTL. A stream ends with its client.
  */
@@ -23,22 +25,30 @@ export class AbandonedWork {
   /** Call in the async context of the lease. */
   constructor(private readonly running: RunningCall) {}
 
-  /** @param values how many the source has emitted */
+  /**
+   * Whether to stay subscribed although the subscriber has left. That is so if `onUnsubscribe` has started the wait,
+   * its time limit has not passed, and the response has not turned out to be a stream.
+   *
+   * @param values how many values the source has emitted
+   */
   isAwaited(values: number): boolean {
     const { request, timer, isOverdue } = this;
     return request !== undefined && timer !== undefined && !isOverdue && !isStream(request, values > 1);
   }
 
   /**
-   * Call synchronously, while the subscriber leaves. `onOverdue` is repeated until {@link onEnd}.
+   * Starts the wait for the work, if the subscriber leaves because its request was abandoned. Call it synchronously
+   * during the unsubscription, because only then does `abandonment` name that request.
    *
-   * @param isOnValue whether it leaves while it receives a value, as `first()` does
+   * @param isOnValue whether the subscriber leaves while it receives a value, as `first()` does
+   * @param onOverdue called when the time limit has passed, and again at that interval until {@link onEnd}
    */
   onUnsubscribe(values: number, isOnValue: boolean, onOverdue: () => void): void {
     const { call, context } = this.running;
     this.request = abandonment.call ?? call.request;
-    // Such a subscriber has its result. Only once-per-key work still needs its end, to count as done.
+    // A subscriber that leaves on a value has its result. Only once-per-key work must still end, to count as done.
     if (isOnValue && !call.once) return;
+    // There is no wait without a request, after an outer guard has already waited (`isFinal`), or for a stream.
     if (!this.request || abandonment.isFinal || isStream(this.request, values > 0)) return;
     this.retainInterceptors();
     const giveUp = (): void => {
@@ -49,11 +59,15 @@ export class AbandonedWork {
     this.timer = context.clock.setTimer(giveUp, this.limitMs, true);
   }
 
-  /** Unsubscribes from the source before it has ended. */
+  /**
+   * Unsubscribes from the source before it has ended, and tells the guards inside it not to wait for the work again.
+   * Warns if the work has outlasted the time limit.
+   */
   cut(unsubscribe: () => void): void {
     const { site, once, atMostMs } = this.running.call;
     abandon({ call: this.request, isFinal: true }, unsubscribe);
-    // Only HTTP proves that a source without values is not a quiet stream. `atMost` has its own warning.
+    // Outside HTTP, a source without values may just be a quiet stream, so only once-per-key work gets the warning
+    // there. `atMost` has its own warning.
     if (!this.isOverdue || atMostMs !== undefined || (!once && this.request?.type !== 'http')) return;
     this.running.context.log.warn(
       `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is free. Its outcome is unknown, and remote work may continue; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
@@ -65,7 +79,10 @@ export class AbandonedWork {
     this.releaseInterceptors?.();
   }
 
-  /** A lock interceptor outside a timeout sees only the timeout's error, and would release its lock. */
+  /**
+   * Makes the enclosing lock interceptors keep their locks until {@link onEnd}. One that runs outside a timeout
+   * interceptor sees only the timeout's error, and would otherwise release its lock while the work continues.
+   */
   private retainInterceptors(): void {
     const work = new Promise<void>((resolve) => {
       this.releaseInterceptors = () => {
@@ -82,8 +99,9 @@ export class AbandonedWork {
 }
 
 /**
- * Stays subscribed to a handler's Observable for the lock interceptor of that call. The interceptor itself sees only the
- * error of a timeout that lies between it and the handler.
+ * Wraps a handler's Observable, so that it stays subscribed, and its lock held, after a timeout has unsubscribed from
+ * it. This is for the order `LockInterceptor`, timeout interceptor, handler. There the lock interceptor sees only the
+ * timeout's error, and not when the handler's work ends.
  */
 export function outlastInnerTimeout(source: Observable<unknown>, running: RunningCall): Observable<unknown> {
   return new Observable((subscriber) => {
@@ -124,7 +142,11 @@ export function outlastInnerTimeout(source: Observable<unknown>, running: Runnin
   });
 }
 
-/** An ordinary HTTP route responds with the last value. A gateway declares nothing, and sends each value. */
+/**
+ * Whether the request's response is a stream of values instead of one result. Server-sent events and gRPC streams are
+ * declared as such. An ordinary HTTP route responds with the last value, so it streams only if its response has begun
+ * and not ended. A gateway declares nothing and sends each value, so there `continuesAfterValue` decides.
+ */
 function isStream(request: HandlerCall, continuesAfterValue: boolean): boolean {
   if (isStreamingCall(request)) return true;
   const response = rawResponseOf(request);

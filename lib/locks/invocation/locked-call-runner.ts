@@ -66,6 +66,7 @@ export class LockedCallRunner {
     return observeCall(this.context, call, isUncancellable, (end, guarded) => this.runUntil(end, guarded));
   }
 
+  /** Acquires the call's keys, and runs its body under them and within its `atMost`, or else handles the refusal. */
   protected acquireAndRun(
     call: GuardedCall,
     options: ResolvedLockOptions,
@@ -103,6 +104,8 @@ export class LockedCallRunner {
     const { mode, waitMs } = this.steps.resolve(call.options);
     const claimed = (call.jobs ?? this.jobs).claimedRun();
     const isClaimed = claimed !== undefined || steps.ownsTick === true;
+    // `end` cancels the acquisition: normally when shutdown begins, but for the single attempt of an unclaimed cron
+    // tick only when shutdown has drained.
     const end = schedule.kind === 'cron' && waitMs === 0 && !claimed ? drained : closing;
     const skip = (): undefined => this.refusals.skip(call, firstKeyOf(call), CLOSING);
     const body = (lease: Lease): unknown => {
@@ -121,6 +124,7 @@ export class LockedCallRunner {
         },
       });
     };
+    // The call's fallbacks are wrapped to tell the pipeline that this instance has not run the tick.
     const whenBusy = (error: LockTimeoutError): unknown => {
       steps.decline(error.key ?? '', busyReason(error, false));
       return call.whenBusy(error);

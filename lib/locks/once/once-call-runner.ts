@@ -43,6 +43,10 @@ export class OnceCallRunner extends LockedCallRunner {
     this.gate = new OnceGate(context.clock, markers, steps.acquire);
   }
 
+  /**
+   * Runs the body if this call gets the key. Otherwise it answers the call as a duplicate if the work is done, with a
+   * timeout if an earlier call is still running, or like any other failed acquisition.
+   */
   protected override async acquireAndRun(
     call: GuardedCall,
     options: ResolvedLockOptions,
@@ -82,6 +86,7 @@ export class OnceCallRunner extends LockedCallRunner {
         this.conclude(outcome, held, marker).then((isMarked) => gate.onEnd(key, attempt, isMarked)),
     });
     gate.onStart(key, attempt);
+    // A handler may send its own HTTP response or acknowledgement, which then shows whether it has succeeded.
     const reply =
       call.request &&
       watchReply(call.request, {
@@ -108,6 +113,7 @@ export class OnceCallRunner extends LockedCallRunner {
     // A handler that is called directly, as in a unit test, has only its `@Res()` argument.
     if (request ? result && isErrorResult(request, result.value) : response?.()?.hasFailed)
       attempt.onIncomplete();
+    // Pass a successful result on, for the warning about skipped duplicates that get an empty response.
     if (request && result && !attempt.hasFailed) this.emptyAnswers.onResult(site, request, result.value);
   }
 

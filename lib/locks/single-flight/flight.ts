@@ -65,6 +65,8 @@ export class Flight implements CallerHost {
     const isFirst = this.callers.size === 0;
     this.callers.add(caller);
     call.record.source.followers = this.followers;
+    // A later caller with a fallback ends the pause of an outage, so that it does not wait for the next attempt. One
+    // whose deadline has already passed is answered at once, if the reason for the wait is known.
     if (isFirst) outsideCaller(() => void this.run(call));
     else if (this.pausing && call.onUnavailable !== 'throw') this.pausing.abort();
     else if (this.obstacle && caller.isOverdue) this.onDeadline(caller);
@@ -145,6 +147,7 @@ export class Flight implements CallerHost {
     this.pausing = undefined;
   }
 
+  /** Ends a caller's wait as its `onUnavailable` says, unless that is `run`. */
   private answerOutage(caller: FlightCaller, error: LockUnavailableError): void {
     const { onUnavailable } = caller.call;
     // This caller stays: the next attempt either gets the lock, or loads for it without one.
@@ -152,7 +155,10 @@ export class Flight implements CallerHost {
     caller.settle(() => answerUnavailable(this.context, this.key, onUnavailable, error));
   }
 
-  /** Notes why the callers have to wait, and ends the wait of those that stayed only to learn that. */
+  /**
+   * Notes why the callers have to wait. Callers that are past their deadline were kept only until this was known, so
+   * they get their timeout or outage now.
+   */
   private block(obstacle: LockUnavailableError | 'busy'): void {
     this.obstacle = obstacle;
     for (const caller of this.callers)
@@ -190,6 +196,7 @@ export class Flight implements CallerHost {
   /** Returns the cached value or else loads it. It runs under the lock, if there is one. */
   private async fill(loader: FlightCaller, lease: HeldLease | undefined): Promise<unknown> {
     const { load, onUnavailable } = loader.call;
+    // The load is aborted when all callers have left, or when the lock is lost, unless it may also run without one.
     const losses = lease && onUnavailable !== 'run' ? [internalSignalOf(lease)] : [];
     const ends = new CombinedSignal([this.abandoned.signal, ...losses]);
     try {
@@ -249,6 +256,7 @@ export function answerUnavailable(
   return applyFallback(onUnavailable, { error, args: [] });
 }
 
+/** Whether the error, or its cause, is the abort reason of one of the signals. */
 function isAbort(error: unknown, ...signals: readonly AbortSignal[]): boolean {
   return signals.some(({ reason }) => reason === error || (error instanceof Error && reason === error.cause));
 }

@@ -25,7 +25,7 @@ import { watchRpcServers } from './rpc-servers.js';
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');
 const OBSERVED = Symbol.for('nestjs-interlock.observed-context');
 
-/** By application, class prototype or instance: whether all its handlers get a request scope. */
+/** Maps an application, a class prototype or an instance to whether all its handlers get a request scope. */
 type Hosts = WeakMap<object, boolean>;
 
 /** Which requests get a scope. `reachable`: those whose class can reach `holdUntil: 'request'`. */
@@ -80,7 +80,10 @@ export class HandlerHook {
     this.register(() => selective.has(providers.modules));
   }
 
-  /** Registers the instances that did not exist at construction. */
+  /**
+   * Registers the providers again, now that all instances exist and their dependencies are resolved. With `reachable`,
+   * this limits request scopes to the classes whose dependencies need them.
+   */
   onModuleInit(): void {
     this.install();
     if (!this.hosts && this.isNeeded) nestLogSink('LockService').warn(UNSUPPORTED_NEST);
@@ -92,7 +95,10 @@ export class HandlerHook {
     for (const one of prototypesReaching('any-lock', modules)) if (one) lockUsers.add(one);
   }
 
-  /** A library with manual transactions may have been found after `onModuleInit`. */
+  /**
+   * Installs the hook if it has become necessary since `onModuleInit`, because a library with manual transactions was
+   * found.
+   */
   onApplicationBootstrap(): void {
     if (!this.hosts) this.install();
   }
@@ -102,6 +108,10 @@ export class HandlerHook {
     return [...this.providers].some(({ prototype }) => prototype && needsHandlerCall(prototype));
   }
 
+  /**
+   * Patches Nest's InterceptorsConsumer if that is needed and has not been done in this process, and sets `hosts`. That
+   * stays undefined if no patch is needed, or if this version of Nest lacks the expected methods.
+   */
   private install(): void {
     const consumer = Object.getPrototypeOf(
       Reflect.get(this.creator, 'interceptorsConsumer') ?? {},
@@ -109,11 +119,13 @@ export class HandlerHook {
     if (typeof consumer.intercept !== 'function' || typeof consumer.createContext !== 'function') return;
     this.hosts = consumer[HOSTS] ?? (this.isNeeded ? patch(consumer) : undefined);
     if (!this.hosts) return;
+    // Mark the prototype of this Nest copy's execution contexts, so that `isObserved` recognizes them.
     Reflect.set(Object.getPrototypeOf(consumer.createContext([], this, undefined)) as object, OBSERVED, true);
     // with several lock modules in an application, one that wants request scopes is enough
     if (this.scoped === 'all') this.hosts.set(this.providers.modules, true);
   }
 
+  /** Records in `hosts`, for the prototype and the instance of each provider, whether its handlers get a scope. */
   private register(needsScope: (prototype: object | undefined) => boolean): void {
     const { hosts, providers } = this;
     if (!hosts) return;
@@ -151,6 +163,7 @@ function needsHandlerCall(prototype: object): boolean {
   return isNeeded;
 }
 
+/** Whether the handler has a decorator of this package, such as `@Locked`, or a lock interceptor. */
 function isGuarded(
   { prototype, method, property: name }: HandlerCall,
   interceptors: readonly NestInterceptor[] = [],
@@ -161,6 +174,12 @@ function isGuarded(
   return isDecorated || interceptors.some(lockInterceptorOptions);
 }
 
+/**
+ * Replaces the consumer's `intercept`, which Nest calls for every request. The replacement opens a request scope if the
+ * handler needs one, and lets the guards see when the handler ends and when its result is dropped.
+ *
+ * @returns the map, empty at first, in which lock modules register the classes and instances that need a scope
+ */
 function patch(consumer: Consumer): Hosts {
   const { intercept } = consumer;
   const hosts: Hosts = new WeakMap();
@@ -173,25 +192,31 @@ function patch(consumer: Consumer): Hosts {
     const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || needsHandlerCall(prototype);
     const run = isCallNeeded ? () => runAsHandler(call, next) : next;
     const handler = interceptors?.length ? () => trackHandler(method, run) : run;
+    // A request gets a scope if its instance or class is registered for one. While manual transactions are tracked, so
+    // does any request whose class can reach a lock.
     const isScoped =
       (hosts.get(instance) ?? hosts.get(prototype)) ||
       (tracksManualTransactions() && lockUsers.has(prototype));
     const request = isScoped ? new ScopedRequest(interceptors ?? []) : undefined;
     const execute = (chain: typeof interceptors, last: Handler): Promise<unknown> =>
       intercept.call(this, chain, args, instance, method, last, ...rest);
-    // A transport may start the handlers of several messages from one async context.
+    // If the class can reach no lock, its result need not be observed. `confine` keeps a manual transaction that it
+    // begins from leaking to other handlers, because a transport may start several of them from one async context.
     if (!request && analysed.has(prototype) && !lockUsers.has(prototype))
       return confine(() => execute(interceptors, handler));
+    // Wraps the final result, so that the guards inside learn when the transport unsubscribes from it.
     const report = (value: unknown): unknown => {
       const isReply = type === 'rpc' && isObservable(value) && isGuarded(call, interceptors);
       return reportAbandonment(call, isReply ? holdBackUndefined(value) : value);
     };
     const onResult = request ? (value: unknown) => request.finish(value, report) : report;
     const onError = request && ((error: unknown) => request.fail(error));
+    // Runs the interceptors (`chain`) and the handler (`last`), and passes the outcome to `onResult` or `onError`.
     const follow: typeof execute = (chain, last) => {
       if (request && type === 'http') adoptCarriedTransactions(args);
       if (!chain?.length) return execute(chain, () => thenInSameTick(last(), onResult, onError));
-      // An interceptor that times out drops the handler's result, as a transport does whose client has left.
+      // The handler's own result is wrapped too, because an interceptor that times out unsubscribes from it, just as a
+      // transport does when its client has left.
       const reported: Handler = () =>
         thenInSameTick(last(), (value) =>
           needsSubscriber(value) ? reportAbandonment(call, followedByInterceptor(method, value)) : value,

@@ -26,6 +26,7 @@ export function unwrapProvider(instance: unknown): unknown {
     const prototype = Reflect.getPrototypeOf(proxy);
     // Outside a trace, the proxy calls methods with its target as `this`, so `valueOf()` returns the target.
     const target: unknown = targets.get(proxy) ?? (prototype && proxy.valueOf());
+    // Accept only another object with the proxy's prototype. Otherwise, fall back to a copy of the proxy's fields.
     const isTarget = target !== proxy && Object(target) === target;
     if (!isTarget || Reflect.getPrototypeOf(target as object) !== prototype)
       return Object.create(prototype, Object.getOwnPropertyDescriptors(proxy));

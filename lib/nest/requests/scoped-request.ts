@@ -37,8 +37,8 @@ export class ScopedRequest {
   }
 
   /**
-   * Ends the scope, or extends it over a result that is an Observable. Returns `wrap` of the result for Nest, as a
-   * Promise only if it has to wait for the release of locks.
+   * Called with the request's result. Ends the scope or, for an Observable, keeps it open during Nest's subscription.
+   * Returns `wrap(result)` for Nest, in a Promise only if locks have to be released first.
    */
   finish(result: unknown, wrap: (result: unknown) => unknown): unknown {
     // A connectable Observable needs no subscriber, but the scope is extended over it too if it holds locks. Otherwise
@@ -60,6 +60,7 @@ export class ScopedRequest {
     // waits for a subscriber for only one turn of the event loop.
     setImmediate(end);
     return new Observable((subscriber) => {
+      // If the scope has closed before this subscriber came, open a new one, which lasts only for this subscription.
       if (!this.scope.isOpen) {
         const scope = (this.scope = this.openScope());
         end = scope.extend();
@@ -107,7 +108,11 @@ export class ScopedRequest {
     };
   }
 
-  /** Forwards the output of a stage, and keeps the scope open while it is subscribed. */
+  /**
+   * Forwards the output of a stage, and keeps the scope open while it is subscribed.
+   *
+   * @param index the position of the interceptor that has returned `source`; the handler comes after the last one
+   */
   private observe(source: Observable<unknown>, index: number): Observable<unknown> {
     return new Observable((subscriber) => {
       const { scope } = this;
@@ -165,6 +170,7 @@ export class ScopedRequest {
     return (this.stages[index] ??= { subscriptions: 0, cancelled: false, pending: false });
   }
 
+  /** Creates a scope for the request, and tells it how to detect work whose end it cannot see. */
   private openScope(): RequestScope {
     const scope = new RequestScope();
     // An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot

@@ -46,7 +46,12 @@ export class ClaimOperations {
     private readonly replication: Replication | undefined,
   ) {}
 
-  /** @param place the claim's existing queue entry */
+  /**
+   * Sends a claim, and resolves with the grant or, if the key is busy, with a pending claim. If replicas must confirm
+   * writes, a grant is returned only after they have.
+   *
+   * @param place the claim's existing queue entry
+   */
   claim(claim: Claim, place?: QueueEntry): Promise<Grant | PendingClaim> {
     const write = this.replication?.prepare(claim.key);
     const response = this.sendClaim(claim, place);
@@ -59,6 +64,11 @@ export class ClaimOperations {
     });
   }
 
+  /**
+   * Releases a lock, and resolves with `gone` if its owner no longer held it.
+   *
+   * @param lingerMs how long the key stays busy afterwards; if 0, the release does not wait for the replicas
+   */
   release({ claim }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
     const { key, owner, mode } = claim;
     const { connection } = this;
@@ -131,7 +141,10 @@ export class ClaimOperations {
     });
   }
 
-  /** Reserves fencing tokens for local handoffs. Replicated like a grant, so that a failover cannot reissue them. */
+  /**
+   * Reserves `count` fencing tokens for local handoffs, and returns the first, or undefined if the lock is no longer
+   * held. The reservation is replicated like a grant, so that a failover cannot reissue the tokens.
+   */
   async reserve(grant: Grant, count: number): Promise<bigint | undefined> {
     const { key, owner } = grant.claim;
     const write = this.replication?.prepare(key);
@@ -147,6 +160,7 @@ export class ClaimOperations {
     return first;
   }
 
+  /** Runs the claim script. If a suitable release of the key is still unsent, one script does both instead. */
   private sendClaim(claim: Claim, place: QueueEntry | undefined): Promise<Grant | PendingClaim> {
     assertPossible(claim);
     const release = this.releases.takeFor(claim);
@@ -184,6 +198,7 @@ export class ClaimOperations {
     return place;
   }
 
+  /** Turns the fencing token in a reply into a grant. Throws for the token 0, the reply to an abandoned claim. */
   private toGrant(claim: Claim, reply: unknown, sentAtMs: number, place: QueueEntry | undefined): Grant {
     const { connection } = this;
     if (place) connection.notifications.forget(claim.owner);
@@ -267,7 +282,7 @@ function unconfirmed(what: string, why: string): BackendError {
   );
 }
 
-/** True for a new fencing token based on the server clock. */
+/** Whether a reply is a new fencing token based on the server clock. The script marks those with a leading `t`. */
 function isClockFence(reply: unknown): reply is string {
   return typeof reply === 'string' && reply.startsWith('t');
 }

@@ -92,6 +92,8 @@ export class FastPath {
     const history = this.keys.get(claim.key);
     const nowMs = this.clock.now();
     if (!history || nowMs < history.eligibleAtMs) return false;
+    // A claim qualifies if it is willing to wait, or if single attempts are allowed. A release or `pass` that gets here
+    // qualifies only after a short hold, because a long one has probably attracted waiters.
     return verb === 'claim' ? claim.queue || allowsTry : nowMs - history.usedAtMs <= maxHoldMs;
   }
 
@@ -119,6 +121,7 @@ export class FastPath {
   }
 }
 
+/** Returns the values for the placeholders of the request's UPDATE. Durations are in microseconds. */
 function updateParameters(request: LockRequest): (string | number)[] {
   const { key, owner, ttlMs } = request.claim;
   if (request.verb === 'release') return [key, owner];

@@ -84,6 +84,7 @@ export class JobState {
     return parseMask(parts.done) === allShards(parts.of) ? 'done' : 'open';
   }
 
+  /** Updates the state with the next entry of the log, which was written at `atMs`. */
   apply(atMs: number, entry: JobEntry): void {
     const isUnused = entry.type === 'unused' || entry.type === 'cleared';
     this.state.unusedSinceMs = isUnused ? (this.state.unusedSinceMs ?? atMs) : undefined;
@@ -175,6 +176,7 @@ export class JobState {
       order = nextAttempt(before);
       known = this.run(order.id);
     }
+    // If this id already has a record, the start can replace it only if that says `missed` or `skipped`.
     if (known && known.outcome !== 'missed' && known.outcome !== 'skipped') return;
     const pending = this.order(order.id);
     if (order.cause !== 'cron' && !pending && !isRepeat) return;
@@ -200,6 +202,8 @@ export class JobState {
     this.state.orders = this.state.orders.filter((order) => order.id !== next.id);
     const { error: _, ...rest } = run;
     this.replace(run, { ...rest, endedMs: atMs, outcome, ...detailsOf(entry) });
+    // A long run can drop out of the history as it ends. Its times are kept, so that the ticks that were refused during
+    // it can still be put down to this run.
     if (!this.run(id)) this.state.lastLongRun = { beganMs: run.beganMs, endedMs: atMs };
     if (reasonOf(entry) !== 'already-run') this.recordShards(run, outcome, retryInMs !== undefined);
     if (outcome === 'done') this.resolve(run);
@@ -251,6 +255,7 @@ export class JobState {
     if (run && run.outcome === undefined) this.change(run, { isOverrun: true });
   }
 
+  /** Ends an open run as crashed, and queues its retry if it has one. */
   private markDied(atMs: number, { id, by, retryInMs }: Entry<'died'>): void {
     const run = this.run(id);
     if (!run || run.outcome !== undefined) return;
@@ -327,6 +332,7 @@ export class JobState {
     state.orders = state.orders.filter(({ cause, dueMs }) => cause === 'manual' || dueMs > atMs);
   }
 
+  /** Skips a pending run. A running one is only marked as cancelled, and stays open until its instance ends it. */
   private cancel(atMs: number, { id, by }: Entry<'cancel'>): void {
     const run = this.run(id);
     const order = this.order(id);
@@ -334,6 +340,7 @@ export class JobState {
     else if (run && run.outcome === undefined) this.change(run, { cancelledBy: by });
   }
 
+  /** Replaces a pending run with a `skipped` record. */
   private skip(atMs: number, order: PendingRun, why: Partial<StoredRun>, replica = ''): void {
     const { state } = this;
     state.orders = state.orders.filter((one) => one !== order);
@@ -349,14 +356,20 @@ export class JobState {
     this.advanceCursor(tickMs, nextMs);
   }
 
-  /** Keeps the range from the cursor to `untilMs` for a later check for missed ticks, if it may contain one. */
+  /**
+   * Saves the range from the cursor to `untilMs` in `unaudited`, so that it is checked for missed ticks later. That is
+   * needless if the job is paused, does not report missed ticks, or is known to have no tick in the range.
+   */
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
     state.unaudited = [...(state.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
   }
 
-  /** Advances the cursor, but not past an unaccounted tick of a once-per-tick job. */
+  /**
+   * Moves the cursor forward to `atMs`, and notes `nextMs` as the tick after it. For a once-per-tick job, it does
+   * nothing if the tick that was expected next lies before `atMs`, because that tick still has to be accounted for.
+   */
   private advanceCursor(atMs: number, nextMs?: number): void {
     const { state } = this;
     const isNext = !state.plan?.isOncePerTick || atMs <= (state.nextMs ?? Infinity);
@@ -403,6 +416,7 @@ export class JobState {
     }));
   }
 
+  /** Updates a tick's shard progress, and remembers the completed ticks that thereby drop out of `parts`. */
   private changeProgress(tickMs: number, of: number, change: Parameters<typeof withProgress>[3]): void {
     const { state } = this;
     const parts = withProgress(state.parts, tickMs, of, change);
@@ -448,7 +462,10 @@ export function keepsOverdueRuns(plan: JobPlan | undefined): boolean {
   return plan?.isStored === true && isOneOff(plan);
 }
 
-/** Whether the new holder of the tick's lock may run it again. */
+/**
+ * Whether an instance that has just acquired a tick's lock may run the tick again, given its earlier run. It may if
+ * that run is still open on another instance, has crashed, or ran to its end at least `MIN_KEEP_MS` ago.
+ */
 function canRunAgain({ outcome, replica, endedMs = 0 }: StoredRun, byReplica: string, atMs: number): boolean {
   if (outcome === undefined) return replica !== byReplica;
   if (outcome === 'missed' || outcome === 'skipped') return false;

@@ -114,8 +114,10 @@ export class ShardCompleter {
     const open: OpenTick[] = [];
     for (const [tickMs, isManual] of ticks) {
       const left = allShards(of) & ~this.recorder.startedShards(job, tickMs);
+      // A scheduled tick counts only if it belongs to the schedule, and the job was already checked for missed ticks.
       const isDue = (): boolean =>
         tickMs > (plan?.auditedSinceMs ?? Infinity) && schedules.timeline(job)(tickMs - 1) === tickMs;
+      // The age of a triggered run counts from its first recorded start, and that of a tick from its scheduled time.
       const sinceMs = isManual ? (runs.find((run) => run.tickMs === tickMs)?.beganMs ?? tickMs) : tickMs;
       if (left !== 0n && (isManual || isDue())) open.push({ tickMs, isManual, left, ageMs: nowMs - sinceMs });
     }
