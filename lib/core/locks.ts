@@ -287,9 +287,12 @@ export class Locks {
   }
 
   /**
-   * Lists the held keys that start with `prefix`, in no particular order. Long or unusual keys appear in a
-   * shortened form that `inspect` and `forceRelease` also accept. If the prefix goes beyond the readable part of that form,
-   * the key is listed once its holder has reported its name; until then, a warning names it.
+   * Lists the held keys that start with `prefix`, in no particular order.
+   *
+   * A long or unusual key appears in a shortened form, which `inspect` and `forceRelease` also accept: its first 40
+   * characters, with `_` for each unusual one, then `~` and a hash. If `prefix` is longer than that or has unusual
+   * characters, matching may need the full key, which another instance reports a few seconds after acquiring it. A key
+   * that cannot be matched yet is left out, and a warning, logged once, shows its shortened form.
    *
    * A server that also stores other data may need a full scan. `callTimeout` limits each response, not the
    * scan.

@@ -230,8 +230,9 @@ function patch(consumer: Consumer): Hosts {
 }
 
 /**
- * Like `promise.then(onResult, onError)`, but an async function that returns it settles in the same microtask as if it
- * had returned the Promise. Nest would otherwise subscribe too late to a hot Observable, such as that of `emit()`.
+ * Like `promise.then(onResult, onError)`, but adds no microtask before the result is delivered. It returns a bare
+ * thenable: when Nest's async `intercept` returns that, `onResult` runs in the same microtask that resolves the Promise
+ * of `intercept`. With a chained Promise, Nest could subscribe too late to a hot Observable, such as that of `emit()`.
  */
 function thenInSameTick(
   promise: Promise<unknown>,
