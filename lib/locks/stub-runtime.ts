@@ -32,6 +32,7 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     start: refuse,
     boot: refuse,
     isAbsent: false,
+    isStopping: false,
     ask: refuse,
     limit: refuse,
     problems: new HealthProblems(),

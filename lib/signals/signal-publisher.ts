@@ -112,7 +112,7 @@ export class SignalPublisher {
     const sender = this.newId();
     return this.requestWithRetry(
       `withdraw the signal ${quote(name)}`,
-      { lane: 'signal withdrawals' },
+      { lane: 'signal withdrawals', isFollowUp: true },
       async (store) => {
         return (await store.claim(id, sender)) === 'gone';
       },

@@ -1,6 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { JobService, LockModule, LockService, type LockBackend } from 'nestjs-interlock';
+import {
+  JobService,
+  LockModule,
+  LockService,
+  LockUnavailableError,
+  type LockBackend,
+} from 'nestjs-interlock';
 import { BarrierService, CounterService, LatchModule, LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
@@ -68,4 +74,19 @@ describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect 
     const errors = (await results).flatMap((one) => (one.status === 'rejected' ? [String(one.reason)] : []));
     expect(errors.slice(0, 1)).toEqual([]);
   });
+
+  it.each<[string, Call]>([...CALLS, ['reads of stored jobs', (app) => app.get(JobService).schedules()]])(
+    'refuses the further %s of a loop',
+    async (_, call) => {
+      const timeouts = { callTimeout: '10s', shutdownTimeout: '30s', startTimeout: '1m' } as const;
+      const locks = LockModule.forRoot({ backend: connect(server.url), ...timeouts });
+      const imports = [locks, QueueModule.forRoot(), SignalModule.forRoot(), LatchModule.forRoot()];
+      const app = await (await Test.createTestingModule({ imports }).compile()).init();
+      await call(app, 'first');
+      const loop = async (): Promise<void> => {
+        for (let nth = 0; nth < 1_000; nth++) await call(app, `loop-${nth}`);
+      };
+      await Promise.all([expect(loop()).rejects.toThrow(LockUnavailableError), app.close()]);
+    },
+  );
 });

@@ -143,6 +143,18 @@ describe('the requests of a feature', () => {
   });
 });
 
+it.each([
+  [1, 1],
+  [2, 1],
+  [3, 1],
+  [5, 3],
+  [10, 8],
+  [100, 90],
+])('with %i slots, one feature gets %i', (slots, expected) => {
+  const { send } = setUp(slots);
+  expect(sent(times(200, () => send(COUNTERS)))).toBe(expected);
+});
+
 describe('at shutdown, the requests of a feature', () => {
   it('are sent until the deadline, and the rest fail', async () => {
     const { clock, limiters, send } = setUp();

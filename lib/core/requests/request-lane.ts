@@ -8,12 +8,10 @@ import { notSent } from './request-backlog.js';
 
 /** The share of the slots that one lane may occupy, so that its blocked table leaves a connection to other work. */
 const SLOT_SHARE = 0.9;
-/** On a pool of the default size, that takes two connections, because one of them is reserved for locks. */
-const SMALL_POOL = { size: 10, share: 0.8 };
+/** On a small pool, a lane also leaves this many slots: one to locks, and one to the other features. */
+const SPARE_SLOTS = 2;
 /** These have one request in flight per queue, and need every slot for the throughput of many queues. */
 const FULL_WIDTH_LANES: ReadonlySet<LaneName> = new Set(['pushes', 'receives']);
-/** Their calls take several requests, so that refusing new requests at shutdown would cut an earlier call short. */
-const MULTI_STEP_LANES: ReadonlySet<LaneName> = new Set(['signal withdrawals', 'stored jobs']);
 /** Servers recognize a repeated request for a minute, of which retries take up to 40 s. */
 const MAX_RESEND_WAIT_MS = 15_000;
 
@@ -44,6 +42,8 @@ export interface LaneRoute {
   readonly group?: string | undefined;
   /** Whether the server must recognize it as a repetition, which limits its time in the queue. */
   readonly isResend?: boolean;
+  /** Whether it is a later step of a call that began before the shutdown, which therefore still accepts it. */
+  readonly isFollowUp?: boolean;
 }
 
 /** `unqueued` is for heartbeats and other operations of which a process has a fixed number in flight. */
@@ -174,12 +174,8 @@ export class RequestLane {
 
 function slotShareOf(lane: LaneName, capacity: number): number {
   if (FULL_WIDTH_LANES.has(lane)) return 1;
-  return capacity > SMALL_POOL.size ? SLOT_SHARE : SMALL_POOL.share;
-}
-
-/** Whether a request is still accepted while shutdown drains the lanes. */
-export function joinsDrain(route: Route): boolean {
-  return route !== 'unqueued' && MULTI_STEP_LANES.has(route.lane);
+  // The limiter rounds down, so half a slot guards against a rounding error.
+  return Math.min(SLOT_SHARE, 1 - (SPARE_SLOTS - 0.5) / capacity);
 }
 
 /** The error of a call that has waited in a feature's own queue, behind one that failed with `error`. */

@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import { asError, LockError, LockUnavailableError } from '../../common/errors.js';
 import { HealthProblems } from '../health/health-problems.js';
 import { outcomeOf, type Outcome } from '../requests/outcome.js';
-import { joinsDrain, type Route, type Send } from '../requests/request-lane.js';
+import type { Route, Send } from '../requests/request-lane.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import type { ResolvedSettings } from '../input/settings.js';
 
@@ -96,6 +96,11 @@ export class BackendLifecycle {
     this.context = new DetachableContext(clock, identity, ttlMs, strict, callTimeoutMs, host);
   }
 
+  /** @internal */
+  get isStopping(): boolean {
+    return this.stopping !== undefined;
+  }
+
   /** The reason the backend cannot serve requests; undefined while it runs. */
   get obstacle(): string | undefined {
     if (this.stopping) return 'The lock service is shut down.';
@@ -137,7 +142,8 @@ export class BackendLifecycle {
   ask<T>(what: string, call: () => Promise<T>, route: Route): Promise<T>;
   // Subclasses of the lock service and the features of an older release pass no route.
   async ask<T>(what: string, call: () => Promise<T>, route: Route = 'unqueued'): Promise<T> {
-    if (!this.isDraining || !joinsDrain(route)) await this.start();
+    const joinsDrain = this.isDraining && route !== 'unqueued' && route.isFollowUp === true;
+    if (!joinsDrain) await this.start();
     const { clock, callTimeoutMs } = this.settings;
     const outcome = await this.limit(route, () => outcomeOf(clock, callTimeoutMs, call));
     if (outcome.ok) return outcome.value;

@@ -16,7 +16,7 @@ export class ServerAccess {
     private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'describeServers'>,
     private readonly lifecycle: Pick<
       BackendLifecycle,
-      'start' | 'boot' | 'isAbsent' | 'ask' | 'limit' | 'problems'
+      'start' | 'boot' | 'isAbsent' | 'isStopping' | 'ask' | 'limit' | 'problems'
     >,
     readonly settings: ResolvedSettings,
   ) {}
@@ -34,6 +34,11 @@ export class ServerAccess {
   /** Whether the application has started without its server, which has not arrived yet. */
   get isAbsent(): boolean {
     return this.lifecycle.isAbsent;
+  }
+
+  /** @internal Whether the lock service has begun to stop. */
+  get isStopping(): boolean {
+    return this.lifecycle.isStopping;
   }
 
   /** Undefined unless the backend runs and describes itself. */

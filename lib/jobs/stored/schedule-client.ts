@@ -54,6 +54,8 @@ interface Queued<T> {
 
 /** Reads and changes the rows of stored jobs. Concurrent operations share requests. */
 export class ScheduleClient {
+  /** The updates in progress that began before the shutdown. It waits for their reads and writes, but for no later ones. */
+  private earlyUpdates = 0;
   private readonly warn = (message: string): void => nestLogSink('JobService').warn(message);
   private readonly store = new Lazy(async () => {
     const link = await this.access.link('Stored jobs', JOB_STORE_KINDS);
@@ -143,6 +145,8 @@ export class ScheduleClient {
   ): Promise<Edit<T>> {
     const { until } = options;
     let { known } = options;
+    const isEarly = !this.access.isStopping;
+    if (isEarly) this.earlyUpdates++;
     try {
       return await retryOnConflict(this.access.settings.clock, `change the job ${name}`, async () => {
         // a known row is usually current, so its conflict is retried at once
@@ -160,6 +164,8 @@ export class ScheduleClient {
       throw new LockUnavailableError(`The job ${name} is being changed too often; try again.`, {
         cause: error,
       });
+    } finally {
+      if (isEarly) this.earlyUpdates--;
     }
   }
 
@@ -182,7 +188,7 @@ export class ScheduleClient {
     const { clock, callTimeoutMs } = this.access.settings;
     const startedAtMs = clock.now();
     try {
-      return await this.access.ask(what, request, { lane: 'stored jobs' });
+      return await this.access.ask(what, request, { lane: 'stored jobs', isFollowUp: this.earlyUpdates > 0 });
     } catch (error) {
       const nowMs = clock.now();
       if (!isSlowFailure(nowMs - startedAtMs, callTimeoutMs)) throw error;

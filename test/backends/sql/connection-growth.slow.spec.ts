@@ -65,13 +65,23 @@ describe('the connection gate', () => {
     expect([self.sent.length, self.logins, self.clock.pendingTimers]).toEqual([20, logins, 0]);
   });
 
-  it('opens one more connection for each 50 ms in which requests wait', async () => {
+  it('grows in doubling steps after each 50 ms in which requests wait', async () => {
     const self = new Fixture();
     self.start(20, 'lock', BLOCKED_MS);
-    await self.clock.advance(160);
-    expect(self.logins).toBe(5);
-    await self.clock.advance(1_000);
-    expect(self.logins).toBe(SIZE);
+    const logins: number[] = [];
+    for (let step = 0; step < 5; step++) {
+      await self.clock.advance(50);
+      logins.push(self.logins);
+    }
+    expect(logins).toEqual([3, 4, 6, SIZE, SIZE]);
+  });
+
+  it('gives a new connection to a lock before blocked features', async () => {
+    const self = new Fixture();
+    self.start(SIZE, 'feature', BLOCKED_MS);
+    self.start(1, 'lock', BLOCKED_MS);
+    await self.clock.advance(50);
+    expect(self.sent).toEqual(['feature', 'feature', 'lock']);
   });
 
   it.each([3, SIZE])('grows to a connection for each of %i steady callers', async (callers) => {

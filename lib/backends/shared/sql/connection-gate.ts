@@ -7,7 +7,10 @@ import { StalledLogins } from './stalled-logins.js';
 const PROBE_INTERVAL_MS = 1_000;
 /** An owned pool opens this many connections on demand. */
 const BASE_CONNECTIONS = 2;
-/** It opens one more each time that requests have waited this long. Usually an open one is free sooner than a login. */
+/**
+ * It opens more each time that requests have waited this long, because an open one is usually free sooner than a login.
+ * The steps double, from 2 to 3, 4, 6 and 10, so that a burst on a distant server does not time out.
+ */
 const GROWTH_INTERVAL_MS = 50;
 
 /** Each follows the name of the server. */
@@ -157,10 +160,16 @@ export class ConnectionGate<Connection> {
     }
   }
 
-  /** Removes the first waiter that may proceed. It passes only those that a limit on their purpose holds back. */
+  /**
+   * Removes the first waiter that may proceed. It passes only those that a limit on their purpose holds back, except
+   * that a new connection goes to locks before features.
+   */
   private takeNext(): Waiter<Connection> | undefined {
-    const at = this.waiting.findIndex(({ checkout }) => this.mayCheckOut(checkout));
-    return at < 0 ? undefined : this.waiting.splice(at, 1)[0];
+    const { waiting, mayGrow } = this;
+    const lockAt = mayGrow ? waiting.findIndex(({ checkout }) => checkout.purpose !== 'feature') : -1;
+    const fromAt = Math.max(0, lockAt);
+    const at = waiting.findIndex(({ checkout }, nth) => nth >= fromAt && this.mayCheckOut(checkout));
+    return at < 0 ? undefined : waiting.splice(at, 1)[0];
   }
 
   private mayCheckOut(checkout: Checkout<Connection>): boolean {
@@ -194,12 +203,14 @@ export class ConnectionGate<Connection> {
   /** The timer outlives an empty queue, because a steady load that needs one more connection empties it all the time. */
   private readonly grow = (): void => {
     this.growthTimer = undefined;
-    this.mayGrow = true;
-    const next = this.takeNext();
-    this.mayGrow = false;
-    if (!next) return;
-    next.timer.clear();
-    this.checkOut(next.checkout);
+    for (let count = Math.max(1, this.active - BASE_CONNECTIONS); count > 0; count--) {
+      this.mayGrow = true;
+      const next = this.takeNext();
+      this.mayGrow = false;
+      if (!next) return;
+      next.timer.clear();
+      this.checkOut(next.checkout);
+    }
     this.admit();
   };
 
