@@ -108,6 +108,6 @@ function isNamedSubclass({ constructor }: object, target: object): boolean {
   return constructor !== target.constructor && isNamed(constructor);
 }
 
-function isExclusive({ mode, permits }: GuardOptions = {}): boolean {
-  return mode !== 'shared' && permits === undefined;
+function isExclusive({ mode, permits = 1 }: GuardOptions = {}): boolean {
+  return mode !== 'shared' && permits === 1;
 }

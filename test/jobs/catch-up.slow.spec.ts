@@ -157,11 +157,32 @@ describe('a catch-up', () => {
     expect([fixture.runsOf(JOB), fixture.reported]).toEqual([MISSED, []]);
   });
 
-  it('that lags behind its dependency skips only the tick whose dependency failed', async () => {
+  it('loses no tick to a pause behind a long regular run', async () => {
+    let jobs!: Instance['jobs'];
+    const work = (one: Instance): Promise<void> => {
+      ({ jobs } = one);
+      fixture.note(jobs.current);
+      return sleep(one, Number(jobs.current?.tick) === at('16:00:00') ? 60_000 : 2_000);
+    };
+    const guard = (): MethodDecorator => OncePerTick({ misfire: 'all', overlap: 'queue' });
+    await restart((one) => [providerWith([Cron(HOURLY), guard()], () => work(one))], '15:59:55');
+    await fixture.until('16:00:30');
+    expect(fixture.runsOf(JOB).length).toBeLessThan(MISSED.length);
+    await fixture.cluster.finish(jobs.pause(JOB));
+    await fixture.until('16:01:30');
+    await fixture.cluster.finish(jobs.resume(JOB));
+    await fixture.pass(40_000);
+    expect(fixture.runsOf(JOB).toSorted()).toEqual([...MISSED, '16:00:00']);
+  });
+
+  it.each([
+    ['one tick', (tickMs: number) => tickMs === at('03:30:00'), 39],
+    ['every other tick', (tickMs: number) => tickMs % 1_800_000 === 900_000, 20],
+  ])('that lags behind its dependency skips what depends on a failure of %s', async (_name, fails, count) => {
     const options = { misfire: 'all', overlap: 'skip' } as const;
     const quarterly = (): MethodDecorator => Cron('*/15 * * * *');
     const first = ({ jobs }: Instance): void => {
-      if (Number(jobs.current?.tick) === at('03:30:00')) throw new Error('bad input');
+      if (fails(Number(jobs.current?.tick))) throw new Error('bad input');
     };
     const second = (one: Instance): Promise<void> => (fixture.note(one.jobs.current), sleep(one, 3_000));
     await restart(
@@ -172,6 +193,7 @@ describe('a catch-up', () => {
       '13:01:00',
     );
     await fixture.pass(200_000);
-    expect([fixture.runsOf(JOB).length, fixture.runsOf(JOB).includes('03:30:00')]).toEqual([39, false]);
+    const ran = fixture.runsOf(JOB);
+    expect([ran.length, ran.filter((tick) => fails(at(tick)))]).toEqual([count, []]);
   });
 });

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { describe, expect, it } from '@jest/globals';
 import {
   BadRequestException,
@@ -175,6 +176,19 @@ describe('a scheduled method that is also a handler', () => {
     await start();
     await fixture.until('03:00:05');
     expect(fixture.ran).toEqual(['tick']);
+  });
+
+  it('takes a later call from the async context of a finished request for a tick', async () => {
+    let inRequest: ReturnType<typeof AsyncLocalStorage.snapshot> | undefined;
+    const Job = providerWith([Post(), Cron('0 0 29 2 *'), Locked('job')], () => {
+      inRequest ??= AsyncLocalStorage.snapshot();
+      fixture.ran.push('call');
+    }) as Job;
+    const { app, jobs } = await fixture.start(() => [Job]);
+    await fixture.cluster.finish(jobs.pause(JOB));
+    await fixture.cluster.finish(request(app, Job));
+    await fixture.cluster.finish(inRequest!(() => app.get(Job).run()));
+    expect(fixture.ran).toEqual(['call']);
   });
 
   it.each([

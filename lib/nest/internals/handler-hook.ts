@@ -163,6 +163,14 @@ function needsHandlerCall(prototype: object): boolean {
   return isNeeded;
 }
 
+/** Runs the handler with its call in the async context, and notes when it has returned. */
+function runHandler(call: HandlerCall, handler: Handler): Promise<unknown> {
+  const result = runAsHandler(call, handler);
+  const onReturn = (): void => void (call.hasReturned = true);
+  Promise.resolve(result).then(onReturn, onReturn);
+  return result;
+}
+
 /** Whether the handler has a decorator of this package, such as `@Locked`, or a lock interceptor. */
 function isGuarded(
   { prototype, method, property: name }: HandlerCall,
@@ -190,7 +198,7 @@ function patch(consumer: Consumer): Hosts {
     const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
     // An async context has a cost, so only the decorators that use the call get one.
     const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || needsHandlerCall(prototype);
-    const run = isCallNeeded ? () => runAsHandler(call, next) : next;
+    const run = isCallNeeded ? () => runHandler(call, next) : next;
     const handler = interceptors?.length ? () => trackHandler(method, run) : run;
     // A request gets a scope if its instance or class is registered for one. While manual transactions are tracked, so
     // does any request whose class can reach a lock.

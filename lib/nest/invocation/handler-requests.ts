@@ -7,7 +7,9 @@ import { isTickOf } from './handler-ticks.js';
  * that was taken for a request would run on every instance.
  */
 export function isRequest(site: string, property: string | symbol | undefined): boolean {
-  return property !== undefined && currentHandlerCall(site, property) !== undefined && !isTickOf(property);
+  if (property === undefined) return false;
+  const call = currentHandlerCall(site, property);
+  return call !== undefined && !call.hasReturned && !isTickOf(property);
 }
 
 /** A request fails where a tick would be skipped, or its client would take it for done. */

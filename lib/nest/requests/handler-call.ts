@@ -15,6 +15,8 @@ export interface HandlerCall {
   readonly prototype: object;
   readonly method: object;
   readonly property: string;
+  /** Set once the handler has returned. A timer that it has started still finds the call in its async context. */
+  hasReturned?: boolean;
 }
 
 const storage = sharedSlot<HandlerCall>('handler-call');

@@ -68,6 +68,12 @@ describe.each([
     expect(await lastValueFrom(forkJoin([traced]))).toEqual(['a']);
   });
 
+  test("emits an Observable from the caller's own then as a value", async () => {
+    const { service } = await start(Stock);
+    const values = of(1, 2);
+    expect(await lastValueFrom(from(service.count('a').then(() => values)))).toBe(values);
+  });
+
   test('still returns a plain Promise of any other result', async () => {
     const { service } = await start(Stock);
     const result = service.count('a');

@@ -37,7 +37,12 @@ export class PendingRuns {
     const catchUps = due.filter(isCatchUp).sort((a, b) => a.tickMs - b.tickMs);
     const starting: PendingRun[] = [];
     for (const order of [...due.filter((one) => !isCatchUp(one)), ...catchUps]) {
-      if (!this.hasRoomFor(job, order, starting) || !(await this.prepare(job, order))) continue;
+      // A tick whose dependency has failed is skipped at once, because that failure may leave the history meanwhile.
+      const mustBeSkipped =
+        isCatchUp(order) && this.recordedStatusOf(job.policy.after, order.tickMs) === 'failed';
+      const hasRoom = this.hasRoomFor(job, order, starting);
+      if (!hasRoom && !mustBeSkipped) continue;
+      if (!(await this.prepare(job, order)) || !hasRoom) continue;
       if (isCatchUp(order) && (await this.isBlockedByCrashedRun(job))) return;
       starting.push(order);
       void this.host.runRequested(job, order);
@@ -54,12 +59,12 @@ export class PendingRuns {
     if (!isCatchUp(order) && !isRetry(order)) return true;
     const active = [...this.openRuns(job), ...starting];
     const catchUps = new Set(active.filter(isCatchUp).map(({ id }) => id)).size;
-    const isExclusive = excludesOwnRuns(job);
+    if (!excludesOwnRuns(job)) return isRetry(order) || catchUps < MAX_CONCURRENT_CATCH_UP;
     // With `atMost`, a run that waits for another one uses up its own time.
-    if (isExclusive && job.policy.atMostMs !== undefined)
-      return isCatchUp(order) ? active.length === 0 : catchUps === 0 && !active.some(isRetry);
-    // Otherwise a catch-up may wait behind a regular run. It would never start if the job is never idle.
-    return isRetry(order) || catchUps < (isExclusive ? 1 : MAX_CONCURRENT_CATCH_UP);
+    const hasTimeLimit = job.policy.atMostMs !== undefined;
+    if (isRetry(order)) return !hasTimeLimit || (catchUps === 0 && !active.some(isRetry));
+    // If regular runs are waiting for each other, the job may never be idle. One catch-up then waits among them.
+    return active.length === 0 || (active.length > 1 && catchUps === 0 && !hasTimeLimit);
   }
 
   /** The overlap lock of a crashed run outlasts its open record. */
@@ -97,9 +102,15 @@ export class PendingRuns {
     return false;
   }
 
-  private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
+  private recordedStatusOf(job: string | undefined, tickMs: number): ReturnType<typeof dependencyStatus> {
     const { logs, schedules } = this.recorder;
-    const status = dependencyStatus(logs.job(job), tickMs, (plan) => schedules.timelineOf(plan));
+    return job === undefined
+      ? 'done'
+      : dependencyStatus(logs.job(job), tickMs, (plan) => schedules.timelineOf(plan));
+  }
+
+  private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
+    const status = this.recordedStatusOf(job, tickMs);
     return status === 'done' && (await this.unrecorded.isRunning(job, tickMs)) ? 'open' : status;
   }
 }
