@@ -23,6 +23,7 @@ export class Inbox {
   /** Signal id → subscribers reached; undefined while a claim is pending. */
   private readonly seen = new Map<string, number | undefined>();
   private claimsInFlight = 0;
+  private onIdle: (() => void) | undefined;
   /** Unicasts beyond the current capacity, reconsidered after each claim. */
   private readonly surplus: SignalEnvelope[] = [];
 
@@ -44,6 +45,14 @@ export class Inbox {
     }
     const reached = this.seen.get(id);
     if (reached !== undefined) this.settle(envelope, reached);
+  }
+
+  /** Resolves when no claim is in flight. Call it once, after all subscribers have left. */
+  async finishClaims(): Promise<void> {
+    if (this.claimsInFlight === 0) return;
+    await new Promise<void>((resolve) => {
+      this.onIdle = resolve;
+    });
   }
 
   /** Claims no more unicasts than local subscribers can accept, leaving the rest to other processes. */
@@ -73,6 +82,7 @@ export class Inbox {
     }
     this.claimsInFlight--;
     for (const other of this.surplus.splice(0)) this.offerUnicast(other);
+    if (this.claimsInFlight === 0) this.onIdle?.();
   }
 
   private settle({ id, sender }: SignalEnvelope, reached: number): void {

@@ -89,7 +89,8 @@ export class SubscriptionManager {
 
   /** Unregisters the listener. Call after all subscribers have left. */
   async close(): Promise<void> {
-    await this.loop.close();
+    // A unicast that is claimed now has no subscriber. The last sync must return it, or its sender takes it for received.
+    await Promise.all([this.loop.close(), this.inbox.finishClaims()]);
     // otherwise its lease expires
     if (!this.lastError) await this.sync();
   }

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
   JobService,
@@ -12,11 +13,14 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
-import { SignalModule, SignalService } from 'nestjs-interlock/signals';
+import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { times } from '../support/backends/batches.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
+import { PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
+import { until } from '../support/until.js';
 import { variants } from '../support/variants.js';
 
 interface Server {
@@ -89,4 +93,30 @@ describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect 
       await Promise.all([expect(loop()).rejects.toThrow(LockUnavailableError), app.close()]);
     },
   );
+});
+
+it('a subscriber that shuts down returns the unicasts that it was claiming', async () => {
+  await using server = await PostgresServer.start();
+  await using wire = await FaultProxy.to(server.port, Math.random, PostgresProxyConnection);
+  const open = async (port: number, ...providers: Type[]): Promise<TestingModule> => {
+    const backend = postgres(server.url.replace(`:${server.port}`, `:${port}`));
+    const imports = [LockModule.forRoot({ backend }), SignalModule.forRoot()];
+    return (await Test.createTestingModule({ imports, providers }).compile()).init();
+  };
+  let handled = 0;
+  let closing: Promise<void> | undefined;
+  class Handler {
+    @OnSignal('work')
+    handle(): void {
+      if (++handled === 3) closing = receiver.close();
+    }
+  }
+  const [receiver, sender] = [await open(wire.port, Handler), await open(server.port)];
+  const signals = sender.get(SignalService);
+  await until(() => signals.unicast('work'), 'the handler is subscribed');
+  wire.latencyMs = 20;
+  const results = await Promise.all(times(100, () => signals.unicast('work')));
+  await closing;
+  await sender.close();
+  expect(results.filter(Boolean)).toHaveLength(handled - 1);
 });
