@@ -170,7 +170,7 @@ export class SignalService
 
   /** Cancels pending waits, which would otherwise keep the HTTP server from closing. */
   beforeApplicationShutdown(): Promise<void> {
-    return this.stop();
+    return this.context.shutdown.runStep(() => this.stop());
   }
 
   /** Cancels all waits and removes this process's subscriptions from the server. */

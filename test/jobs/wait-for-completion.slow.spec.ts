@@ -235,7 +235,10 @@ describe('a waitForCompletion run that the shutdown tells to stop', () => {
     let signal!: AbortSignal;
     const passing = (): MethodDecorator => (_target, _property, descriptor: PropertyDescriptor) => {
       descriptor.value = new Proxy(descriptor.value as () => unknown, {
-        apply: (method, self, args) => ((signal = currentLease()!.signal), Reflect.apply(method, self, args)),
+        apply: (method, self, args): unknown => (
+          (signal = currentLease()!.signal),
+          Reflect.apply(method, self, args)
+        ),
       });
     };
     const guard = stacked(OncePerTick, passing, locked);

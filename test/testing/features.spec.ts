@@ -84,3 +84,19 @@ it.each(['refusing', 'silent'] as const)('a %s outage fails every feature until 
   expect(await Promise.all(callAll())).toEqual([expect.anything(), 0, true, 1n]);
   expect(await queues.purge('q')).toBe(1);
 });
+
+it.each([0, 2, 4, 8])(
+  'driven() closes if a silent outage begins %i microtasks after a unicast',
+  async (microtasks) => {
+    const { signals } = await boot(LockTestingModule.driven());
+    const driver = app.get(LockDriver);
+    const waiting = signals.wait('go', { timeout: TIMEOUT_MS }).catch(() => undefined);
+    await driver.clock.settle();
+    signals.unicast('go').catch(() => undefined);
+    for (let count = 0; count < microtasks; count++) await Promise.resolve();
+    driver.goDown('silent');
+    await driver.clock.settle();
+    await expect(Promise.all([app.close(), waiting])).resolves.toHaveLength(2);
+  },
+  TIMEOUT_MS,
+);
