@@ -14,7 +14,7 @@ const { values } = parseArgs({
     trace: { type: 'boolean', default: false },
     // a name from scenarios.ts
     scenario: { type: 'string', default: 'ticks' },
-    // injects a fault of mutants.ts, and stops at the first violation
+    // injects a fault of mutants.ts, and stops at the first violation of the kind that it expects
     mutant: { type: 'string' },
   },
 });
@@ -33,5 +33,5 @@ for (let seed = Number(values.seed), left = Number(values.seeds); left > 0; seed
   for (const violation of violations) console.log(`seed ${seed}: ${violation}`);
   if (violations.length > 0) process.exitCode = 1;
   else console.log(`seed ${seed} passes`);
-  if (violations.length > 0 && mutant) break;
+  if (mutant && violations.some((violation) => new RegExp(` ${mutant.violation}$`).test(violation))) break;
 }

@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pause does not block scheduled runs',
-    violation: 'ran but was not due',
+    violation: 'but (was )?not due',
     patches: [
       {
         file: 'jobs/records/state/job-state.ts',
