@@ -290,7 +290,7 @@ export class JobLogClient {
   private mayOfferSnapshot(): boolean {
     const { replicas, nowMs } = this;
     const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, nowMs)).length;
-    return Math.random() * live < SNAPSHOT_OFFERS;
+    return live <= SNAPSHOT_OFFERS || Math.random() * live < SNAPSHOT_OFFERS;
   }
 
   private forgetLog(log: string): void {
