@@ -52,7 +52,7 @@ const common = {
 };
 
 export default {
-  // more than there are cores: most tests wait for servers and time most of the time
+  // One more than there are cores. The tests mostly compute, and the third worker fills their waits for servers.
   maxWorkers: 3,
   // for tests that hang, not for those that a busy machine keeps waiting
   testTimeout: 300_000,

@@ -18,7 +18,7 @@ import { countsForCoverage, needsBothCores, prerequisitesOf, tierOf } from './pl
 
 const PROJECTS = ['nest-12', 'nest-11', 'nest-10'];
 const TIERS = ['quick', 'ci', 'all'];
-/** More than there are cores, because most files wait for servers and timers. Those of the CI tier wait most. */
+/** The tests mostly compute, and keep two cores about 85% busy. The extra workers fill their waits for servers. */
 const WORKERS = 3;
 const CI_WORKERS = 4;
 

@@ -35,7 +35,7 @@ function projectOf({ version }, index) {
 /** Released tests against the current library, and tests of mixed versions; scripts/test/prepare-compat.mjs prepares both. */
 export default {
   ...config,
-  // these tests mostly wait for leases and ticks
+  // the tests of mixed releases wait for leases and ticks
   maxWorkers: 4,
   // over all releases, a worker would otherwise grow close to Node's heap limit
   workerIdleMemoryLimit: '2GB',
