@@ -108,7 +108,7 @@ describe('before a holder has reported its keys', () => {
 test('ls names the keys that it cannot match', async () => {
   const server = await SERVERS.redis();
   closeLater({ close: () => server.stop() });
-  // Its clock stands still, so it never reports.
+  // Its clock does not advance, so it never reports.
   await open(BACKENDS.redis(server.url), { clock: new ManualClock(), ttl: '10m' }).acquire('sms:+49151');
   const [output, notes] = [new PassThrough(), new PassThrough()];
   const terminal = { input: Readable.from([]), output, notes, environment: { INTERLOCK_URL: server.url } };
