@@ -62,6 +62,10 @@ describe('durations', () => {
     expect(() => parse(value)).toThrow(new LockConfigurationError(message));
   });
 
+  it('advises seconds for a value with a thousands separator that is too short', () => {
+    expect(() => durationMs('ttl', '5.000', { minMs: 20, maxMs: 60_000 })).toThrow("for seconds write '5s'.");
+  });
+
   it('rejects Infinity where a finite duration is required', () => {
     const limits = { minMs: 20, maxMs: 1_000 };
     expect(() => durationMs('ttl', Infinity, limits)).toThrow(

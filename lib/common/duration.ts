@@ -21,7 +21,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 const SYNTAX =
   /^(-?\d*\.?\d+) *(ms|msecs?|milliseconds?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|weeks?)?$/i;
 
-const DIGITS = /^\s*\d{1,15}\s*$/;
+/** Includes '30.000', whose dot may be meant to separate thousands. Other fractions of a millisecond are refused. */
+const INTEGER = /^\s*\d{1,15}(?:\.0+)?\s*$/;
 const AMOUNT = String.raw`(\d+(?:\.\d+)?)`;
 /** The units that the groups of the next two patterns capture, in order. */
 const DESCENDING_UNITS = ['w', 'd', 'h', 'm', 's', 'ms'];
@@ -71,7 +72,7 @@ export function durationMs(option: string, value: unknown, limits: DurationLimit
 /** The value of a duration that was written without a unit: a number, or the digits of an environment variable. */
 export function unitlessMs(value: unknown): number | undefined {
   if (typeof value === 'number') return value;
-  return typeof value === 'string' && DIGITS.test(value) ? Number(value) : undefined;
+  return typeof value === 'string' && INTEGER.test(value) ? Number(value) : undefined;
 }
 
 function parse(text: string): number {

@@ -25,6 +25,16 @@ async function warningsOf(options: LockModuleOptions): Promise<string[]> {
 }
 
 describe('application startup', () => {
+  it.each(['30.000', '30.0', ' "30.000"\r'])('warns of the ttl %j as of 30', async (ttl) => {
+    expect(await warningsOf({ backend: remote(), ttl })).toEqual([
+      expect.stringContaining('The ttl of the locks is 30 ms, because numbers are milliseconds'),
+    ]);
+  });
+
+  it.each(['30000.0', '30.000s'])('does not warn of the ttl %j', async (ttl) => {
+    expect(await warningsOf({ backend: remote(), ttl })).toEqual([]);
+  });
+
   it('warns of a ttl that was probably meant in seconds', async () => {
     expect(await warningsOf({ backend: remote(), ttl: 30 })).toEqual([
       expect.stringContaining(
