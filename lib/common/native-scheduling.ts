@@ -26,6 +26,7 @@ export function setImmediate(callback: () => void): void {
 
 /** Waits in real time, for delays that are not those of a lock service's clock. Rejects if the signal aborts. */
 export function realDelay(ms: number, options?: { signal?: AbortSignal; ref?: boolean }): Promise<void> {
-  // The mock timers of `node:test` replace `wait` on the object.
-  return (Object.getPrototypeOf(scheduler) as typeof scheduler).wait.call(scheduler, ms, options);
+  // The mock timers of `node:test` replace `wait` on the object. Bun's scheduler has no class.
+  const prototype = Object.getPrototypeOf(scheduler) as Partial<typeof scheduler>;
+  return (prototype.wait ?? scheduler.wait).call(scheduler, ms, options);
 }
