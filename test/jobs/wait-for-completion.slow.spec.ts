@@ -1,8 +1,10 @@
 import { once } from 'node:events';
+import { Readable } from 'node:stream';
 import { describe, expect, it, jest } from '@jest/globals';
 import { applyDecorators, type Provider } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
+import { from, lastValueFrom, type Observable } from 'rxjs';
 import {
   currentLease,
   LeaderOnly,
@@ -221,6 +223,48 @@ describe('a waitForCompletion run that the shutdown tells to stop', () => {
     );
     const { outcome, seconds } = await deploy(fixture, { work, others: () => [Limited] });
     expect([outcome, seconds, fixture.reported]).toEqual(['done', 19, []]);
+  });
+
+  /** A run that consumes the result of a `@Locked` method. */
+  function consuming<T>(
+    produce: (one: Instance) => T,
+    consume: (result: T, one: Instance) => Promise<unknown>,
+  ) {
+    const Producer = providerWith([Locked('item')], () => produce(caller), 'Producer') as typeof Nested;
+    let caller: Instance;
+    const work = async (one: Instance) => consume((await (caller = one).app.get(Producer).run()) as T, one);
+    return deploy(fixture, { work, others: () => [Producer] });
+  }
+
+  it('stays done if it awaits a locked Observable of an inferred type', async () => {
+    const { outcome } = await consuming<Observable<void>>(
+      (one) => from(sleep(one, 20_000)),
+      (result) => lastValueFrom(result),
+    );
+    expect([outcome, fixture.reported]).toEqual(['done', []]);
+  });
+
+  it('stays done if it reads a locked stream to its end', async () => {
+    async function* rows(one: Instance) {
+      await sleep(one, 20_000);
+      yield 'row';
+    }
+    const { outcome } = await consuming(
+      (one) => Readable.from(rows(one)),
+      (stream) => stream.toArray(),
+    );
+    expect([outcome, fixture.reported]).toEqual(['done', []]);
+  });
+
+  it('through the error of a locked stream is reported', async () => {
+    const { outcome } = await consuming(
+      () => Readable.from(Array.from({ length: 100 }, () => 1_000)),
+      (stream, one) =>
+        passes(async () => {
+          for await (const ms of stream) await sleep(one, ms as number);
+        }),
+    );
+    expect([outcome, fixture.reported]).toEqual(['failed', INTERRUPTED]);
   });
 
   it('stays done if it has read the signal of a lock that was released before the shutdown', async () => {

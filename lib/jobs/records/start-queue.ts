@@ -1,6 +1,7 @@
 import { unlessAborted } from '../../common/abort.js';
 import { pause, settledWithin } from '../../common/timeouts.js';
 import { enclosingScopes } from '../../core/context/context.js';
+import { internalSignalOf } from '../../core/lease/lease.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { remoteWaitMs } from '../rules/late-run-rule.js';
@@ -156,5 +157,8 @@ function formsQueue({ job, isResumed = false }: RunStart): boolean {
 
 /** Returns an aborted signal if the caller has lost a lock or its leadership. */
 function lostLeaseSignal(): AbortSignal | undefined {
-  return enclosingScopes().find(({ open, lease }) => open && lease.signal.aborted)?.lease.signal;
+  return enclosingScopes()
+    .filter(({ open }) => open)
+    .map(({ lease }) => internalSignalOf(lease))
+    .find(({ aborted }) => aborted);
 }

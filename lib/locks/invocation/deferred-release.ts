@@ -3,7 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable } from 'rxjs';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.js';
 import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall, RunningCall } from './guarded-call.js';
 import { forwardObservable } from './forward-observable.js';
@@ -63,13 +63,14 @@ interface Offer {
 /** Offers a source and its lock to one subscriber, until the offer times out or the lock is lost. */
 function offerLock(source: Observable<unknown>, running: RunningCall, offer: Offer): Observable<unknown> {
   const { context, lease } = running;
+  const signal = internalSignalOf(lease);
   /** The async context of the lock, which differs from the subscriber's. */
   const inScope = new AsyncResource('nestjs-interlock.handover');
   let isOffered = true;
   const close = (): void => {
     isOffered = false;
     timer.clear();
-    forgetAbort(lease.signal, withdrawIfLost);
+    forgetAbort(signal, withdrawIfLost);
   };
   const withdraw = (): void => {
     if (lease instanceof HeldLease) lease.observer?.onIncomplete();
@@ -78,10 +79,10 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   };
   // The signal also aborts for `atMost`, which leaves the lock held.
   const withdrawIfLost = (): void => {
-    if (isOffered && (lease instanceof HeldLease ? lease.loss : lease.signal.aborted)) withdraw();
+    if (isOffered && (lease instanceof HeldLease ? lease.loss : signal.aborted)) withdraw();
   };
   const timer = context.clock.setTimer(withdraw, OFFER_MS, true);
-  onceAborted(lease.signal, withdrawIfLost);
+  onceAborted(signal, withdrawIfLost);
   return new Observable((subscriber) => {
     // the lock was lost before the offer, or the abort listener has not run yet
     withdrawIfLost();

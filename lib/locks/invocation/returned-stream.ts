@@ -1,11 +1,12 @@
 /** Holds a lock while a stream returned by a guarded method is being read. */
+import { AsyncResource } from 'node:async_hooks';
 import { finished, type Readable, type Duplex } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Timer } from '../../common/clock.js';
 import { LockError, quote } from '../../common/errors.js';
 import { detached } from '../../core/context/scope-storage.js';
-import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.js';
 import {
   abortWebStream,
   awaitsReader,
@@ -71,7 +72,7 @@ class StreamWatcher {
       this.end(!error || ((this.isStalled || CLOSED_BY_READER.test(error.code ?? '')) && this.isReply)),
     );
     this.watch();
-    for (const signal of [...this.lossSignals, lease.signal]) onceAborted(signal, this.onAbort);
+    for (const signal of [...this.lossSignals, internalSignalOf(lease)]) onceAborted(signal, this.onAbort);
     // reading `held` notices an expiry whose timer has not fired yet
     if (!lease.held) this.onAbort();
   }
@@ -89,6 +90,9 @@ class StreamWatcher {
     };
     this.timer = this.running.context.clock.setTimer(check, UNREAD_MS, true);
   }
+
+  /** The reader gets the reason as an error, so a job run around the call must count as having read the signal. */
+  private readonly readAbortReason = AsyncResource.bind(() => this.running.lease.signal.reason as Error);
 
   private readonly onAbort = (): void => {
     const lost = this.lossSignals.find(({ aborted }) => aborted);
@@ -109,7 +113,7 @@ class StreamWatcher {
     if (!isWaiting || ('destroyed' in stream && stream.destroyed)) return;
     // only buffered data is left, which needs no lock
     if (!('locked' in stream) && !isProducing(stream)) return this.end(true);
-    if (lease.signal.aborted) return this.fail(lease.signal.reason as Error);
+    if (internalSignalOf(lease).aborted) return this.fail(this.readAbortReason());
     const stalledMs = nowMs - this.progressMs;
     if (call.atMostMs !== undefined || stalledMs < Math.max(UNREAD_MS, ttlOf(lease))) return;
     const message = `The stream returned by ${call.site} has not been read for ${Math.round(stalledMs)} ms, so it was closed to release ${quote(lease.key)}. Set atMost to allow longer pauses.`;
@@ -149,7 +153,7 @@ class StreamWatcher {
     if (!isComplete && lease instanceof HeldLease) lease.observer?.onIncomplete();
     this.isStopped = true;
     this.timer?.clear();
-    for (const signal of [...this.lossSignals, lease.signal]) forgetAbort(signal, this.onAbort);
+    for (const signal of [...this.lossSignals, internalSignalOf(lease)]) forgetAbort(signal, this.onAbort);
     this.removeListeners?.();
   }
 }
