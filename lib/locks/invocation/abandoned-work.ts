@@ -1,6 +1,7 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
 import { finalize, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
+import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
@@ -20,7 +21,8 @@ export class AbandonedWork {
   private isOverdue = false;
   private timer: Timer | undefined;
   private readonly scopes: readonly Scope[] = enclosingScopes();
-  private releaseInterceptors: (() => void) | undefined;
+  private readonly requestScope = findRequestScope();
+  private releaseEnclosingLocks: (() => void) | undefined;
 
   /** Call in the async context of the lease. */
   constructor(private readonly running: RunningCall) {}
@@ -50,7 +52,7 @@ export class AbandonedWork {
     if (isOnValue && !call.once) return;
     // There is no wait without a request, after an outer guard has already waited (`isFinal`), or for a stream.
     if (!this.request || abandonment.isFinal || isStream(this.request, values > 0)) return;
-    this.retainInterceptors();
+    this.retainEnclosingLocks();
     const giveUp = (): void => {
       this.isOverdue = true;
       this.timer = context.clock.setTimer(giveUp, this.limitMs, true);
@@ -76,17 +78,19 @@ export class AbandonedWork {
 
   onEnd(): void {
     this.timer?.clear();
-    this.releaseInterceptors?.();
+    this.releaseEnclosingLocks?.();
   }
 
   /**
-   * Makes the enclosing lock interceptors keep their locks until {@link onEnd}. One that runs outside a timeout
-   * interceptor sees only the timeout's error, and would otherwise release its lock while the work continues.
+   * Makes the request scope and the enclosing lock interceptors keep their locks until {@link onEnd}. They see only
+   * the timeout's error, and would otherwise release their locks while the work continues.
    */
-  private retainInterceptors(): void {
+  private retainEnclosingLocks(): void {
+    const endScope = this.requestScope?.extend();
     const work = new Promise<void>((resolve) => {
-      this.releaseInterceptors = () => {
+      this.releaseEnclosingLocks = () => {
         for (const { handler } of this.scopes) handler?.running.delete(work);
+        endScope?.();
         resolve();
       };
     });

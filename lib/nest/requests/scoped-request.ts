@@ -5,6 +5,7 @@ import { isObservable, Observable, Subscription, takeWhile } from 'rxjs';
 import { setImmediate } from '../../common/native-scheduling.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
+import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { respondAfterRelease } from './delayed-response.js';
 
 type Handler = () => Promise<unknown>;
@@ -174,11 +175,15 @@ export class ScopedRequest {
   private openScope(): RequestScope {
     const scope = new RequestScope();
     // An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot
-    // see when that work ends, and so refuses new `holdUntil: 'request'` locks.
+    // see when that work ends, and so refuses new `holdUntil: 'request'` locks. A lock interceptor is no such case,
+    // because its work ends with the next stage.
     scope.hasUntrackedWork = () =>
       this.stages.some(
         ({ cancelled, pending, subscriptions }, index) =>
-          cancelled && !pending && (this.stages[index + 1]?.subscriptions ?? 0) > subscriptions,
+          cancelled &&
+          !pending &&
+          (this.stages[index + 1]?.subscriptions ?? 0) > subscriptions &&
+          !lockInterceptorOptions(this.interceptors[index]),
       );
     return scope;
   }

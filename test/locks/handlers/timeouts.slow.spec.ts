@@ -1,7 +1,18 @@
 /** Work that continues after a timeout interceptor has responded. A Subject stands for a remote service. */
 import { describe, expect, test } from '@jest/globals';
 import { UseInterceptors } from '@nestjs/common';
-import { BehaviorSubject, first, Subject, takeUntil, type MonoTypeOperatorFunction, Observable } from 'rxjs';
+import {
+  BehaviorSubject,
+  concatMap,
+  first,
+  firstValueFrom,
+  from,
+  retry,
+  Subject,
+  takeUntil,
+  type MonoTypeOperatorFunction,
+  Observable,
+} from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';
 import { until } from '../../support/gate.js';
@@ -73,6 +84,31 @@ describe.each(SETUPS.map((setup, index) => ({ ...setup, index })))('a timeout wi
     expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
   });
 
+  test("keeps the request's locks, and lets the work acquire more", async () => {
+    const [remote, deadline] = [new Subject<string>(), new Subject<never>()];
+    const reserve = (key: string): Promise<string> => locks.using(key, { holdUntil: 'request' }, () => key);
+    const run = () =>
+      from(reserve('early')).pipe(
+        // The Promise restores the request's async context, which a Subject does not.
+        concatMap(() => firstValueFrom(remote)),
+        concatMap(reserve),
+        concatMap(() => remote),
+      );
+    const handler = { isObservable: setup.isObservable ?? true, run };
+    const decorators = setup.decorators(piping(takeUntil(deadline)));
+    const { client, locks, clock } = await serveHandler(EXPRESS, handler, decorators, {});
+    const sent = client.send();
+    await until(() => remote.observed);
+    deadline.error(new Error('timeout'));
+    expect(await sent).toBe(false);
+    remote.next('late');
+    await clock.settle();
+    expect(locks.gauges.held).toBe(3);
+    remote.complete();
+    await clock.settle();
+    expect([locks.gauges.held, log.warn]).toEqual([0, []]);
+  });
+
   test('ends a stream at once', async () => {
     const { remote, timeOut, locks } = await begin(GATEWAY, setup);
     remote.next('tick');
@@ -92,6 +128,24 @@ test.each(SETUPS.filter(({ isOnce }) => !isOnce))(
     expect([price.observed, locks.gauges.held]).toEqual([false, 0]);
   },
 );
+
+test('a retry inside LockInterceptor responds, and the lock lasts until both attempts have ended', async () => {
+  const [abandoned, repeated, deadline] = [new Subject<string>(), new Subject<string>(), new Subject<void>()];
+  const timeout = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
+  const handler = { isObservable: true, run: () => (abandoned.observed ? repeated : abandoned) };
+  const retrying = piping((source) => source.pipe(takeUntil(timeout), retry(1)));
+  const { client, locks, clock } = await serveHandler(EXPRESS, handler, [lockInterceptor, retrying]);
+  const sent = client.send();
+  await until(() => abandoned.observed);
+  deadline.next();
+  await until(() => repeated.observed);
+  repeated.next('paid');
+  repeated.complete();
+  expect([await sent, locks.gauges.held]).toEqual([true, 1]);
+  abandoned.complete();
+  await clock.settle();
+  expect(locks.gauges.held).toBe(0);
+});
 
 test.each([
   ['an interceptor keeps', true],
