@@ -139,6 +139,21 @@ describe('a catch-up', () => {
     expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
   });
 
+  it('does not hold up the current ticks of a job that depends on it', async () => {
+    const first = (one: Instance) => sleep(one, one.jobs.current?.cause === 'misfire' ? 100_000 : 1_000);
+    await restart(
+      (one) => [
+        providerWith([Cron('* * * * *'), OncePerTick({ misfire: 'all' })], () => first(one), 'First'),
+        providerWith([Cron('* * * * *'), OncePerTick({ after: 'First.run' })], () =>
+          fixture.note(one.jobs.current),
+        ),
+      ],
+      '03:20:10',
+    );
+    await fixture.until('03:23:30');
+    expect(fixture.runsOf(JOB)).toEqual(['03:21:00', '03:22:00', '03:23:00']);
+  });
+
   it('gives each of its retries the whole atMost', async () => {
     const options = {
       misfire: 'all',
