@@ -26,7 +26,7 @@ import {
 import { sleep } from '../../lib/common/timeouts.js';
 import { wrapTransparently } from '../../lib/nest/invocation/method-wrapper.js';
 import { until } from '../support/until.js';
-import { ClusterFixture } from './support/cluster-fixture.js';
+import { ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 
 const JOB = 'Job.run';
@@ -176,6 +176,19 @@ describe('a scheduled method that is also a handler', () => {
     await start();
     await fixture.until('03:00:05');
     expect(fixture.ran).toEqual(['tick']);
+  });
+
+  it.each([
+    ['warns of a request that hangs', hang, 1],
+    ['does not warn of a request that ends', () => 'ok', 0],
+  ])("%s under overlap: 'skip'", async (_name, work, count) => {
+    const Job = providerWith([Post(), Cron('0 * * * * *'), OncePerTick({ overlap: 'skip' })], work) as Job;
+    const { app } = await fixture.start(() => [Job]);
+    void request(app, Job);
+    await fixture.pass(660_000);
+    expect(fixture.logged).toEqual(
+      Array(count).fill(expect.stringContaining("This request holds up the job's ticks")),
+    );
   });
 
   it('takes a later call from the async context of a finished request for a tick', async () => {
