@@ -7,3 +7,8 @@ export const TRANSIENT_REFUSALS = {
 
 /** The reason for a statement that has reached its limit while waiting for a row or table. */
 export const BLOCKED_REFUSAL = 'another transaction has locked the row of the lock: end that transaction';
+
+/** Whether a statement was refused for that reason, which says nothing about the schema or the privileges. */
+export function isBlocked({ message }: Error): boolean {
+  return message.includes(BLOCKED_REFUSAL);
+}

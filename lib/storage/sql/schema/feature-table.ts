@@ -2,7 +2,7 @@
 import { joinedLines } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { BLOCKED_REFUSAL } from '../rejection-reasons.js';
+import { isBlocked } from '../rejection-reasons.js';
 import { migrationCommand } from './migration-command.js';
 
 /** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
@@ -71,7 +71,7 @@ export function provide(link: RecoveringLink, provided: RequiredObject): Promise
 
 /** A blocked table says nothing about the schema, so startup must try again, as it does when the server is unresponsive. */
 function rethrowBlockedAsOutage(error: unknown): never {
-  if (!(error instanceof BackendError) || !error.message.includes(BLOCKED_REFUSAL)) throw error;
+  if (!(error instanceof BackendError) || !isBlocked(error)) throw error;
   throw new BackendError(error.message, 'unknown', { cause: error.cause });
 }
 
