@@ -11,20 +11,20 @@ import { until } from '../support/until.js';
 import { providerWith } from './support/provider-with.js';
 
 const DIALECTS = {
-  postgres: { connect: postgres, block: 'BEGIN; LOCK interlock_jobs', unblock: 'ROLLBACK' },
-  mysql: { connect: mysql, block: 'LOCK TABLES interlock_jobs WRITE', unblock: 'UNLOCK TABLES' },
+  postgres: { block: 'BEGIN; LOCK interlock_jobs', unblock: 'ROLLBACK' },
+  mysql: { block: 'LOCK TABLES interlock_jobs WRITE', unblock: 'UNLOCK TABLES' },
 };
 const log = recordLog();
 
 it.each(SQL_DATABASES)(
   'an instance that starts behind a blocked jobs table on $name takes it for an outage',
   async (database) => {
-    const { connect, block, unblock } = DIALECTS[database.kind];
+    const { block, unblock } = DIALECTS[database.kind];
     const { server } = await database.open();
     await using _server = { [Symbol.asyncDispose]: () => server.stop() };
     const start = async (create: boolean) => {
       const locks = LockModule.forRoot({
-        backend: connect(server.url, { create }),
+        backend: database.kind === 'mysql' ? mysql(server.url, { create }) : postgres(server.url, { create }),
         callTimeout: '5s',
         startTimeout: '1m',
       });
