@@ -41,7 +41,6 @@ export const routes: readonly Scenario[] = [false, true].flatMap((onNode24) =>
       extraColumn(CPU, 0),
       extraColumn(P99, 0),
     ],
-    rounds: 5,
     targets,
     entries: (Object.keys(DECORATORS) as DecoratorName[]).map((name) => entry(name, route, onNode24)),
   })),
