@@ -6,6 +6,7 @@ import v03 from './0.3.mjs';
 import v04 from './0.4.mjs';
 import v05 from './0.5.mjs';
 import v06 from './0.6.mjs';
+import v07 from './0.7.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -30,9 +31,9 @@ import v06 from './0.6.mjs';
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07];
 
-export const NEWEST = v06;
+export const NEWEST = v07;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
