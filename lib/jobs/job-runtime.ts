@@ -15,6 +15,7 @@ import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import type {
   AdmissionPolicy,
+  CallGrant,
   ClaimedRun,
   JobTerm,
   JobTracker,
@@ -34,6 +35,7 @@ import { ListenerNameChecker } from './records/listener-name-checker.js';
 import { Recording, type RecordingParts } from './records/recording.js';
 import { DuplicateRunDetector } from './run/duplicate-run-detector.js';
 import { LeaderHandoff } from './run/leader-handoff.js';
+import { RequestRunner } from './run/request-runner.js';
 import { RunExecutor } from './run/run-executor.js';
 import { RunPipeline } from './run/run-pipeline.js';
 import { TickAdmission } from './run/tick-admission.js';
@@ -81,6 +83,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   private readonly claimer: TickClaimer;
   private readonly handoff: LeaderHandoff;
   private readonly executor: RunExecutor;
+  private readonly requests: RequestRunner;
   private readonly runLog: RunLogger;
   private readonly pipeline: RunPipeline;
   readonly failures: FailureNotifier;
@@ -128,7 +131,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     );
     const claimer = new TickClaimer(context, leases, recording);
     const admission = new TickAdmission(context, registry, recording, claimer, executor);
-    const grants = new TickGrants(context, leases, claimer, executor);
+    this.requests = new RequestRunner(context, recording, executor);
+    const grants = new TickGrants(context, leases, claimer, executor, this.requests);
     this.handoff = new LeaderHandoff({ context, recording, scheduler }, registry);
     this.pipeline = new RunPipeline({
       context,
@@ -141,6 +145,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
       grants,
       recording,
       executor,
+      requests: this.requests,
       log,
     });
 
@@ -202,6 +207,10 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     if (isEarly) await Promise.resolve();
     this.bootstrapIfScheduled();
     return this.pipeline.runTick(call, isEarly);
+  }
+
+  serve(call: ScheduledCall, grant: CallGrant): Promise<unknown> {
+    return this.requests.serve(this.registry.jobOf(call), grant);
   }
 
   claimedRun(): ClaimedRun | undefined {

@@ -52,7 +52,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     runtime.bootstrapHook = () => this.onApplicationBootstrap();
   }
 
-  /** The run that the caller is part of; undefined outside of recorded runs. */
+  /** The run, or the request to a job's method, that the caller is part of. Undefined for a job without history. */
   get current(): CurrentJobRun | undefined {
     const scope = currentRunScope();
     return scope?.isRecorded === false ? undefined : scope?.run;

@@ -10,7 +10,7 @@ import { runStorage, type CallListener } from '../nest/invocation/run-storage.js
 
 /** The current run of a job. */
 export interface JobRun {
-  /** The run's ID in the job records. */
+  /** The run's ID in the job records. A request to the job's method has one too, but no record. */
   readonly id: string;
   readonly job: string;
   /** The scheduled time, unchanged for late runs and retries. */

@@ -17,15 +17,18 @@ import { SubscribeMessage } from '@nestjs/websockets';
 import {
   JobService,
   LeaderOnly,
+  LeaderService,
   Locked,
   LockModule,
   OncePerTick,
   OnJobFailed,
   Sharded,
+  type OncePerTickOptions,
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { wrapTransparently } from '../../lib/nest/invocation/method-wrapper.js';
 import { until } from '../support/until.js';
+import type { Instance } from './model/cluster.js';
 import { ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 
@@ -178,19 +181,6 @@ describe('a scheduled method that is also a handler', () => {
     expect(fixture.ran).toEqual(['tick']);
   });
 
-  it.each([
-    ['warns of a request that hangs', hang, 1],
-    ['does not warn of a request that ends', () => 'ok', 0],
-  ])("%s under overlap: 'skip'", async (_name, work, count) => {
-    const Job = providerWith([Post(), Cron('0 * * * * *'), OncePerTick({ overlap: 'skip' })], work) as Job;
-    const { app } = await fixture.start(() => [Job]);
-    void request(app, Job);
-    await fixture.pass(660_000);
-    expect(fixture.logged).toEqual(
-      Array(count).fill(expect.stringContaining("This request holds up the job's ticks")),
-    );
-  });
-
   it('takes a later call from the async context of a finished request for a tick', async () => {
     let inRequest: ReturnType<typeof AsyncLocalStorage.snapshot> | undefined;
     const Job = providerWith([Post(), Cron('0 0 29 2 *'), Locked('job')], () => {
@@ -218,5 +208,78 @@ describe('a scheduled method that is also a handler', () => {
     ]);
     await fixture.cluster.finish(Promise.all([request(app, Job), request(app, Job)]));
     expect(fixture.ran).toEqual(['start', 'end', 'start', 'end']);
+  });
+});
+
+describe("the signal of a request to a job's method", () => {
+  const fixture = new ClusterFixture();
+
+  /** Returns five seconds into a request that never ends. */
+  async function begin(...guards: MethodDecorator[]) {
+    let signal: AbortSignal | undefined;
+    const Job = providerWith([Post(), Cron('0 0 29 2 *'), ...guards], () => {
+      signal = one.jobs.current?.signal;
+      return hang();
+    }) as Job;
+    const one: Instance = await fixture.start(() => [Job]);
+    await fixture.pass(5_000);
+    void request(one.app, Job);
+    await fixture.pass(5_000);
+    expect(signal?.aborted).toBe(false);
+    return { one, signal: signal! };
+  }
+
+  it.each(GUARDS)('aborts under %s when its lock is lost', async (_name, guard) => {
+    const { one, signal } = await begin(guard());
+    one.network.conditions = () => 'lost';
+    await fixture.pass(600_000);
+    expect(signal.aborted).toBe(true);
+  });
+
+  it.each(GUARDS)('aborts under %s at the end of shutdownTimeout', async (_name, guard) => {
+    const { one, signal } = await begin(guard());
+    const closingMs = Date.now();
+    let abortedMs = 0;
+    signal.addEventListener('abort', () => (abortedMs = Date.now()));
+    await fixture.cluster.stop(one);
+    expect([abortedMs - closingMs, fixture.reported]).toEqual([5_000, []]);
+  });
+
+  it.each<[string, MethodDecorator[]]>([
+    ['@Locked', [Locked('job', { atMost: '8s' })]],
+    ['@OncePerTick', [OncePerTick({ atMost: '8s' })]],
+    ['a decorator between two others', [LeaderOnly(), OncePerTick({ atMost: '8s' }), Locked('job')]],
+    ['the innermost decorator', [LeaderOnly(), OncePerTick(), Locked('job', { atMost: '8s' })]],
+  ])('aborts at the atMost of %s', async (_name, guards) => {
+    const { signal } = await begin(...guards);
+    await fixture.pass(4_000);
+    expect([String(signal.reason), fixture.reported]).toEqual([expect.stringContaining('atMost'), []]);
+  });
+
+  it('aborts when its leader resigns', async () => {
+    const { one, signal } = await begin(LeaderOnly(), OncePerTick());
+    void one.app.get(LeaderService).resign();
+    await fixture.pass(1_000);
+    expect(signal.aborted).toBe(true);
+  });
+});
+
+describe.each([true, false])("a request that holds a job's overlap lock (records: %s)", (records) => {
+  const fixture = new ClusterFixture({ records });
+
+  it.each<[string, OncePerTickOptions, number, number]>([
+    ['is reported once if it hangs', { overlap: 'skip' }, 600_000, 1],
+    ['is reported once if it hangs', { overlap: 'queue' }, 600_000, 1],
+    ['is reported once if it hangs', { overlap: 'skip', atMost: '2m' }, 600_000, 1],
+    ['is not reported within its atMost', { overlap: 'skip', atMost: '2m' }, 110_000, 0],
+    ['is not reported for two ticks', { overlap: 'skip' }, 45_000, 0],
+  ])('%s, with %j', async (_name, options, lastsMs, alerts) => {
+    const Job = providerWith([Post(), Cron('*/20 * * * * *'), OncePerTick(options)], () =>
+      sleep(one, fixture.ran.push('call') === 1 ? lastsMs : 0),
+    ) as Job;
+    const one: Instance = await fixture.start(() => [Job]);
+    void request(one.app, Job);
+    await fixture.pass(180_000);
+    expect(fixture.reported).toEqual(Array(alerts).fill(`${JOB} skipped blocked`));
   });
 });

@@ -2,8 +2,8 @@
  * Decides when ticks that do not start are worth an alert. Leaving out a tick or two is what `overlap` and a busy lock
  * are for; a job that keeps doing so has stopped working.
  *
- * The instance with the blocking run raises the alert, once per run, unless the run has an `atMost`. If the job has no
- * such run, because other code holds its lock, the instance that records a certain skipped tick does.
+ * The instance with the blocking run or request raises the alert, once, and never within an `atMost`. If other code
+ * holds the job's lock instead, the instance that records a certain skipped tick does.
  */
 import { intervalOf, type JobPlan } from '../definitions/job-plan.js';
 import type { StoredRun } from '../records/state/job-data.js';
@@ -19,6 +19,10 @@ const MAX_STREAK = 15;
 export const BLOCKED_BY_GUARD = explain(
   'blocked',
   'Its ticks keep being skipped, because one of its decorators refuses them. Find out what holds its lock.',
+);
+export const BLOCKED_BY_REQUEST = explain(
+  'blocked',
+  'Its ticks keep being skipped or delayed, because a request to its method is still in progress. If that hangs, restart its instance; set atMost to state how long it may take.',
 );
 
 /** Whether a schedule has enough ticks in (`afterMs`, `untilMs`] for an alert. */

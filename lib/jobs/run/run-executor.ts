@@ -336,7 +336,7 @@ export class RunExecutor {
   }
 }
 
-function shutdownErrorOf({ name }: RunnableJob): LockError {
+export function shutdownErrorOf({ name }: RunnableJob): LockError {
   return new LockError(
     `This run of ${name} must stop: the application is closing, and shutdownTimeout has passed.`,
   );

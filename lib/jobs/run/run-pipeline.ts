@@ -13,7 +13,7 @@
  * same steps inside that record, as do the inner guards of a method. A stored job is admitted by a free slot of its
  * handler, and claimed and recorded in one write.
  *
- * A request to a method that is also a handler is no run of the job. It only gets the method's locks.
+ * A request to a method that is also a handler is no run of the job. It only gets the method's locks and a signal.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { errorMessage } from '../../common/errors.js';
@@ -42,6 +42,7 @@ import { wallNowMs } from '../wall-clock.js';
 import { DirectCallWarner } from './direct-call-warner.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
 import type { LeaderHandoff } from './leader-handoff.js';
+import { HandlerScope, type RequestRunner } from './request-runner.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import { StartCheck } from './start-check.js';
 import type { TickAdmission } from './tick-admission.js';
@@ -73,12 +74,13 @@ export interface PipelineParts {
   readonly grants: TickGrants;
   readonly recording: Recording;
   readonly executor: RunExecutor;
+  readonly requests: RequestRunner;
   readonly log: RunLogger;
 }
 
 export class RunPipeline {
   /** The ids of the requested runs that this process is starting or running. */
-  private readonly requests = new Set<string>();
+  private readonly requestedIds = new Set<string>();
   private readonly directCalls: DirectCallWarner;
 
   constructor(private readonly parts: PipelineParts) {
@@ -91,8 +93,11 @@ export class RunPipeline {
    */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
     const { context, registry, scheduler, recording, handoff, executor } = this.parts;
-    if (isRequest(call.site, call.property)) return context.shutdown.track(() => admission.admit(UNTRACKED));
     const job = registry.jobOf(call);
+    if (isRequest(call.site, call.property))
+      return context.shutdown.track(() =>
+        admission.admit({ ...UNTRACKED, enter: (grant) => this.parts.requests.serve(job, grant) }),
+      );
     const enclosing = scopeOf(job?.name);
     // This call has no tick of its own if `@OncePerTick` handles it, or an outer decorator has started the run.
     const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
@@ -182,8 +187,8 @@ export class RunPipeline {
   async runRequested(job: JobDefinition, order: RunRequest, shards?: bigint): Promise<void> {
     const { context, recording } = this.parts;
     const { recorder } = recording;
-    if (!recorder || this.requests.has(order.id)) return;
-    this.requests.add(order.id);
+    if (!recorder || this.requestedIds.has(order.id)) return;
+    this.requestedIds.add(order.id);
     await context.shutdown.track(async () => {
       const started = await recorder.starter.beginRequested(job, order, shards);
       if ('order' in started)
@@ -192,7 +197,7 @@ export class RunPipeline {
           startCheck: this.startCheckOf(job, started),
         });
     });
-    this.requests.delete(order.id);
+    this.requestedIds.delete(order.id);
   }
 
   /** Executes a run that its record has assigned to this instance. Never rejects: errors are recorded and logged. */
@@ -243,7 +248,8 @@ export class RunPipeline {
    * Runs a `@OncePerTick` method for a request, such as an HTTP call, instead of a tick. The request gets a lock with a
    * unique key, which is released when it ends. If `overlap` forbids concurrent runs, it waits and is not skipped.
    */
-  private serveRequest(call: TickCall): Promise<unknown> {
+  private async serveRequest(call: TickCall): Promise<unknown> {
+    const { registry, claimer, grants, requests } = this.parts;
     const { site } = call;
     const { formerJob: _, overlap = 'allow', ...rest } = call.settings;
     const settings = {
@@ -254,12 +260,15 @@ export class RunPipeline {
       hasDefaultTtl: false,
       overlap: overlap === 'allow' ? overlap : 'queue',
     } as const;
-    const part = randomBytes(6).toString('hex');
-    const onRefused = (why: string): never => {
-      throw refusedRequest(site, why);
-    };
-    const run = { call, job: undefined, tick: undefined, onRefused };
-    return this.claim(run, call, { site, settings, tickMs: wallNowMs(), part });
+    const claim = { site, settings, tickMs: wallNowMs(), part: randomBytes(6).toString('hex') };
+    const outcome = await claimer.run(claim, async (claimed) => ({
+      result: await requests.serve(
+        registry.get(settings.job),
+        grants.of({ ...call, settings }, claim, claimed),
+      ),
+    }));
+    if ('why' in outcome) throw refusedRequest(site, outcome.why);
+    return outcome.result;
   }
 
   /** Locks the tick and, if this instance gets it, records and executes the run. */
@@ -337,7 +346,7 @@ export class RunPipeline {
     return 'why' in outcome ? this.skip(run, subject, outcome.why) : outcome.result;
   }
 
-  /** Reports that the call is skipped, and returns undefined as its result. It throws if `onRefused` does. */
+  /** Reports that the call is skipped, and returns undefined as its result. */
   private skip(
     { call: { site }, onRefused }: Pick<Run, 'call' | 'onRefused'>,
     subject: Subject,
@@ -354,7 +363,7 @@ type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'isContested'>;
 /** Returns the run that encloses the caller, if it is a run of this job. */
 function scopeOf(job: string | undefined): RunScope | undefined {
   const scope = currentRunScope();
-  return job !== undefined && scope?.job === job ? scope : undefined;
+  return job !== undefined && scope?.job === job && !(scope instanceof HandlerScope) ? scope : undefined;
 }
 
 /** Whether the call comes from an inner decorator of a run that has started for a cron tick. */

@@ -9,7 +9,7 @@ import { MIN_BLOCKED_MS } from '../rules/blocking-rule.js';
 
 /** A run with a retry left gets this long to react to its signal, because only a last attempt is a failure. */
 const STOP_GRACE_MS = 1_000;
-const CHECK_INTERVAL_MS = 5_000;
+export const CHECK_INTERVAL_MS = 5_000;
 
 /** A run, as far as its duration is concerned. */
 export interface WatchedRun {

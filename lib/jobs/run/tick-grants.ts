@@ -3,29 +3,28 @@ import { refusedRequest } from '../../nest/invocation/handler-requests.js';
 import { skipCall } from '../../nest/invocation/job-tracker.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
-import { HangDetector, LONG_WORK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
 import { overlapKey, tickKey } from '../definitions/tick-key.js';
 import type { JobReason } from '../records/state/run-reasons.js';
 import { currentRunScope } from '../run-scope.js';
 import { OverlapGuard } from './overlap-guard.js';
+import type { RequestRunner } from './request-runner.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import type { ClaimedTick, TickClaim, TickClaimer } from './tick-claimer.js';
 
 /** Turns a claimed tick into a grant, whose body runs in the scope of the claim and under the job's options. */
 export class TickGrants {
   private readonly overlaps: OverlapGuard;
-  private readonly hangs: HangDetector;
 
   constructor(
     private readonly context: RuntimeContext,
     private readonly leases: LeaseSource,
     private readonly claimer: TickClaimer,
     private readonly executor: RunExecutor,
+    private readonly requests: RequestRunner,
   ) {
     this.overlaps = new OverlapGuard(context, leases);
-    this.hangs = new HangDetector(context, LONG_WORK_MS, "This request holds up the job's ticks.");
   }
 
   of(call: TickCall, claim: TickClaim, claimed: ClaimedTick): RunGrant {
@@ -42,7 +41,8 @@ export class TickGrants {
       const scope = currentRunScope();
       lease.stopSignal = scope?.cancelling.signal;
       // the executor times the runs of the jobs that this process knows
-      const atMostMs = scope?.job === call.settings.job ? undefined : call.settings.atMostMs;
+      const atMostMs =
+        !call.isRequest && scope?.job === call.settings.job ? undefined : call.settings.atMostMs;
       return withTimeLimit(this.context, lease, atMostMs, call.site, work, scope?.cancelling.signal);
     };
     return { body, retainClaim: retain, onStarted };
@@ -73,7 +73,7 @@ export class TickGrants {
   }
 
   private async withoutOverlap(call: TickCall, claimed: ClaimedTick): Promise<unknown> {
-    const { job, atMostMs, overlap = 'allow' } = call.settings;
+    const { job, overlap = 'allow' } = call.settings;
     const body = (): unknown => call.body(claimed.lease);
     if (overlap === 'allow') return body();
     const lock = await this.overlaps
@@ -86,10 +86,8 @@ export class TickGrants {
     if (lock === undefined) return undefined;
     if (typeof lock === 'string' && call.isRequest) throw refusedRequest(call.site, lock);
     if (typeof lock === 'string') return this.skip(call, overlapKey(job), lock, 'overlap');
-    // A request is not a run, so nothing else reports that it blocks the ticks, unless it has a time limit.
-    const needsWatch = call.isRequest && atMostMs === undefined;
     try {
-      return await this.under(lock, needsWatch ? () => this.hangs.watch(call.site, body) : body, true);
+      return await this.under(lock, call.isRequest ? () => this.requests.watchBlocking(body) : body, true);
     } finally {
       await lock[Symbol.asyncDispose]();
     }

@@ -6,6 +6,7 @@ import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runAsBoundary } from '../../nest/invocation/boundary.js';
+import { isRequest } from '../../nest/invocation/handler-requests.js';
 import { CLOSING, type AdmissionSteps, type JobTracker } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
@@ -52,9 +53,17 @@ export class LockedCallRunner {
     });
   }
 
-  /** Like {@link run}, for a scheduled method. The call becomes a job run once it has acquired its lock. */
+  /**
+   * Like {@link run}, for a scheduled method. The call becomes a job run once it has acquired its lock. A request to
+   * the method waits for the lock like any other request, and only gets the job's signal.
+   */
   async runScheduled(call: GuardedCall, scheduled: ScheduledCall): Promise<unknown> {
     const { jobs = this.jobs } = call;
+    if (jobs.serve && isRequest(scheduled.site, scheduled.property)) {
+      const body = (lease: Lease): unknown =>
+        jobs.serve?.(scheduled, { signals: [internalSignalOf(lease)], body: () => call.body(lease) });
+      return this.run({ ...call, body });
+    }
     return jobs.run(scheduled, {
       key: () => firstKeyOf(call),
       admit: (steps) => runAsBoundary(() => this.admit(call, scheduled, steps)),

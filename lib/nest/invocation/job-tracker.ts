@@ -82,6 +82,8 @@ export interface TermTicks {
 export interface JobTracker {
   /** Passes a call through the pipeline. Shutdown waits for it. */
   run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown>;
+  /** Runs a request that holds the `@Locked` of a scheduled method. Absent in older releases. */
+  serve?(call: ScheduledCall, grant: CallGrant): Promise<unknown>;
   /** Returns the claimed run that encloses the caller. */
   claimedRun(): ClaimedRun | undefined;
   /** Marks the enclosing run as skipped, if `site` is one of its own guards. */

@@ -94,6 +94,7 @@ export interface ClusterSettings {
   readonly shutdownTimeout?: string;
   readonly leadership?: { readonly address: string };
   readonly failoverTime?: string;
+  readonly records?: boolean;
 }
 
 export class Cluster implements AsyncDisposable {
