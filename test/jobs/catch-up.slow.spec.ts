@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { JobHandler, Locked, OncePerTick, type OncePerTickOptions } from 'nestjs-interlock';
@@ -114,13 +115,13 @@ describe('a catch-up', () => {
   const fixture = new ClusterFixture();
 
   /** Stops the only instance after the tick of 03:00, and starts the next one at `backAt`. */
-  async function restart(providers: Parameters<ClusterFixture['start']>[0], backAt: string): Promise<void> {
+  async function restart(providers: Parameters<ClusterFixture['start']>[0], backAt: string) {
     const first = await fixture.start(providers);
     await fixture.until('03:00:10');
     await fixture.cluster.stop(first);
     await fixture.until(backAt);
     fixture.ran.length = fixture.alerts.length = 0;
-    await fixture.start(providers);
+    return fixture.start(providers);
   }
 
   it.each<[string, () => MethodDecorator[]]>([
@@ -128,6 +129,10 @@ describe('a catch-up', () => {
     [
       'a shared @Locked',
       () => [OncePerTick({ misfire: 'all', atMost: '5m' }), Locked('job', { mode: 'shared' })],
+    ],
+    [
+      'a @Locked with a key for each run',
+      () => [OncePerTick({ misfire: 'all', atMost: '5m' }), Locked(() => randomUUID())],
     ],
   ])('goes on under %s although the job is never idle', async (_name, guards) => {
     const work = async (one: Instance): Promise<void> => {
@@ -139,7 +144,30 @@ describe('a catch-up', () => {
     expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
   });
 
-  it('does not hold up the current ticks of a job that depends on it', async () => {
+  it.each([{}, { wait: 0, onBusy: 'skip' } as const])(
+    'stays pending while one other run holds its @Locked with %j',
+    async (options) => {
+      const work = (one: Instance): Promise<void> => {
+        fixture.note(one.jobs.current);
+        return sleep(one, one.jobs.current?.cause === 'manual' ? 49_000 : 20_000);
+      };
+      const guards = () => [OncePerTick({ misfire: 'all', atMost: '50s' }), Locked('job', options)];
+      const { jobs } = await restart(
+        (one) => [providerWith([Cron(HOURLY), ...guards()], () => work(one))],
+        '15:10:00',
+      );
+      await fixture.until('15:10:10');
+      await fixture.cluster.finish(jobs.pause(JOB));
+      await fixture.until('15:11:00');
+      await fixture.cluster.finish(jobs.trigger(JOB));
+      await fixture.pass(1_000);
+      await fixture.cluster.finish(jobs.resume(JOB));
+      await fixture.until('15:16:00');
+      expect([fixture.runsOf(JOB).toSorted(), fixture.reported]).toEqual([[...MISSED, '15:11:00'], []]);
+    },
+  );
+
+  it('holds up a job that depends on it, whose skipped ticks are reported', async () => {
     const first = (one: Instance) => sleep(one, one.jobs.current?.cause === 'misfire' ? 100_000 : 1_000);
     await restart(
       (one) => [
@@ -151,7 +179,10 @@ describe('a catch-up', () => {
       '03:20:10',
     );
     await fixture.until('03:23:30');
-    expect(fixture.runsOf(JOB)).toEqual(['03:21:00', '03:22:00', '03:23:00']);
+    expect(fixture.runsOf(JOB)).toEqual([]);
+    expect(fixture.reported.filter((line) => line === `${JOB} skipped superseded`)).toHaveLength(2);
+    await fixture.until('03:28:30');
+    expect(fixture.runsOf(JOB)).toContain('03:28:00');
   });
 
   it('gives each of its retries the whole atMost', async () => {

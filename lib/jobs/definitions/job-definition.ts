@@ -35,9 +35,13 @@ export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
 }
 
 /** Whether a run of a once-per-tick job would wait for, or be skipped because of, one that is in progress. */
-export function excludesOwnRuns({ policy, skipsWhileBusy }: JobDefinition): boolean {
-  const { overlap = skipsWhileBusy ? 'skip' : 'allow', isLocked = false } = policy;
-  return overlap !== 'allow' || isLocked;
+export function excludesOwnRuns(job: JobDefinition): boolean {
+  return hasOverlapLock(job) || job.policy.isLocked === true;
+}
+
+/** Whether all runs of a once-per-tick job acquire the lock of `overlap`. A `@Locked` may have a key for each run. */
+export function hasOverlapLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
+  return policy.overlap === undefined ? skipsWhileBusy : policy.overlap !== 'allow';
 }
 
 /** The shard group of a job. */

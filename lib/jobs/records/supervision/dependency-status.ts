@@ -1,11 +1,11 @@
 import type { JobPlan } from '../../definitions/job-plan.js';
 import type { TickFinder } from '../../schedule/latest-tick.js';
 import { latestTickOf, RETAINED_RUNS, type JobState } from '../state/job-state.js';
-import { isCatchUp, isTriggered } from '../state/run-id.js';
+import { isTriggered } from '../state/run-id.js';
 
 /**
  * Returns the status of the job named in `after`: that of its latest tick up to `tickMs`, with all shards and attempts.
- * It is `open` while that tick is pending or running.
+ * It is `open` while that tick is running, or while it or an earlier one is pending.
  */
 export function dependencyStatus(
   state: JobState,
@@ -15,10 +15,8 @@ export function dependencyStatus(
   const { plan, nextMs, runs, orders, unrecordedMs = -Infinity } = state.data;
   // the job is not registered yet, or its tick has not started
   if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
+  if (orders.some((order) => !isTriggered(order) && order.tickMs <= tickMs)) return 'open';
   const lastMs = latestTickOf(runs, tickMs);
-  const pending = orders.filter((order) => !isTriggered(order) && order.tickMs <= tickMs);
-  // A catch-up can stay pending long after newer ticks have run, and must not hold up what depends on those.
-  if (pending.some((order) => !isCatchUp(order) || order.tickMs >= lastMs)) return 'open';
   // an instance without records ran a later tick, whose outcome is unknown
   if (lastMs < unrecordedMs && lastMs < tickMs) return 'done';
   const parts = runs.filter((run) => run.tickMs === lastMs && !isTriggered(run));

@@ -1,4 +1,4 @@
-import { excludesOwnRuns, type JobDefinition } from '../../definitions/job-definition.js';
+import { excludesOwnRuns, hasOverlapLock, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
 import type { RunRequest } from '../../definitions/run-request.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
@@ -63,8 +63,15 @@ export class PendingRuns {
     // With `atMost`, a run that waits for another one uses up its own time.
     const hasTimeLimit = job.policy.atMostMs !== undefined;
     if (isRetry(order)) return !hasTimeLimit || (catchUps === 0 && !active.some(isRetry));
-    // If regular runs are waiting for each other, the job may never be idle. One catch-up then waits among them.
-    return active.length === 0 || (active.length > 1 && catchUps === 0 && !hasTimeLimit);
+    if (active.length === 0) return true;
+    return catchUps === 0 && this.mayNeverBeIdle(job) && !(hasTimeLimit && hasOverlapLock(job));
+  }
+
+  /** Whether a regular run has succeeded without leaving the job idle. One catch-up must then start among the others. */
+  private mayNeverBeIdle(job: JobDefinition): boolean {
+    const busySinceMs = Math.min(...this.openRuns(job).map(({ beganMs }) => beganMs));
+    const { runs } = this.recorder.logs.job(job.name).data;
+    return runs.some((run) => run.outcome === 'done' && !isCatchUp(run) && (run.endedMs ?? 0) > busySinceMs);
   }
 
   /** The overlap lock of a crashed run outlasts its open record. */
