@@ -93,15 +93,20 @@ it('a @Locked tick that loses its lock before its record arrives is reported, al
   expect([fixture.ran, fixture.reported]).toEqual([[], ['Job.run missed not-started']]);
 });
 
-it.each([
+describe.each([
   ['one of two instances', 2, 1],
   ['both instances', 2, 2],
   ['the only instance', 1, 1],
-])('each shard runs once after an outage of %s that outlasts its shards', async (_who, count, cut) => {
-  const instances: Instance[] = [];
-  while (instances.length < count) instances.push(await start(daily, () => sharded(4)));
-  await disturb(instances.slice(0, cut), UNREACHABLE, '03:01:15');
-  expect([fixture.ran.sort(), fixture.reported]).toEqual([[0, 1, 2, 3].map((index) => `shard ${index}`), []]);
+])('an outage of %s that outlasts its shards', (_who, count, cut) => {
+  it.each([15, 17, 19, 21, 23])('is followed by one run of each shard, if it takes %i s', async (seconds) => {
+    const instances: Instance[] = [];
+    while (instances.length < count) instances.push(await start(daily, () => sharded(4)));
+    await disturb(instances.slice(0, cut), UNREACHABLE, `03:01:${seconds}`);
+    expect([fixture.ran.sort(), fixture.reported]).toEqual([
+      [0, 1, 2, 3].map((index) => `shard ${index}`),
+      [],
+    ]);
+  });
 });
 
 it.each<[string, number, ...(() => MethodDecorator)[]]>([

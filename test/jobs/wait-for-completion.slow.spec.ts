@@ -121,15 +121,25 @@ describe('a waitForCompletion run in a deployment', () => {
     expect([(await deploy(fixture, { work })).seconds, fixture.reported]).toEqual([10, INTERRUPTED]);
   });
 
-  it('does not hold up the other jobs of its group silently', async () => {
+  it.each<[number, string, () => MethodDecorator[]]>([
+    [5, '@LeaderOnly', () => []],
+    [1, '@LeaderOnly', () => []],
+    [1, '@LeaderOnly and @OncePerTick', () => [OncePerTick()]],
+  ])('has each tick reported that it costs a %i s job with %s', async (seconds, _name, inner) => {
     const others = (one: Instance): Provider[] => [
-      providerWith([Cron(CRON), LeaderOnly()], () => fixture.note(one.jobs.current), 'Other'),
+      providerWith(
+        [Cron(`*/${seconds} * * * * *`), LeaderOnly(), ...inner()],
+        () => fixture.note(one.jobs.current),
+        'Other',
+      ),
     ];
-    const { next } = await deploy(fixture, { others, work: (one) => sleep(one, 57_000) });
-    const records = await next.jobs.runs('Other.run', { limit: 100 });
-    const accounted = records.reduce((sum, { missedTicks = 1 }) => sum + missedTicks, 0);
-    expect(accounted).toBe(Math.ceil((Date.now() - at('02:59:55')) / 5_000));
-    expect(fixture.reported).toEqual([]);
+    await deploy(fixture, { others, work: (one) => sleep(one, 57_000) });
+    await fixture.until('03:02:00.500');
+    const ran = fixture.runsOf('Other.run');
+    const due = (at('03:02:00') - at(ran[0]!)) / (seconds * 1_000) + 1;
+    expect(fixture.alerts).toMatchObject([
+      { job: 'Other.run', outcome: 'missed', missedTicks: due - ran.length },
+    ]);
     expect(fixture.logged.filter((line) => line.includes('keeps its leader lock'))).toHaveLength(1);
   });
 

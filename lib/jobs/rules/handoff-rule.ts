@@ -7,3 +7,6 @@
 export const TAKEOVER_MS = 10_000;
 /** After this time, those without a record are reported as missed. */
 export const RESERVED_MS = 2 * TAKEOVER_MS;
+
+/** An ordinary deployment holds up a tick for less than this, so the ticks that it leaves out need no alert. */
+export const SHORT_HANDOFF_MS = 20_000;

@@ -3,7 +3,7 @@ import type { JobDefinition } from '../definitions/job-definition.js';
 import { isAudited, isSameSchedule } from '../definitions/job-plan.js';
 import type { Recording } from '../records/recording.js';
 import type { RunRecorder } from '../records/run-recorder.js';
-import { RESERVED_MS, TAKEOVER_MS } from '../rules/handoff-rule.js';
+import { RESERVED_MS, SHORT_HANDOFF_MS, TAKEOVER_MS } from '../rules/handoff-rule.js';
 import type { JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
 
@@ -78,17 +78,18 @@ export class LeaderJobTicks {
   }
 
   /**
-   * Fires the latest due tick, or each one under `misfire: 'all'`, and records the others as skipped. That includes
-   * those that become due meanwhile. Never rejects.
+   * Fires the latest due tick, or each one under `misfire: 'all'`, including those that become due meanwhile. After a
+   * short handoff, the others are recorded as superseded. After a long one, the audit reports them. Never rejects.
    */
   private async catchUp(recorder: RunRecorder, untilMs: number): Promise<void> {
     const { job, stopping } = this;
     let tickMs = this.tickAfter(recorder, this.afterMs);
+    const isShort = wallNowMs() - tickMs <= SHORT_HANDOFF_MS;
     this.isCatchingUp = true;
     while (tickMs <= wallNowMs() && !stopping.aborted && job.isStarted() && recorder.logs.nowMs < untilMs) {
       const isWanted = job.policy.misfire === 'all' || this.tickAfter(recorder, tickMs) > wallNowMs();
       this.caughtUpMs = tickMs;
-      if (this.isOwed(recorder, tickMs))
+      if ((isWanted || isShort) && this.isOwed(recorder, tickMs))
         await (isWanted ? this.fire(recorder, tickMs) : recorder.starter.skipSuperseded(job, tickMs));
       tickMs = this.tickAfter(recorder, tickMs);
     }

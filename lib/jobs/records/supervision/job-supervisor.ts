@@ -83,9 +83,9 @@ export class JobSupervisor {
     this.selector = new JobSelector(host, recorder);
     this.stops = new StoppedTimers(recorder);
     this.leaders = new ForeignLeaderDetector(host, recorder, unrecorded);
-    this.auditor = new TickAuditor(host, recorder, unrecorded, failures, this.stops);
     this.crashes = new CrashDetector(host, recorder, unrecorded, failures);
     this.shards = new ShardCompleter(host, recorder, unrecorded, failures);
+    this.auditor = new TickAuditor(host, recorder, unrecorded, failures, this.stops, this.shards);
     this.pending = new PendingRuns(host, recorder, unrecorded, failures, this.shards);
     this.orphans = new OrphanDetector(host, recorder, failures);
     this.droppedRetries = new DroppedRetryReporter(host, recorder);

@@ -49,7 +49,7 @@ export class ShardCompleter {
   async complete(job: JobDefinition, shards: JobShards): Promise<void> {
     const open = this.openTicks(job, shards);
     if (open.length > 0) await this.unrecorded.probeGroup(job);
-    const windowMs = shards.takeoverMs + GRACE_MS;
+    const windowMs = windowMsOf(shards);
     const due: number[] = [];
     for (const tick of open) {
       const own = tick.left & shards.owned();
@@ -66,6 +66,19 @@ export class ShardCompleter {
       }
     }
     if (due.length > 0 && !this.resuming.has(job)) void this.resume(job, due);
+  }
+
+  /** The oldest tick that this instance may yet run if it gets shards, as after an outage; Infinity if there is none. */
+  oldestDeclinedMs(job: JobDefinition): number {
+    if (!job.shards) return Infinity;
+    const { logs, declined } = this.recorder;
+    const sinceMs = Math.min(logs.nowMs, wallNowMs()) - windowMsOf(job.shards) - HEARTBEAT_MS;
+    return Math.min(
+      ...declined
+        .of(job)
+        .map(({ tickMs }) => tickMs)
+        .filter((tickMs) => tickMs > sinceMs),
+    );
   }
 
   /**
@@ -222,6 +235,10 @@ export class ShardCompleter {
       .data.runs.filter((run) => run.replica === replica && run.outcome === undefined);
     return open.reduce((idle, run) => idle & ~parseMask(run.shards?.[1]), shards.owned());
   }
+}
+
+function windowMsOf({ takeoverMs }: JobShards): number {
+  return takeoverMs + GRACE_MS;
 }
 
 function randomPart(): string {

@@ -5,13 +5,14 @@ import { RESERVED_MS } from '../../rules/handoff-rule.js';
 import { applyMisfire } from '../../rules/misfire-rule.js';
 import type { StoredRun, TimeRange } from '../state/job-data.js';
 import type { Entry } from '../state/job-entry.js';
-import { RETAINED_RUNS } from '../state/job-state.js';
+import { latestTickOf, RETAINED_RUNS } from '../state/job-state.js';
 import { runId } from '../state/run-id.js';
 import { dateOf, explainMissed, type MissedTicks } from '../state/run-reasons.js';
 import type { DetectedFailures } from './detected-failures.js';
 import { accountOf, GRACE_MS, type TickAccount } from './missed-ticks.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
+import type { ShardCompleter } from './shard-completer.js';
 import type { StoppedTimers } from './stopped-timers.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { isAudited } from '../../definitions/job-plan.js';
@@ -36,6 +37,7 @@ export class TickAuditor {
     private readonly unrecorded: UnrecordedRuns,
     private readonly failures: DetectedFailures,
     private readonly stops: StoppedTimers,
+    private readonly shards: ShardCompleter,
   ) {}
 
   async audit(job: JobDefinition): Promise<void> {
@@ -62,16 +64,19 @@ export class TickAuditor {
 
   /**
    * The present, held back so that ticks which may yet get a record stay within their grace period: those that this
-   * instance is still claiming, those that another one may claim or record once it has reconnected, and those that
-   * a leader has handed off.
+   * instance is still claiming or has no shards for yet, those that another one may claim or record once it has
+   * reconnected, and those that a leader has handed off.
    */
-  private auditTimeMs({ name }: JobDefinition): number {
+  private auditTimeMs(job: JobDefinition): number {
     const { logs, membership, replica } = this.recorder;
     const others = membership.isSettled ? [] : logs.replicas.all.filter((one) => one.replica !== replica);
     const seenMs = Math.min(...others.map((one) => one.seenMs));
-    const { handoff } = logs.job(name).data;
-    const handedOffMs = handoff && logs.nowMs - handoff.atMs < RESERVED_MS ? handoff.afterMs : Infinity;
-    return Math.min(this.nowMs, Math.min(this.host.oldestClaimMs(name) - 1, seenMs, handedOffMs) + GRACE_MS);
+    const { handoff, runs } = logs.job(job.name).data;
+    const isReserved = handoff && logs.nowMs - handoff.atMs < RESERVED_MS;
+    // The next leader starts ticks in order, so it does not go back to one before its latest record.
+    const handedOffMs = isReserved ? Math.max(handoff.afterMs, latestTickOf(runs, Infinity)) : Infinity;
+    const ownMs = Math.min(this.host.oldestClaimMs(job.name), this.shards.oldestDeclinedMs(job));
+    return Math.min(this.nowMs, Math.min(ownMs - 1, seenMs, handedOffMs) + GRACE_MS);
   }
 
   private async advance(job: JobDefinition): Promise<void> {
