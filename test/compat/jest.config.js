@@ -28,7 +28,11 @@ function projectOf({ version }, index) {
     roots: [join(folder, 'test')],
     testMatch: files.map((file) => join(folder, file)),
     globals: { ...nest12?.globals, RELEASED_TESTS: { folder, selection, changes } },
-    setupFilesAfterEnv: [...setup, '<rootDir>/test/compat/test-filter.ts'],
+    setupFilesAfterEnv: [
+      ...setup,
+      '<rootDir>/test/compat/test-filter.ts',
+      '<rootDir>/test/compat/shutdown-hooks.ts',
+    ],
   };
 }
 

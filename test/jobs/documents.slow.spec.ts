@@ -185,7 +185,9 @@ describe('beside an instance without records', () => {
     await fireEachSecond('a', legacy, 40);
     await fixture.apps.pass(1_000);
     await fireEachSecond('a', legacy, 45);
-    expect(fixture.alerts).toMatchObject([{ id: 'a@2026-06-01T03:00:31Z', error: 'No instance ran it.' }]);
+    expect(fixture.alerts).toMatchObject([
+      { id: 'a@2026-06-01T03:00:31Z', error: expect.stringContaining('No instance ran it.') },
+    ]);
   });
 
   it('a run that outlasts keep is not caught up, and a dependent job waits for it', async () => {

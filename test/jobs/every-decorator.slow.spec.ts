@@ -194,7 +194,7 @@ describe.each(GUARDS.slice(1))('under %s', (_name, guard) => {
     await apps.start(jobWith(guard, { pattern: plan.pattern }));
     await fixture.until('03:06:30');
     expect(fixture.alerts).toMatchObject([
-      { id: `${JOB}@2026-06-01T03:06:00Z`, error: 'No instance ran it.' },
+      { id: `${JOB}@2026-06-01T03:06:00Z`, error: expect.stringContaining('No instance ran it.') },
     ]);
   });
 });

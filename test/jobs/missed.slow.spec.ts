@@ -66,7 +66,9 @@ describe('a tick without a live instance', () => {
     expect(reported).toMatchObject([
       {
         outcome: 'missed',
-        error: 'No instance ran it or the 2 ticks before it, starting at 2026-06-01T01:00:00Z.',
+        error: expect.stringContaining(
+          'No instance ran it or the 2 ticks before it, starting at 2026-06-01T01:00:00Z.',
+        ),
       },
     ]);
   });

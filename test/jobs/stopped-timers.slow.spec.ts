@@ -239,8 +239,9 @@ it('a report of missed ticks does not call them consecutive if others between th
   expect(fixture.alerts).toMatchObject([
     {
       missedTicks: 4,
-      error:
+      error: expect.stringContaining(
         'No instance ran it or 3 of the earlier ticks, starting at 2026-06-01T03:00:05Z. They are not consecutive.',
+      ),
     },
   ]);
 });

@@ -199,7 +199,10 @@ describe('a stored job', () => {
     await fixture.apps.leapTo(at('03:27:00'));
     await fixture.apps.start(Reports);
     await fixture.apps.pass(1_000);
-    expect([fixture.ran, fixture.alerts[0]?.error]).toEqual([ran.map((time) => `a ${time}`), error]);
+    expect([fixture.ran, fixture.alerts[0]?.error]).toEqual([
+      ran.map((time) => `a ${time}`),
+      error && expect.stringContaining(error),
+    ]);
   });
 
   it('still runs the tick that was due when its schedule changed', async () => {

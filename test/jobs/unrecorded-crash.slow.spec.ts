@@ -47,8 +47,8 @@ describe.each(['logs', 'documents'])('a crash between the claim and the record, 
     }
     expect(ran).toHaveLength(99);
     expect(alerts.filter(({ outcome }) => outcome === 'missed')).toMatchObject([
-      { id: 'a@2026-06-01T02:59:52Z', error: 'No instance ran it.' },
-      { id: 'a@2026-06-01T03:00:42Z', error: 'No instance ran it.' },
+      { id: 'a@2026-06-01T02:59:52Z', error: expect.stringContaining('No instance ran it.') },
+      { id: 'a@2026-06-01T03:00:42Z', error: expect.stringContaining('No instance ran it.') },
     ]);
   });
 

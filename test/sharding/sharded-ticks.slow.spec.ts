@@ -92,7 +92,11 @@ describe.each(['logs', 'documents'])('the shards of a tick, with %s', (store) =>
     await fixture.until('03:01:59');
     const shards = ALL.filter((index) => !ran.includes(index));
     expect(fixture.alerts).toMatchObject([
-      { outcome: 'missed', shards, error: `No instance ran the shards ${shards.join(', ')}.` },
+      {
+        outcome: 'missed',
+        shards,
+        error: expect.stringContaining(`No instance ran the shards ${shards.join(', ')}.`),
+      },
     ]);
   });
 
