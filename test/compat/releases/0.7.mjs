@@ -10,5 +10,21 @@ export default {
   excluded: [],
   // these only let its programs compile against the public declarations
   replacements: previous.replacements,
-  changes: [],
+  changes: [
+    {
+      file: 'jobs/catch-up.slow.spec.ts',
+      titles: ['does not hold up the current ticks of a job that depends on it'],
+      note: 'waits for the pending catch-up of its dependency',
+    },
+    {
+      file: 'jobs/wait-for-completion.slow.spec.ts',
+      titles: ['does not hold up the other jobs of its group silently'],
+      note: 'the ticks that a change of leader holds up for more than 20 s',
+    },
+    {
+      file: 'jobs/scheduled-handlers.slow.spec.ts',
+      titles: ['warns of a request that hangs'],
+      note: 'a request that blocks a job with `overlap`',
+    },
+  ],
 };
