@@ -21,6 +21,7 @@ const layers = [
 ];
 /** The files that call an adapter of `compat/`, from whichever layer. */
 const compatCallers = [
+  'nest/discovery/marked-method',
   'locks/create-runtime',
   'locks/runtime-of',
   'jobs/job-runtime',

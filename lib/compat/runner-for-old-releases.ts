@@ -5,6 +5,7 @@ import { skipCall } from '../nest/invocation/job-tracker.js';
 import { refusalOf, type JobHooks } from '../nest/invocation/shared-jobs.js';
 import { DOUBLES } from '../runtime/test-doubles.js';
 import { RUNNER, type BackgroundWork, type GuardRunner } from './guard-runner.js';
+import { codeOfOldRefusal } from './refusal-codes.js';
 
 /** @param jobHooks becomes the runner's `work`, where the job runtime of any release assigns its hooks */
 export function exposeToOldReleases(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks): void {
@@ -37,7 +38,7 @@ function createRunner(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks
     work: Object.assign<JobHooks, BackgroundWork>(jobHooks, {
       closing: shutdown.closing,
       over: shutdown.drained,
-      refusal: (scheduled) => refusalOf(context, jobHooks, scheduled),
+      refusal: (scheduled) => refusalOf(context, jobHooks, scheduled)?.why,
       run: (work) => shutdown.track(work),
       drain: () => shutdown.drain(),
     }),
@@ -56,7 +57,7 @@ function createRunner(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks
     contest: (key, options, holder, renewEveryMs, onQueued, keyAgeMs) =>
       leases.acquire(key, options, { identity: holder, renewEveryMs, onQueued, keyAgeMs }),
     within: (lease, body) => leases.within(lease, body),
-    skip: (site, key, why) => skipCall(context, jobs, { site, key, why }),
+    skip: (site, key, why) => skipCall(context, jobs, { site, key, why, code: codeOfOldRefusal(why) }),
     announce: (event) => events.alert(event),
     warn: (message, cause) => log.warn(message, cause),
   };

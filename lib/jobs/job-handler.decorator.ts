@@ -9,6 +9,7 @@ import type { CurrentJobRun } from './run-scope.js';
 import { checkHandlerName } from './stored/schedule-options.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { jobServiceToken } from './job.tokens.js';
+import type { Refusal } from '../nest/invocation/job-tracker.js';
 
 const JOB_HANDLERS = Symbol.for('nestjs-interlock.job-handlers');
 const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'locks']);
@@ -37,7 +38,7 @@ export interface HandlerMethod {
   readonly concurrency: number;
   /** Whether one of its decorators, such as `@LeaderOnly`, would refuse a call now. */
   isRefused(): boolean;
-  call(context: JobContext): Promise<{ readonly result: unknown; readonly skipped: string | undefined }>;
+  call(context: JobContext): Promise<{ readonly result: unknown; readonly skipped: Refusal | undefined }>;
 }
 
 interface HandlerMetadata extends Pick<HandlerMethod, 'name' | 'concurrency'> {

@@ -9,6 +9,7 @@
  * `records/` and `stored/` also start runs, such as retries. They are given the pipeline here instead of importing it.
  */
 import { shareJobs, sharedJobsOf } from '../compat/job-desks.js';
+import { codeOfOldRefusal } from '../compat/refusal-codes.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import type { RuntimeOwner } from '../locks/service-runtime.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
@@ -171,7 +172,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
         this.bootstrapIfScheduled();
         return this.pipeline.runAdmitted(call, run);
       },
-      leftOut: (site, why) => this.markSkipped(site, why),
+      leftOut: (site, why, code) => this.markSkipped(site, why, code),
     });
   }
 
@@ -217,8 +218,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     return this.claimer.enclosing();
   }
 
-  markSkipped(site: string, why: string): void {
-    this.executor.markSkipped(site, why);
+  markSkipped(site: string, why: string, code = codeOfOldRefusal(why)): void {
+    this.executor.markSkipped(site, why, code);
   }
 
   beginTerm(term: JobTerm): TermTicks | undefined {

@@ -7,6 +7,7 @@ import type { JobCause, RunRequest } from './definitions/run-request.js';
 import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
 import { wallNowMs } from './wall-clock.js';
 import { runStorage, type CallListener } from '../nest/invocation/run-storage.js';
+import type { Explanation } from './records/state/run-reasons.js';
 
 /** The current run of a job. */
 export interface JobRun {
@@ -39,7 +40,7 @@ export class RunScope implements StopListener {
   private readonly stopSignals = new Set<AbortSignal>();
   private hasSeenStop = false;
   /** The reason why an inner guard skipped the run. */
-  leftOut: string | undefined;
+  skip: Explanation | undefined;
   /** False after the run has ended: a timer that inherited its context is not part of it. */
   isOpen = true;
   /** Log lines that are not stored yet. */

@@ -57,7 +57,7 @@ export class LeaderRunner {
     const { site, group, scheduled } = call;
     const key = leaderKey(group);
     if (scheduled) return jobs.run(scheduled, { key: () => key, admit: (steps) => this.admit(call, steps) });
-    if (context.shutdown.closing.aborted) return skipCall(context, jobs, { site, key, why: CLOSING });
+    if (context.shutdown.closing.aborted) return skipCall(context, jobs, { site, key, ...CLOSING });
     return context.shutdown.track(() => this.run(call));
   }
 
@@ -143,7 +143,7 @@ export class LeaderRunner {
       site,
       key: leaderKey(group),
       // a run that this instance took just before it resigned is then passed on to the next leader
-      why: this.elections.isOpen ? 'this instance does not lead' : CLOSING,
+      ...(this.elections.isOpen ? { why: 'this instance does not lead' } : CLOSING),
     });
   }
 }

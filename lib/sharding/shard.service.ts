@@ -13,6 +13,7 @@ import {
   UNTRACKED,
   type AdmissionSteps,
   type JobTracker,
+  type Refusal,
 } from '../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { membersKey, ShardGroup } from './shard-group.js';
@@ -137,9 +138,9 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     const { site, sharding, guard } = call;
     const body = (shards: readonly Shard[]): unknown =>
       this.hangs.watch(site, () => call.body(shards), call.hasTimeLimit);
-    const decline = (why: string): undefined => {
-      steps.decline(membersKey(sharding.group), why);
-      return this.skip(call, why);
+    const decline = (refusal: Refusal): undefined => {
+      steps.decline(membersKey(sharding.group), refusal.why);
+      return this.skip(call, refusal);
     };
     // without a scheduler, the group is not joined before the first call
     this.createGroup(sharding);
@@ -147,11 +148,11 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     if (this.awaitsAssignment(group)) await this.start(group);
     const { owned } = group;
     if (owned.length === 0)
-      return decline(this.state === 'closing' ? CLOSING : 'this instance owns no shards');
+      return decline(this.state === 'closing' ? CLOSING : { why: 'this instance owns no shards' });
     const due = owned.filter((shard) => !shard.isIn(steps.excludedShards));
-    if (due.length === 0) return decline('its shards have already run for this tick');
+    if (due.length === 0) return decline({ why: 'its shards have already run for this tick' });
     const free = due.filter((shard) => this.isFree(shard, guard));
-    if (free.length === 0) return decline('its previous run is still working on all of the shards');
+    if (free.length === 0) return decline({ why: 'its previous run is still working on all of the shards' });
     const signals = free.map(({ leaseSignal }) => leaseSignal);
     const wasChecked = free.map((shard) => shard.watchChecks());
     // work that never looked at its shard cannot have stopped early
@@ -217,7 +218,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     );
   }
 
-  private skip({ site, sharding }: ShardedCall, why: string): undefined {
-    return skipCall(this.context, this.jobs, { site, key: membersKey(sharding.group), why });
+  private skip({ site, sharding }: ShardedCall, refusal: Refusal): undefined {
+    return skipCall(this.context, this.jobs, { site, key: membersKey(sharding.group), ...refusal });
   }
 }

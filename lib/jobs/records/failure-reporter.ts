@@ -1,3 +1,4 @@
+import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { hasManyTicks } from '../rules/blocking-rule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
@@ -5,7 +6,6 @@ import { wallNowMs } from '../wall-clock.js';
 import type { JobRecord } from './job-views.js';
 import {
   isFinalFailure,
-  type Refusal,
   type RunAlert,
   type RunEnding,
   type RunJournal,

@@ -5,11 +5,12 @@
 import { CombinedSignal } from '../../common/abort.js';
 import { backoffMs, withJitter } from '../../common/backoff.js';
 import { pause } from '../../common/timeouts.js';
+import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { MAX_LATENESS_MS } from '../rules/misfire-rule.js';
 import type { JobLogClient } from './job-log-client.js';
 import { MAX_WRITE_DELAY_MS } from './job-log-store.js';
-import type { Refusal, RunStart, StartedRun } from './run-journal.js';
+import type { RunStart, StartedRun } from './run-journal.js';
 import type { StoredRun } from './state/job-data.js';
 import { coversMissedTick, explain, reasonOf, SHARDS_HAVE_RUN } from './state/run-reasons.js';
 import { startedShards } from './state/shard-progress.js';

@@ -1,15 +1,10 @@
 /** The interface through which the pipeline records runs. */
-import type { ShardSet } from '../../nest/invocation/job-tracker.js';
+import type { Refusal, ShardSet } from '../../nest/invocation/job-tracker.js';
 import type { JobDefinition, RunnableJob } from '../definitions/job-definition.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { LogLine } from '../run-log.js';
 import type { Explanation, JobReason } from './state/run-reasons.js';
-
-/** The reason why a run does not start. */
-export interface Refusal {
-  readonly why: string;
-}
 
 /** A scheduled run that is about to start. */
 export interface RunStart {

@@ -1,5 +1,6 @@
 /** Records the start and outcome of this process's job runs. */
 import { randomBytes } from 'node:crypto';
+import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { isCrashLooping } from '../rules/crash-rule.js';
@@ -11,7 +12,7 @@ import { JobLogClient } from './job-log-client.js';
 import { LocalShardRuns } from './local-shard-runs.js';
 import { Membership } from './membership.js';
 import { RecordClaims } from './record-claims.js';
-import type { Refusal, RunAlert, RunEnding, RunJournal, RunStart, StartedRun } from './run-journal.js';
+import type { RunAlert, RunEnding, RunJournal, RunStart, StartedRun } from './run-journal.js';
 import { ScheduleReconciler } from './schedule-reconciler.js';
 import { StartQueue } from './start-queue.js';
 import { startedShards } from './state/shard-progress.js';

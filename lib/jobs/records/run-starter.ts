@@ -1,10 +1,11 @@
 import { errorMessage } from '../../common/errors.js';
+import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { FiredTick } from '../schedule/trigger.js';
 import { isOutage } from './is-outage.js';
 import { UNCONFIRMED } from './record-claims.js';
-import type { Refusal, RunStart, StartedRun } from './run-journal.js';
+import type { RunStart, StartedRun } from './run-journal.js';
 import { firstAttemptId, replicaName, runId } from './state/run-id.js';
 import { explain, NOT_DUE, SHARDS_HAVE_RUN, SUPERSEDED, type Explanation } from './state/run-reasons.js';
 import { startedShards, storedShards } from './state/shard-progress.js';

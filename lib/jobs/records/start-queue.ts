@@ -2,12 +2,13 @@ import { unlessAborted } from '../../common/abort.js';
 import { pause, settledWithin } from '../../common/timeouts.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { internalSignalOf } from '../../core/lease/lease.js';
+import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { remoteWaitMs } from '../rules/late-run-rule.js';
 import { wallNowMs } from '../wall-clock.js';
 import type { JobLogClient } from './job-log-client.js';
-import type { Refusal, RunStart, StartedRun } from './run-journal.js';
+import type { RunStart, StartedRun } from './run-journal.js';
 
 /** The interval at which a tick checks for the end of a late run on another instance. */
 const POLL_MS = 250;

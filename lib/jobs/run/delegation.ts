@@ -1,5 +1,6 @@
 import { nextTick } from '../../common/native-scheduling.js';
 import type { ResultListener } from '../../nest/invocation/run-storage.js';
+import type { Explanation } from '../records/state/run-reasons.js';
 
 /** The first call of a guarded method in a job's body. */
 interface GuardedCall {
@@ -21,14 +22,14 @@ export class Delegation {
   private isStarting = false;
   private hasEnded = false;
   private hasOwnWork = false;
-  private why: string | undefined;
+  private skip: Explanation | undefined;
 
   /** @param sites the labels of the job's own guards */
   constructor(private readonly sites: ReadonlySet<string>) {}
 
   /** The reason why the method was skipped, if the body has done nothing else. */
-  get skipReason(): string | undefined {
-    return this.hasOwnWork ? undefined : this.why;
+  get skipReason(): Explanation | undefined {
+    return this.hasOwnWork ? undefined : this.skip;
   }
 
   start<T>(body: () => T): T {
@@ -64,10 +65,10 @@ export class Delegation {
     return undefined;
   }
 
-  noteSkip(why: string): void {
+  noteSkip(skip: Explanation): void {
     const { call } = this;
     if (this.hasOwnWork || !call) return;
-    this.why = why;
+    this.skip = skip;
     // the tick follows all pending promise callbacks, so a body that has not ended by then waits for something else
     const onSettled = (): void => nextTick(() => (this.hasOwnWork ||= !this.hasEnded));
     // a decorator can skip synchronously, before the call has a result

@@ -2,7 +2,7 @@ import { CombinedSignal } from '../../common/abort.js';
 import { LockTimeoutError } from '../../common/errors.js';
 import { retry } from '../../common/retry.js';
 import type { HeldLease } from '../../core/lease/lease.js';
-import { CLOSING, type ClaimedRun } from '../../nest/invocation/job-tracker.js';
+import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { overlapKey } from '../definitions/tick-key.js';
@@ -29,7 +29,7 @@ export class OverlapGuard {
     { job, overlap }: TickSettings,
     run: ClaimedRun,
     cancelled: AbortSignal,
-  ): Promise<HeldLease | string> {
+  ): Promise<HeldLease | Refusal> {
     const { closing } = this.context.shutdown;
     const cause = currentRunScope()?.order.cause;
     const waits = overlap === 'queue' || cause === 'retry' || cause === 'misfire';
@@ -52,7 +52,7 @@ export class OverlapGuard {
       return await retry(policy, () => this.leases.acquire(overlapKey(job), options));
     } catch (error) {
       if (!(error instanceof LockTimeoutError) && error !== closing.reason) throw error;
-      return waits ? CLOSING : 'an earlier run is still in progress';
+      return waits ? CLOSING : { why: 'an earlier run is still in progress', code: 'overlap' };
     } finally {
       run.isWaiting = false;
       end.end();

@@ -4,7 +4,7 @@ import { describeError, truncate } from '../../common/describe-error.js';
 import { LockError } from '../../common/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { CLOSING, skipCall, type CallGrant } from '../../nest/invocation/job-tracker.js';
+import { skipCall, type CallGrant, type RefusalCode } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
@@ -15,7 +15,7 @@ import { describeShards } from '../definitions/shard-mask.js';
 import { tickKey } from '../definitions/tick-key.js';
 import type { RunEnding, RunSink, StartedRun } from '../records/run-journal.js';
 import { isTriggered } from '../records/state/run-id.js';
-import { DROPPED, explain, INTERRUPTED, type JobReason } from '../records/state/run-reasons.js';
+import { DROPPED, explain, INTERRUPTED, type Explanation } from '../records/state/run-reasons.js';
 import { retryAfterCrash, retryAfterFailure } from '../rules/retry-rule.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, RunScope } from '../run-scope.js';
@@ -49,8 +49,6 @@ class Execution {
   readonly delegation: Delegation;
   /** The mask of the shards whose work may be incomplete. */
   abandoned = 0n;
-  /** The reason code to record if the run is skipped. `scope.leftOut` has the matching text. */
-  skipReason: JobReason = 'guard';
   /** Whether the job's next ticks cannot start during this run, because of its lock, its shards or its timer. */
   blocksTicks: boolean;
   /** Whether it blocks them with a lock. */
@@ -97,11 +95,6 @@ class Execution {
    */
   get mayHaveStoppedForShutdown(): boolean {
     return this.onAwaitedEnd !== undefined && this.scope.wasToldToStop;
-  }
-
-  skip(why: string, reason: JobReason): void {
-    this.scope.leftOut = why;
-    this.skipReason = reason;
   }
 
   retryInMs(rule: typeof retryAfterFailure): number | undefined {
@@ -201,7 +194,7 @@ export class RunExecutor {
     if (!execution || !refusal) return false;
     const { job, grant } = execution;
     const [site = job.name] = job.sites;
-    const markSkipped = (): void => execution.skip(refusal.error, refusal.reason);
+    const markSkipped = (): void => void (scope.skip = refusal);
     scope.isCancelled ||= refusal.reason === 'cancelled';
     grant.retainClaim?.();
     skipCall(
@@ -216,19 +209,19 @@ export class RunExecutor {
    * Called when a decorator has skipped a call of the method `site`. The enclosing run is marked as skipped if that is
    * the job's own method. A skip of another method counts only if the job does nothing but call it (see `Delegation`).
    */
-  markSkipped(site: string, why: string, reason: JobReason = 'guard'): void {
+  markSkipped(site: string, why: string, code: RefusalCode): void {
     const scope = currentRunScope();
     const execution = scope && this.executions.get(scope);
-    if (why === CLOSING) scope?.onStopSeen();
-    if (!execution?.job.sites.has(site)) return execution?.delegation.noteSkip(why);
-    execution.skip(why, reason);
+    if (code === 'shutdown') scope?.onStopSeen();
+    if (execution?.job.sites.has(site)) execution.scope.skip = explain(code, why);
+    else execution?.delegation.noteSkip(explain(code === 'shutdown' ? code : 'guard', why));
   }
 
   /** Decides the outcome of a run that has not thrown. It may still have been skipped, interrupted or too slow. */
   private endingOf(execution: Execution, result: unknown): RunEnding {
     const { job, scope, delegation, abandoned } = execution;
-    const why = scope.leftOut ?? (result === undefined ? delegation.skipReason : undefined);
-    if (why !== undefined) return this.skipOf(execution, why);
+    const skip = scope.skip ?? (result === undefined ? delegation.skipReason : undefined);
+    if (skip) return this.skipOf(execution, skip);
     if (execution.mayHaveStoppedForShutdown) {
       // The next attempt is requested through the records, so the tick's lock must stay. Without this, a call that the
       // shutdown has skipped would free it.
@@ -246,10 +239,9 @@ export class RunExecutor {
   }
 
   /** Describes a skipped run, and decides whether it is retried and whether it is reported as a failure. */
-  private skipOf(execution: Execution, why: string): RunEnding {
+  private skipOf(execution: Execution, { error, reason }: Explanation): RunEnding {
     const { job, scope, started } = execution;
-    const reason = why === CLOSING ? 'shutdown' : execution.skipReason;
-    const skip = { outcome: 'skipped', error: truncate(why), reason } as const;
+    const skip = { outcome: 'skipped', error: truncate(error), reason } as const;
     // The run belongs to this instance alone if it has claimed the tick, or if it was requested, as a retry is.
     const isOnlyHere = job.isOncePerTick || scope.order.cause !== 'cron';
     // No other instance would run it on its own, so an immediate next attempt is requested through the records.

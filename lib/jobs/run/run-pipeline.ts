@@ -25,6 +25,7 @@ import {
   UNTRACKED,
   type AdmissionPolicy,
   type CallGrant,
+  type Refusal,
 } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition, RunnableJob } from '../definitions/job-definition.js';
@@ -121,7 +122,7 @@ export class RunPipeline {
           hasEntered = true;
           const refusal = handoff.refusalOf(job, tick);
           const why = refusal && (await refusal);
-          if (why !== undefined) return this.skip(run, admission, why);
+          if (why !== undefined) return this.skip(run, admission, { why });
           return this.resultOf(run, admission, await this.record(run, grant, claimOf(run, grant)));
         },
       });
@@ -170,7 +171,7 @@ export class RunPipeline {
     const subject = { key: () => tickKey(settings.job, tickMs) };
     return this.admit(run, subject, async () => {
       if (tickMs === undefined)
-        return this.skip(run, subject, `no tick was due within the last ${settings.latestMs} ms`);
+        return this.skip(run, subject, { why: `no tick was due within the last ${settings.latestMs} ms` });
       const why = (await handoff.refusalOf(job, tick)) ?? (await admission.refusalOf(call, tickMs, source));
       return why === undefined
         ? this.claim(run, call, {
@@ -179,7 +180,7 @@ export class RunPipeline {
             tickMs,
             isDirect: isDirect && call.schedule.kind === 'cron',
           })
-        : this.skip({ call }, subject, why);
+        : this.skip({ call }, subject, { why });
     });
   }
 
@@ -234,14 +235,16 @@ export class RunPipeline {
     if (context.shutdown.closing.aborted && !ownsTick(run) && (tick || !claimer.enclosing()))
       return this.skip(run, subject, CLOSING);
     if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
-      return this.skip(run, subject, 'its last runs crashed, and this instance has only just started');
+      return this.skip(run, subject, {
+        why: 'its last runs crashed, and this instance has only just started',
+      });
     // Nest fires a job twice if its class is provided twice, or `ScheduleModule.forRoot()` is imported twice. Ticks that
     // this package fires, and nested calls within the job's own run, cannot be such duplicates.
     const mayComeFromNest = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
     const duplicate = mayComeFromNest ? duplicates.skipReason(call) : undefined;
-    if (duplicate !== undefined) return this.skip({ call }, subject, duplicate);
+    if (duplicate !== undefined) return this.skip({ call }, subject, { why: duplicate });
     const why = tick?.refusal;
-    return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, why);
+    return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, { why });
   }
 
   /**
@@ -343,17 +346,17 @@ export class RunPipeline {
   }
 
   private resultOf(run: Run, subject: Subject, outcome: RunOutcome): unknown {
-    return 'why' in outcome ? this.skip(run, subject, outcome.why) : outcome.result;
+    return 'why' in outcome ? this.skip(run, subject, outcome) : outcome.result;
   }
 
   /** Reports that the call is skipped, and returns undefined as its result. */
   private skip(
     { call: { site }, onRefused }: Pick<Run, 'call' | 'onRefused'>,
     subject: Subject,
-    why: string,
+    refusal: Refusal,
   ): undefined {
-    onRefused?.(why);
-    return skipCall(this.parts.context, this.parts.executor, { site, key: subject.key(), why });
+    onRefused?.(refusal.why);
+    return skipCall(this.parts.context, this.parts.executor, { site, key: subject.key(), ...refusal });
   }
 }
 

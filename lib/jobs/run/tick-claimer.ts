@@ -6,7 +6,7 @@ import { pause } from '../../common/timeouts.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import { identityOf } from '../../core/lease/owner.js';
-import { CLOSING, type ClaimedRun } from '../../nest/invocation/job-tracker.js';
+import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { BackendError } from '../../spi/backend-error.js';
@@ -15,7 +15,6 @@ import type { RunRequest } from '../definitions/run-request.js';
 import { tickKey } from '../definitions/tick-key.js';
 import { maxTtlMs, type TickSettings } from '../definitions/tick-settings.js';
 import type { Recording } from '../records/recording.js';
-import type { Refusal } from '../records/run-journal.js';
 import { wallNowMs } from '../wall-clock.js';
 import { ClaimBacklog, MAX_BACKLOG } from './claim-backlog.js';
 import { outlastingLeaseMs } from '../../spi/failover.js';
@@ -122,7 +121,7 @@ export class TickClaimer {
     const { turn, leave } = entry;
     try {
       if (turn) await turn;
-      if (turn && shutdown.closing.aborted) return { why: CLOSING };
+      if (turn && shutdown.closing.aborted) return CLOSING;
       const outcome = await this.claimAndRun(call, next, leave);
       // If another instance has got a tick that an outage delayed, give it time to record that before the next claim.
       const isDelayed = turn && wallNowMs() - call.tickMs > DELAYED_MS;
@@ -242,7 +241,7 @@ export class TickClaimer {
       const delayMs = backoffMs(CLAIM_BACKOFF, retries);
       isLast = leftMs <= delayMs;
       await pause(clock, withJitter(Math.min(delayMs, leftMs)), end);
-      if (end.aborted) return { why: CLOSING };
+      if (end.aborted) return CLOSING;
     }
   }
 
@@ -258,7 +257,7 @@ export class TickClaimer {
     const isOver = this.context.shutdown.drained.aborted;
     if (lateMs <= settings.latestMs && !isOver) return lease;
     await lease[Symbol.asyncDispose]();
-    return { why: isOver ? CLOSING : `it is ${lateMs} ms late` };
+    return isOver ? CLOSING : { why: `it is ${lateMs} ms late` };
   }
 
   /**

@@ -1,12 +1,11 @@
 import { internalSignalOf, type Lease } from '../../core/lease/lease.js';
 import { refusedRequest } from '../../nest/invocation/handler-requests.js';
-import { skipCall } from '../../nest/invocation/job-tracker.js';
+import { skipCall, type Refusal } from '../../nest/invocation/job-tracker.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
 import { overlapKey, tickKey } from '../definitions/tick-key.js';
-import type { JobReason } from '../records/state/run-reasons.js';
 import { currentRunScope } from '../run-scope.js';
 import { OverlapGuard } from './overlap-guard.js';
 import type { RequestRunner } from './request-runner.js';
@@ -68,7 +67,7 @@ export class TickGrants {
         result: await this.leases.within(claimed.lease, () => this.leases.within(lease, body)),
       }))
       .then((outcome) =>
-        'why' in outcome ? this.skip(claim, tickKey(job, claim.tickMs), outcome.why) : outcome.result,
+        'why' in outcome ? this.skip(claim, tickKey(job, claim.tickMs), outcome) : outcome.result,
       );
   }
 
@@ -84,8 +83,8 @@ export class TickGrants {
         if (!scope || !this.executor.skipIfRefused(scope)) throw error;
       });
     if (lock === undefined) return undefined;
-    if (typeof lock === 'string' && call.isRequest) throw refusedRequest(call.site, lock);
-    if (typeof lock === 'string') return this.skip(call, overlapKey(job), lock, 'overlap');
+    if ('why' in lock && call.isRequest) throw refusedRequest(call.site, lock.why);
+    if ('why' in lock) return this.skip(call, overlapKey(job), lock);
     try {
       return await this.under(lock, call.isRequest ? () => this.requests.watchBlocking(body) : body, true);
     } finally {
@@ -93,8 +92,7 @@ export class TickGrants {
     }
   }
 
-  private skip({ site }: { readonly site: string }, key: string, why: string, reason?: JobReason): undefined {
-    const jobs = { markSkipped: () => this.executor.markSkipped(site, why, reason) };
-    return skipCall(this.context, jobs, { site, key, why });
+  private skip({ site }: { readonly site: string }, key: string, refusal: Refusal): undefined {
+    return skipCall(this.context, this.executor, { site, key, ...refusal });
   }
 }

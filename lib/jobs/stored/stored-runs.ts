@@ -91,7 +91,7 @@ export class StoredRuns {
     const call = (): ReturnType<HandlerMethod['call']> => handler.call(run);
     const traced = { handler: handler.name, job: run.name, attempt: run.attempt };
     const { result, skipped } = await (this.host.telemetry.tracer?.running(traced, call) ?? call());
-    scope.leftOut ??= skipped;
+    if (skipped) scope.skip ??= { error: skipped.why, reason: skipped.code ?? 'guard' };
     return result;
   }
 

@@ -2,7 +2,7 @@ import { errorMessage, LockTimeoutError, LockUnavailableError } from '../../comm
 import { WarnOnce } from '../../common/warn-once.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { identityOf } from '../../core/lease/owner.js';
-import { markDeclined, skipCall, type JobTracker } from '../../nest/invocation/job-tracker.js';
+import { markDeclined, skipCall, type JobTracker, type Refusal } from '../../nest/invocation/job-tracker.js';
 import { rabbitMqDeliveryOf } from '../../nest/requests/rabbitmq-delivery.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { isOutage } from './fallback.js';
@@ -35,7 +35,7 @@ export class RefusalHandler {
     const { name: key, verdict } = failure;
     const error = errorOf(failure);
     if (verdict.kind === 'busy' && error instanceof LockTimeoutError) {
-      if (call.skips) this.skip(call, key, busyReason(error, verdict.unsent !== undefined));
+      if (call.skips) this.skip(call, key, { why: busyReason(error, verdict.unsent !== undefined) });
       else markDeclined(site);
       // not answered here like the other skips, because an existing application may respond in an outer interceptor
       if (call.skips && call.response?.()?.awaitsHandler)
@@ -45,7 +45,7 @@ export class RefusalHandler {
     if (!outage || !isOutage(failure) || !(error instanceof LockUnavailableError))
       return this.reject(call, error);
     this.context.log.warn(`${site} did not run, because ${UNAVAILABLE}: ${errorMessage(error.cause)}`, error);
-    if (outage.skips) this.skip(call, key, UNAVAILABLE);
+    if (outage.skips) this.skip(call, key, { why: UNAVAILABLE });
     else markDeclined(site);
     if (outage.skips) call.response?.()?.sendEmpty();
     return this.answer('onUnavailable', call, () => outage.answer(error));
@@ -70,8 +70,8 @@ export class RefusalHandler {
     throw error;
   }
 
-  skip({ site, jobs = this.jobs }: GuardedCall, key: string, why: string): undefined {
-    return skipCall(this.context, jobs, { site, key, why });
+  skip({ site, jobs = this.jobs }: GuardedCall, key: string, refusal: Refusal): undefined {
+    return skipCall(this.context, jobs, { site, key, ...refusal });
   }
 
   /** @param id not derived from a call's values */

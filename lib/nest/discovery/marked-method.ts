@@ -10,6 +10,8 @@ import { addRecord, recordsOf } from './method-records.js';
 import { methodLabel } from './method-label.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { invoke } from '../invocation/invoke.js';
+import { codeOfOldRefusal } from '../../compat/refusal-codes.js';
+import type { Refusal } from '../invocation/job-tracker.js';
 
 /** Holds the marks of all features. */
 const ALL_MARKS = Symbol.for('nestjs-interlock.marked-methods');
@@ -33,7 +35,7 @@ export interface MarkedMethod<T> {
   readonly evaluate: (
     until: AbortSignal | undefined,
     ...args: unknown[]
-  ) => Promise<{ readonly result: unknown; readonly skipped: string | undefined }>;
+  ) => Promise<{ readonly result: unknown; readonly skipped: Refusal | undefined }>;
 }
 
 interface Mark<T> {
@@ -95,7 +97,7 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
       const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
       const evaluate = callerOf(provider, mark, methodLabel(level, property));
       const callUntil: MarkedMethod<T>['callUntil'] = (...args) =>
-        evaluate(...args).then(({ skipped }) => skipped);
+        evaluate(...args).then(({ skipped }) => skipped?.why);
       yield {
         site: methodLabel(prototype, property),
         note,
@@ -114,10 +116,10 @@ function callerOf(
   site: string,
 ): MarkedMethod<unknown>['evaluate'] {
   return (until, ...args) => {
-    let skipped: string | undefined;
+    let skipped: Refusal | undefined;
     const scope = new RequestScope(undefined, until);
-    scope.onSkip = (skippedSite, why) => {
-      if (skippedSite === site) skipped = why;
+    scope.onSkip = (skippedSite, why, code = codeOfOldRefusal(why)) => {
+      if (skippedSite === site) skipped = { why, code };
     };
     const callOn = (self: object): unknown => {
       // instantiating a scoped provider may have outlasted the signal

@@ -4,8 +4,18 @@ import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { ScheduledCall } from '../internals/schedule.js';
 
-/** The reason why no job starts during shutdown. */
-export const CLOSING = 'the application is closing';
+/** The `reason` in the record of a run that a decorator has skipped. */
+export type RefusalCode = 'guard' | 'overlap' | 'shutdown';
+
+/** The reason why a call does not run. Logic reads the code; the sentence is for people. */
+export interface Refusal {
+  readonly why: string;
+  /** Default: `guard`. */
+  readonly code?: RefusalCode;
+}
+
+/** No job starts during shutdown. Older releases compare this sentence, so it must not change. */
+export const CLOSING: Refusal = { why: 'the application is closing', code: 'shutdown' };
 
 /** A run that this instance has claimed, so no other instance will execute it. */
 export interface ClaimedRun {
@@ -87,7 +97,7 @@ export interface JobTracker {
   /** Returns the claimed run that encloses the caller. */
   claimedRun(): ClaimedRun | undefined;
   /** Marks the enclosing run as skipped, if `site` is one of its own guards. */
-  markSkipped(site: string, why: string): void;
+  markSkipped(site: string, why: string, code: RefusalCode): void;
   /** Runs the ticks that the previous leader has handed off. Returns undefined if the group has no jobs. */
   beginTerm?(term: JobTerm): TermTicks | undefined;
 }
@@ -101,11 +111,11 @@ export function markDeclined(site: string): void {
 export function skipCall(
   { shutdown, events }: RuntimeContext,
   jobs: Pick<JobTracker, 'markSkipped'>,
-  { site, key, why }: { readonly site: string; readonly key: string; readonly why: string },
+  { site, key, why, code = 'guard' }: Refusal & { readonly site: string; readonly key: string },
 ): undefined {
   if (shutdown.closing.aborted) markWorkSkipped();
-  findRequestScope()?.onSkip?.(site, why);
-  jobs.markSkipped(site, why);
+  findRequestScope()?.onSkip?.(site, why, code);
+  jobs.markSkipped(site, why, code);
   markDeclined(site);
   events.alert({ type: 'skipped', key, site, why });
   return undefined;

@@ -8,6 +8,8 @@ import {
   type AdmissionSteps,
   type ClaimedRun,
   type JobTracker,
+  type Refusal,
+  type RefusalCode,
 } from './job-tracker.js';
 
 /** The parts of a job runtime that such code calls. */
@@ -24,7 +26,7 @@ export interface JobHooks {
   /** Runs an admitted call as a run of its job. */
   account: (call: ScheduledCall, run: () => Promise<unknown>) => Promise<unknown>;
   /** Marks the enclosing run as skipped. */
-  leftOut: (site: string, why: string) => void;
+  leftOut: (site: string, why: string, code?: RefusalCode) => void;
 }
 
 /** The hooks of a service without a job runtime, which only run the calls. */
@@ -39,9 +41,8 @@ export const NO_JOBS: Readonly<JobHooks> = {
 export function createJobTracker(context: RuntimeContext, hooks: Readonly<JobHooks>): JobTracker {
   const tracker: JobTracker = {
     run: async (call, admission) => {
-      const why = hooks.claimedRun() ? hooks.objection(call) : refusalOf(context, hooks, call);
-      if (why !== undefined)
-        return skipCall(context, tracker, { site: call.site, key: admission.key(), why });
+      const refusal = hooks.claimedRun() ? objectionOf(hooks, call) : refusalOf(context, hooks, call);
+      if (refusal) return skipCall(context, tracker, { site: call.site, key: admission.key(), ...refusal });
       const steps: AdmissionSteps = {
         ...UNTRACKED,
         enter: (grant) => hooks.account(call, () => UNTRACKED.enter(grant)),
@@ -49,7 +50,7 @@ export function createJobTracker(context: RuntimeContext, hooks: Readonly<JobHoo
       return context.shutdown.track(() => admission.admit(steps));
     },
     claimedRun: () => hooks.claimedRun(),
-    markSkipped: (site, why) => hooks.leftOut(site, why),
+    markSkipped: (site, why, code) => hooks.leftOut(site, why, code),
   };
   return tracker;
 }
@@ -59,6 +60,11 @@ export function refusalOf(
   { shutdown }: RuntimeContext,
   hooks: Readonly<JobHooks>,
   scheduled: ScheduledCall | undefined,
-): string | undefined {
-  return shutdown.closing.aborted ? CLOSING : scheduled && hooks.objection(scheduled);
+): Refusal | undefined {
+  return shutdown.closing.aborted ? CLOSING : scheduled && objectionOf(hooks, scheduled);
+}
+
+function objectionOf(hooks: Readonly<JobHooks>, call: ScheduledCall): Refusal | undefined {
+  const why = hooks.objection(call);
+  return why === undefined ? undefined : { why };
 }

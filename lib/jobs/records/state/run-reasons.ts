@@ -110,7 +110,7 @@ const LEGACY_SENTENCES: Readonly<Record<string, readonly (readonly [RegExp | str
     ...[NOT_DUE, SUPERSEDED, SHARDS_HAVE_RUN, PAUSED, REPLACED].map(
       (one) => [one.error, one.reason] as const,
     ),
-    [CLOSING, 'shutdown'],
+    [CLOSING.why, 'shutdown'],
     [/^an earlier run /, 'overlap'],
     [/ cancelled it\.$/, 'cancelled'],
     [/^it depends on /i, 'dependency'],
