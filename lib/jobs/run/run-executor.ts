@@ -1,6 +1,6 @@
 /** The last step of the pipeline: calls a job's body, and determines how its run has ended. */
 import { forgetAbort, onceAborted } from '../../common/abort.js';
-import { describeError, truncate } from '../../common/describe-error.js';
+import { describeError } from '../../common/describe-error.js';
 import { LockError } from '../../common/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
@@ -10,18 +10,15 @@ import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
-import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
-import { describeShards } from '../definitions/shard-mask.js';
 import { tickKey } from '../definitions/tick-key.js';
-import type { RunEnding, RunSink, StartedRun } from '../records/run-journal.js';
-import { isTriggered } from '../records/state/run-id.js';
-import { DROPPED, explain, INTERRUPTED, type Explanation } from '../records/state/run-reasons.js';
+import type { RunSink, StartedRun } from '../records/run-journal.js';
+import { DROPPED, explain, INTERRUPTED } from '../records/state/run-reasons.js';
+import { decideEnding, type EndingDecision, type RunExit } from '../rules/ending-rule.js';
 import { retryAfterCrash, retryAfterFailure } from '../rules/retry-rule.js';
 import type { RunLogger } from '../run-logger.js';
 import { currentRunScope, RunScope } from '../run-scope.js';
 import type { SchedulerTimers } from '../schedule/scheduler-timers.js';
 import { Delegation } from './delegation.js';
-import { storedResultOf } from './run-result.js';
 import { RunWatchdog } from './run-watchdog.js';
 import type { StartCheck } from './start-check.js';
 
@@ -97,6 +94,25 @@ class Execution {
     return this.onAwaitedEnd !== undefined && this.scope.wasToldToStop;
   }
 
+  /** A skip returns no result, so the skip of a method that the job calls counts only if the job has returned none. */
+  exitWith(result: unknown): RunExit {
+    const skip = this.scope.skip ?? (result === undefined ? this.delegation.skipReason : undefined);
+    return skip ? { skip } : { result };
+  }
+
+  endingOf(exit: RunExit): EndingDecision {
+    const { job, started, abandoned, mayHaveStoppedForShutdown } = this;
+    const { isRecorded, isCancelled, cancelling } = this.scope;
+    const { isTimedOut, isReported } = this.watchdog;
+    const stops = {
+      isCancelled,
+      isTimedOut,
+      isAborted: cancelling.signal.aborted,
+      mayHaveStoppedForShutdown,
+    };
+    return decideEnding({ ...started, ...stops, job, isRecorded, isReported, abandoned }, exit);
+  }
+
   retryInMs(rule: typeof retryAfterFailure): number | undefined {
     const { order, isCancelled } = this.scope;
     return rule(this.job.policy, { attempt: order.attempt, isCancelled });
@@ -136,21 +152,22 @@ export class RunExecutor {
     this.executions.set(scope, execution);
     const { atMostMs } = job.policy;
     if (atMostMs !== undefined) timeLimits.set(scope, new TimeLimit(this.context.clock, atMostMs));
+    const end = (exit: RunExit): void => this.end(execution, execution.endingOf(exit));
     try {
-      if (this.skipIfRefused(scope)) return this.end(execution, this.endingOf(execution, undefined));
-      // The run fails without calling its body if a shutdown or a lost lock has ended its wait for an earlier run.
+      if (this.skipIfRefused(scope)) return end(execution.exitWith(undefined));
+      // If a shutdown or a lost lock has ended its wait for an earlier run, the run fails without calling its body.
       if (started.isDropped) {
         scope.cancelling.abort(shutdownErrorOf(job));
-        return this.end(execution, this.failureOf(execution, DROPPED));
+        return end({ failure: DROPPED });
       }
       if (started.interruption) scope.cancelling.abort(started.interruption.reason);
       started.interruption?.throwIfAborted();
       const result = await runStorage.run(scope, () => this.continue(scope, grant));
-      this.end(execution, this.endingOf(execution, result));
+      end(execution.exitWith(result));
       return result;
     } catch (error) {
       const reason = started.interruption || execution.mayHaveStoppedForShutdown ? 'interrupted' : 'error';
-      this.end(execution, this.failureOf(execution, { ...describeError(error), reason }));
+      end({ failure: { ...describeError(error), reason } });
       throw error;
     } finally {
       scope.isOpen = false;
@@ -197,11 +214,8 @@ export class RunExecutor {
     const markSkipped = (): void => void (scope.skip = refusal);
     scope.isCancelled ||= refusal.reason === 'cancelled';
     grant.retainClaim?.();
-    skipCall(
-      this.context,
-      { markSkipped },
-      { site, key: tickKey(job.name, scope.order.tickMs), why: refusal.error },
-    );
+    const key = tickKey(job.name, scope.order.tickMs);
+    skipCall(this.context, { markSkipped }, { site, key, why: refusal.error });
     return true;
   }
 
@@ -215,61 +229,6 @@ export class RunExecutor {
     if (code === 'shutdown') scope?.onStopSeen();
     if (execution?.job.sites.has(site)) execution.scope.skip = explain(code, why);
     else execution?.delegation.noteSkip(explain(code === 'shutdown' ? code : 'guard', why));
-  }
-
-  /** Decides the outcome of a run that has not thrown. It may still have been skipped, interrupted or too slow. */
-  private endingOf(execution: Execution, result: unknown): RunEnding {
-    const { job, scope, delegation, abandoned } = execution;
-    const skip = scope.skip ?? (result === undefined ? delegation.skipReason : undefined);
-    if (skip) return this.skipOf(execution, skip);
-    if (execution.mayHaveStoppedForShutdown) {
-      // The next attempt is requested through the records, so the tick's lock must stay. Without this, a call that the
-      // shutdown has skipped would free it.
-      if (execution.started.isNoted) execution.grant.retainClaim?.();
-      return this.failureOf(execution, INTERRUPTED);
-    }
-    // Losing shards fails the run, except for a scheduled run of an interval, whose next run continues the work.
-    if (abandoned !== 0n && (scope.order.cause !== 'cron' || cronOptionsOf(job.plan))) {
-      const error = `Its instance lost ${describeShards(abandoned)} before it ended, so that work may be incomplete.`;
-      return this.failureOf(execution, explain('shards-lost', error));
-    }
-    return execution.watchdog.isTimedOut
-      ? this.failureOf(execution, {})
-      : { outcome: 'done', result: storedResultOf(result), needsReport: false };
-  }
-
-  /** Describes a skipped run, and decides whether it is retried and whether it is reported as a failure. */
-  private skipOf(execution: Execution, { error, reason }: Explanation): RunEnding {
-    const { job, scope, started } = execution;
-    const skip = { outcome: 'skipped', error: truncate(error), reason } as const;
-    // The run belongs to this instance alone if it has claimed the tick, or if it was requested, as a retry is.
-    const isOnlyHere = job.isOncePerTick || scope.order.cause !== 'cron';
-    // No other instance would run it on its own, so an immediate next attempt is requested through the records.
-    if (reason === 'shutdown' && isOnlyHere && started.isNoted && !job.shards && !scope.isCancelled) {
-      execution.grant.retainClaim?.();
-      return { ...skip, retryInMs: 0, needsReport: false };
-    }
-    // No later tick makes up for the run of a one-off job or for a retry, so the skip counts as a failed attempt.
-    if ((isOneOff(job.plan) && !isTriggered(scope.order)) || scope.order.cause === 'retry')
-      return { ...skip, retryInMs: execution.retryInMs(retryAfterFailure), needsReport: true };
-    // A cron tick that the shutdown has skipped is lost, and must be reported. Only a once-per-tick job whose start was
-    // recorded can leave such a tick to another instance.
-    const isLost = isOnlyHere ? scope.isRecorded && !started.isNoted : cronOptionsOf(job.plan) !== undefined;
-    return { ...skip, needsReport: reason === 'shutdown' && isLost && !scope.isCancelled };
-  }
-
-  /** Describes a run that has failed or timed out, and decides whether and when it is retried. */
-  private failureOf(execution: Execution, cause: Pick<RunEnding, 'error' | 'reason' | 'stack'>): RunEnding {
-    const { isTimedOut, isReported } = execution.watchdog;
-    // A recorded run that was aborted without a timeout, as by the loss of its lock, is retried under the rule for
-    // crashes. The other instances may already have treated it as crashed.
-    const isInterrupted =
-      execution.started.isNoted && execution.scope.cancelling.signal.aborted && !isTimedOut;
-    const retryInMs = execution.retryInMs(isInterrupted ? retryAfterCrash : retryAfterFailure);
-    const ending = { ...cause, retryInMs, needsReport: !isReported };
-    return isTimedOut
-      ? { ...ending, outcome: 'timed-out', reason: 'at-most' }
-      : { ...ending, outcome: 'failed' };
   }
 
   /** Whether Nest delays the shutdown for this run, as for `waitForCompletion`, and no `shutdownTimeout` is set. */
@@ -296,8 +255,8 @@ export class RunExecutor {
   }
 
   /**
-   * Ends a run that is still in progress when shutdown has drained. It is recorded as interrupted now, because the
-   * connection closes next. Whatever the body does later is not recorded.
+   * Ends a run that is still in progress when shutdown has drained. The connection closes next, so it is recorded as
+   * interrupted now. Whatever the body does later is not recorded.
    */
   private interrupt(execution: Execution): void {
     const { job, scope, started, grant } = execution;
@@ -306,15 +265,16 @@ export class RunExecutor {
     // lock lets another instance take over.
     if (retryInMs !== undefined && !started.isNoted) this.executions.delete(scope);
     else grant.retainClaim?.();
-    this.end(execution, { ...this.failureOf(execution, INTERRUPTED), retryInMs });
+    this.end(execution, { ...execution.endingOf({ failure: INTERRUPTED }), retryInMs });
     scope.cancelling.abort(shutdownErrorOf(job));
   }
 
   /** Stops the run's watchdog, and passes its outcome to the journal and the metrics, unless it has already ended. */
   private end(
     { job, scope, started, journal, grant, watchdog, onAwaitedEnd }: Execution,
-    ending: RunEnding,
+    { retainsClaim, ...ending }: EndingDecision,
   ): void {
+    if (retainsClaim) grant.retainClaim?.();
     watchdog.stop();
     onAwaitedEnd?.();
     if (!this.executions.delete(scope)) return;

@@ -142,8 +142,8 @@ export const MUTANTS: readonly Mutant[] = [
     scenario: 'one-offs',
     patches: [
       {
-        file: 'jobs/run/run-executor.ts',
-        find: '(isOneOff(job.plan) && !isTriggered(scope.order))',
+        file: 'jobs/rules/ending-rule.ts',
+        find: '(isOneOff(job.plan) && !isTriggered(order))',
         replace: 'false',
       },
     ],
