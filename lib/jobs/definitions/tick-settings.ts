@@ -4,6 +4,7 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { assertKnownKeys, readOptions } from '../../core/input/options.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './job-definition.js';
+import { wallNowMs } from '../wall-clock.js';
 
 /** The options of `@OncePerTick`. */
 export interface OncePerTickOptions {
@@ -213,4 +214,9 @@ function retryOf(retry: JobRetry, site: string): NonNullable<JobPolicy['retry']>
     );
   }
   return { times, backoffMs, maxBackoffMs };
+}
+
+/** The remaining time in which a tick may start. */
+export function timeLeftMs({ latestMs }: TickSettings, tickMs: number): number {
+  return tickMs + latestMs - wallNowMs();
 }

@@ -1,6 +1,6 @@
 /** The claim step of once-per-tick jobs. */
 import { backoffMs, withJitter } from '../../common/backoff.js';
-import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
+import { LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
 import { evictOldest } from '../../common/evict-oldest.js';
 import { pause } from '../../common/timeouts.js';
 import { isInScopeOf } from '../../core/context/context.js';
@@ -10,14 +10,15 @@ import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/invocation/jo
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { BackendError } from '../../spi/backend-error.js';
+import { outlastingLeaseMs } from '../../spi/failover.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import { tickKey } from '../definitions/tick-key.js';
-import { maxTtlMs, type TickSettings } from '../definitions/tick-settings.js';
+import { maxTtlMs, timeLeftMs, type TickSettings } from '../definitions/tick-settings.js';
 import type { Recording } from '../records/recording.js';
 import { wallNowMs } from '../wall-clock.js';
 import { ClaimBacklog, MAX_BACKLOG } from './claim-backlog.js';
-import { outlastingLeaseMs } from '../../spi/failover.js';
+import { ClaimTakeover, type DeniedClaim } from './claim-takeover.js';
 
 const CLAIM_BACKOFF = { initialMs: 100, maxMs: 3_000 };
 /** A claim that has failed for this long is logged. */
@@ -26,8 +27,6 @@ const WARN_AFTER_MS = 10_000;
 const DELAYED_MS = 1_000;
 /** Gives the instance that got a delayed tick time to record it, before this one claims the next. */
 const YIELD_MS = 100;
-/** The limit on remote runs monitored for crashes. Further ones are left to other instances. */
-const MAX_WATCHED = 1_000;
 /** The limit on remembered grants. A second call for a tick usually follows within one period. */
 const MAX_GRANTED = 10_000;
 
@@ -62,11 +61,6 @@ export type RunOutcome = { readonly result: unknown; readonly isNoted?: boolean 
 type NextStep = (claimed: ClaimedTick) => Promise<RunOutcome>;
 
 /**
- * A claim that was not granted. `runsForMs` is the rest of the holder's lease, if its run may have to be taken over.
- */
-type DeniedClaim = Refusal & { readonly runsForMs?: number | undefined };
-
-/**
  * Runs each tick of a cron job on one instance. The claim is a lock on (job, tick), which is retained for `keep`,
  * however short the run.
  *
@@ -77,7 +71,7 @@ type DeniedClaim = Refusal & { readonly runsForMs?: number | undefined };
  */
 export class TickClaimer {
   readonly backlog = new ClaimBacklog();
-  private watched = 0;
+  private readonly takeover: ClaimTakeover;
   /** The claims of local runs, by job. */
   private readonly claims = new Map<string, Set<ClaimedTick>>();
   /** The keys of the latest ticks that this process has got. */
@@ -87,7 +81,9 @@ export class TickClaimer {
     private readonly context: RuntimeContext,
     private readonly leases: LeaseSource,
     private readonly recording: Recording,
-  ) {}
+  ) {
+    this.takeover = new ClaimTakeover(context);
+  }
 
   /** Returns the claimed tick in whose run the caller is executing, if any. With `job`, only that job's ticks count. */
   enclosing(job?: string): ClaimedTick | undefined {
@@ -165,7 +161,8 @@ export class TickClaimer {
     const isLocal = [...(this.claims.get(job) ?? [])].some(
       ({ lease }) => lease.key === tickKey(job, call.tickMs),
     );
-    if (retries && !isLocal && claim.runsForMs !== undefined) void this.watch(call, claim.runsForMs, next);
+    const run = (lease: HeldLease): Promise<unknown> => this.hold(call, lease, next);
+    if (retries && !isLocal) void this.takeover.watch({ ...call, claim: () => this.claim(call), run }, claim);
     return claim;
   }
 
@@ -198,7 +195,7 @@ export class TickClaimer {
     const { settings, tickMs } = call;
     const key = tickKey(settings.job, tickMs, call.order) + (call.part ? `/${call.part}` : '');
     // A requested run may start however late, so `keep / 2` is what limits the retries of its claim.
-    const deadlineMs = clock.now() + Math.min(settings.keepMs / 2, timeLeft(call));
+    const deadlineMs = clock.now() + Math.min(settings.keepMs / 2, timeLeftMs(settings, tickMs));
     let warnAtMs = clock.now() + WARN_AFTER_MS;
     let hasUnknownOutcome = false;
     let isLast = false;
@@ -292,10 +289,9 @@ export class TickClaimer {
     try {
       if (!retries) claimed.retain();
       const outcome = await next(claimed);
-      // The release request can be saved if the lock expires after `keep` anyway, and the record shows that the run has
-      // ended.
+      // If the lock expires after `keep` anyway, and the record shows the run's end, no release is needed.
       const isSettled = 'result' in outcome && outcome.isNoted && ttlMs === keepMs && !lease.leftWorkOut;
-      // The ZooKeeper and etcd backends always need the release, because they track a claim in this process until then.
+      // The ZooKeeper and etcd backends track a claim in this process until its release, so they always need that.
       if (isSettled && this.context.server.kind !== 'documents') lease.leaveBehind();
       return outcome;
     } finally {
@@ -304,49 +300,6 @@ export class TickClaimer {
       await lease[Symbol.asyncDispose]();
     }
   }
-
-  /**
-   * Takes over another instance's run if that instance crashes. It sleeps until the holder's lease would expire, and
-   * claims the tick again. This repeats while the holder keeps renewing, until the run has ended or the tick is too
-   * late.
-   */
-  private async watch(call: TickClaim, runsForMs: number, next: NextStep): Promise<void> {
-    if (this.watched >= MAX_WATCHED) return;
-    this.watched++;
-    const { clock, shutdown } = this.context;
-    const key = tickKey(call.settings.job, call.tickMs);
-    const maxGraceMs = Math.max(CLAIM_BACKOFF.initialMs, call.settings.ttlMs / 10);
-    try {
-      for (let leftMs = runsForMs; ;) {
-        // add jitter, because all monitoring instances see the same expiry
-        const graceMs = Math.min(maxGraceMs, timeLeft(call) - leftMs);
-        if (graceMs <= 0) return;
-        await pause(clock, leftMs + withJitter(graceMs), shutdown.closing);
-        if (shutdown.closing.aborted || timeLeft(call) < 0) return;
-        const refused = await shutdown.track(async () => {
-          const claim = await this.claim(call);
-          if ('why' in claim) return claim;
-          this.context.log.warn(
-            `${call.site} is run again (${quote(key)}): the instance that ran it stopped renewing its lease.`,
-          );
-          await this.hold(call, claim, next);
-          return undefined;
-        });
-        if (refused?.runsForMs === undefined) return;
-        leftMs = refused.runsForMs;
-      }
-    } catch (error) {
-      // no caller awaits this run
-      this.context.log.warn(`${call.site} (${quote(key)}) failed: ${errorMessage(error)}`);
-    } finally {
-      this.watched--;
-    }
-  }
-}
-
-/** The remaining time in which the tick may start. */
-function timeLeft({ settings, tickMs }: TickClaim): number {
-  return tickMs + settings.latestMs - wallNowMs();
 }
 
 /** Whether no retry can succeed, as with a closed client. */
