@@ -40,6 +40,17 @@ const CLOCK_TOLERANCE_MS = 1;
  */
 const POLLS_PER_REFRESH = 10;
 
+/** The claim that awaits its response. */
+type RequestState =
+  | 'none'
+  /** It is queued in the limiter, unsent. */
+  | QueueTicket
+  | 'sent'
+  /** This process has released the key since it was sent, so a busy response is stale if no waiter was ahead. */
+  | 'sent-before-release'
+  /** A notification has arrived since it was sent, so any busy response may be stale. */
+  | 'sent-before-notification';
+
 type AcquireState =
   /** Sends nothing, because another local waiter is ahead. */
   | 'parked'
@@ -80,17 +91,10 @@ export class PendingAcquire
   after: AcquireRequest | undefined;
   private cachedClaim: Claim | undefined;
   private settled = false;
-  /** A request was sent or is queued in the limiter. */
-  private hasRequest = false;
+  private request: RequestState = 'none';
   private readonly server: RequestLimiter;
   /** The limiter of the current request: that of the server or of the key. */
   private limiter: Limiter;
-  /** Set while the request is queued in the limiter, unsent. */
-  private ticket: QueueTicket | undefined;
-  /** A notification arrived during the request, so its response may be stale. */
-  private notified = false;
-  /** This process released the key during the request. */
-  private releasedLocally = false;
   /** A grant of permits that it may not use until the local waiters ahead of it have theirs. */
   private withheld: Grant | undefined;
   /** Whether a claim may have left state on the server that no usable response has confirmed. */
@@ -129,7 +133,7 @@ export class PendingAcquire
   private get state(): AcquireState {
     if (this.settled) return 'settled';
     if (this.withheld) return 'withheld';
-    if (this.hasRequest) return this.ticket ? 'throttled' : 'in-flight';
+    if (this.request !== 'none') return typeof this.request === 'object' ? 'throttled' : 'in-flight';
     if (this.role === 'parked') return 'parked';
     return this.failure ? 'backing-off' : 'waiting';
   }
@@ -189,12 +193,12 @@ export class PendingAcquire
     }
     this.waitQueue.enter();
     this.context.pending.add(this);
-    if (this.waitMs === 0) return this.request(this.startMs);
+    if (this.waitMs === 0) return this.submit(this.startMs);
     this.role = this.waitQueue.join(this);
     if (this.role === 'parked') return this.park();
     const windowMs =
       this.options.localHandoffMs > 0 && this.waitQueue.isHeld ? handoffWindowMs(this.options) : 0;
-    if (windowMs === 0) return this.request(this.startMs);
+    if (windowMs === 0) return this.submit(this.startMs);
     // A local handoff may deliver the key sooner than the server.
     this.armDeadline(this.startMs);
     this.retryIn(windowMs);
@@ -221,12 +225,8 @@ export class PendingAcquire
    */
   recall(): void {
     if (this.settled || this.role !== 'probing') return;
-    if (this.ticket) {
-      this.limiter.withdraw(this.ticket);
-      this.ticket = undefined;
-      this.hasRequest = false;
-    }
-    if (!this.hasRequest) this.endProbe();
+    if (typeof this.request === 'object') this.withdraw(this.request);
+    if (this.request === 'none') this.endProbe();
   }
 
   /**
@@ -241,7 +241,7 @@ export class PendingAcquire
 
   /** Takes the lock directly from a local holder. It declines if it has a request, a queue entry or a failure. */
   acceptHandoff(offer: HandoffOffer): boolean {
-    const isUnsent = !this.hasRequest && !this.place && !this.failure && !this.settled;
+    const isUnsent = this.request === 'none' && !this.place && !this.failure && !this.settled;
     if (!isUnsent || !offer.suits(this.options)) return false;
     const grant = offer.take();
     this.settle({ kind: 'granted', grant, uncertain: false, offer });
@@ -266,8 +266,8 @@ export class PendingAcquire
 
   /** Retries after a local release, unless the server reported waiters ahead. */
   onLocalRelease(): void {
-    if (this.hasRequest) this.releasedLocally = true;
-    else if (!this.place || this.isNext(this.place)) this.attempt();
+    if (this.request === 'sent') this.request = 'sent-before-release';
+    else if (this.request === 'none' && (!this.place || this.isNext(this.place))) this.attempt();
   }
 
   /** When its entry in the server's wait queue was last refreshed; undefined if it needs no heartbeat now. */
@@ -344,15 +344,13 @@ export class PendingAcquire
     this.isContended = true;
     this.sendsSingly = false;
     this.wasSkipped = false;
-    this.ticket = undefined;
-    this.notified = false;
-    this.releasedLocally = false;
+    this.request = 'sent';
   }
 
   private onBatchOutcome(outcome: Outcome<ContendedResult>): void {
     if (!outcome.ok) return this.onResponse(outcome);
     if (typeof outcome.value === 'object') return this.onResponse({ ok: true, value: outcome.value });
-    this.hasRequest = false;
+    this.request = 'none';
     // The batch has not applied the claim. A `postponed` one may join a later batch; a `skipped` one goes alone.
     this.wasSkipped = true;
     this.sendsSingly = outcome.value !== 'postponed';
@@ -361,7 +359,6 @@ export class PendingAcquire
 
   /** Called by the limiter if the queued request will never be sent. */
   reject(failure: Failure): void {
-    this.ticket = undefined;
     this.onResponse(failure);
   }
 
@@ -376,12 +373,13 @@ export class PendingAcquire
     // The caller has already left, but the failure still counts for the health check. Otherwise callers that abort
     // before the call timeout would hide an unresponsive server.
     if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
-    this.hasRequest = false;
+    const { request } = this;
+    this.request = 'none';
     if (this.settled) return;
     if (!outcome.ok) return this.onFailure(outcome);
     if (!isClaimResponse(outcome.value)) return this.onFailure(INVALID_RESPONSE);
     this.failure = undefined;
-    if (!isGrant(outcome.value)) this.onPlace(outcome.value);
+    if (!isGrant(outcome.value)) this.onPlace(outcome.value, request);
     else if (this.role === 'probing' && this.mayOvertake) this.withhold(outcome.value);
     else this.onGrant(outcome.value);
   }
@@ -404,20 +402,29 @@ export class PendingAcquire
   /** Claims the key again. If a request is in flight, it only notes that the response may be out of date. */
   attempt(nowMs = this.context.clock.now()): void {
     const { state } = this;
-    if (state === 'in-flight') this.notified = true;
-    else if (state !== 'settled' && state !== 'withheld') this.request(nowMs);
+    if (state === 'in-flight') this.request = 'sent-before-notification';
+    else if (state !== 'settled' && state !== 'withheld') this.submit(nowMs);
   }
 
   /** Takes a grant that a notification has delivered, or else passes its claim to the limiter. */
-  private request(nowMs: number): void {
-    this.hasRequest = true;
+  private submit(nowMs: number): void {
     const grant = this.place?.takeOver && takeDeliveredGrant(this.place);
-    if (grant) return this.onResponse({ ok: true, value: grant });
-    if (this.ticket) return;
+    if (grant) {
+      if (typeof this.request === 'object') this.withdraw(this.request);
+      return this.onResponse({ ok: true, value: grant });
+    }
+    if (this.request !== 'none') return;
     const { retryTimer } = this;
     this.limiter = this.selectLimiter();
-    this.ticket = this.limiter.enter(this, this.place !== undefined, nowMs);
+    // If the limiter has room, it dispatches the claim at once and returns no ticket.
+    const ticket = this.limiter.enter(this, this.place !== undefined, nowMs);
+    if (ticket) this.request = ticket;
     retryTimer?.clear();
+  }
+
+  private withdraw(ticket: QueueTicket): void {
+    this.limiter.withdraw(ticket);
+    this.request = 'none';
   }
 
   /** The timeout of a request sent at `nowMs`: the rest of the wait plus `GRACE_MS`, but at most the call timeout. */
@@ -475,20 +482,20 @@ export class PendingAcquire
   }
 
   /** Handles the response that the key is busy: a single attempt fails, and any other call waits. */
-  private onPlace(place: PendingClaim): void {
+  private onPlace(place: PendingClaim, answered: RequestState): void {
     this.context.requests.succeeded(this.server, this.name);
     if (this.waitMs === 0) return this.settle({ kind: 'busy', busy: place.busy });
     const isFirst = !this.wasBusy;
     this.wasBusy = this.hadToWait = true;
-    this.waitIn(place);
-    // The listeners are notified last, because one of them may abort this wait or release the key.
+    this.waitIn(place, answered);
+    // A listener may abort this wait or release the key, so the listeners are notified last.
     if (isFirst && !this.settled) this.context.onWaiting(this);
   }
 
   /**
    * Keeps waiting after a busy response: listens for a notification, and schedules the next retry in case none comes.
    */
-  private waitIn(place: PendingClaim): void {
+  private waitIn(place: PendingClaim, answered: RequestState): void {
     this.heartbeatAtMs = this.context.clock.now();
     if (this.heartbeatAtMs >= this.deadlineMs) {
       this.place = place;
@@ -498,15 +505,14 @@ export class PendingAcquire
     this.waitQueue.refused(this);
     if (this.role === 'probing') return this.endProbe();
     this.place = place;
-    const listenFailure = this.listen(place);
-    if (listenFailure) return this.onFailure(listenFailure);
-    // The busy response may already be out of date if a notification arrived during the request, or if this process
-    // released the key while no other waiter was ahead.
-    const isNotified = this.notified || (this.releasedLocally && this.isNext(place));
+    const listening = this.listen(place);
+    if ('error' in listening) return this.onFailure(listening);
+    const isStale =
+      listening.isNotified ||
+      answered === 'sent-before-notification' ||
+      (answered === 'sent-before-release' && this.isNext(place));
     const backoff = (this.backoff ??= new RetryBackoff());
-    const delayMs = isNotified
-      ? backoff.afterNotificationMs()
-      : backoff.afterBusyMs(place.busy, this.pollMs());
+    const delayMs = isStale ? backoff.afterNotificationMs() : backoff.afterBusyMs(place.busy, this.pollMs());
     if (delayMs === 0) this.attempt();
     else this.retryIn(delayMs);
   }
@@ -515,17 +521,18 @@ export class PendingAcquire
    * Subscribes to the wake-up notifications of the queue entry. Returns the failure if that throws, as a third-party
    * backend may. A later rejection is ignored: it only loses notifications, and the waiter also polls.
    */
-  private listen(place: PendingClaim): Failure | undefined {
-    // A synchronous notification is treated like one that arrived before the response.
-    this.hasRequest = true;
+  private listen(place: PendingClaim): Failure | { readonly isNotified: boolean } {
+    let isNotified = false;
+    // A backend may notify during the subscription. An immediate retry could then loop, so the caller schedules it.
+    let notify = (): void => void (isNotified = true);
     try {
-      const listening: unknown = place.onHint(() => this.attempt());
+      const listening: unknown = place.onHint(() => notify());
       if (listening instanceof Promise) listening.catch(() => undefined);
-      return undefined;
+      return { isNotified };
     } catch (thrown) {
       return failureOf(thrown);
     } finally {
-      this.hasRequest = false;
+      notify = () => this.attempt();
     }
   }
 
@@ -593,7 +600,7 @@ export class PendingAcquire
 
   /** Ends the wait: as unavailable if the last request for the key has failed, and otherwise as busy. */
   private onDeadline(): void {
-    const { state, ticket } = this;
+    const { state, request } = this;
     // The first claim is still in flight. It gets up to `GRACE_MS` more, because only its response tells a busy key
     // from an unavailable server.
     if (state === 'in-flight' && !this.wasBusy && !this.failure) return;
@@ -602,7 +609,7 @@ export class PendingAcquire
     if (failure) return this.settleUnavailable(failure);
     const busy = this.busy ?? this.waitQueue.status.busy;
     // If the claim is still queued in the limiter and no holder is known, the error describes that queue instead.
-    const unsent = ticket && !busy ? this.limiter.progressOf(ticket) : undefined;
+    const unsent = typeof request === 'object' && !busy ? this.limiter.progressOf(request) : undefined;
     this.settle({ kind: 'busy', busy: busy ?? {}, unsent });
   }
 
@@ -618,7 +625,7 @@ export class PendingAcquire
     this.deadlineTimer?.clear();
     const { signal } = this.options;
     if (signal && this.onAbort) forgetAbort(signal, this.onAbort);
-    if (this.ticket) this.limiter.withdraw(this.ticket);
+    if (typeof this.request === 'object') this.limiter.withdraw(this.request);
     if (result.kind === 'granted') {
       this.waitQueue.granted(result.grant.claim);
     } else if (wasSent || this.uncertain || this.place) {

@@ -103,7 +103,7 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/acquire/pending-acquire.ts',
-        find: 'place.onHint(() => this.attempt());',
+        find: 'place.onHint(() => notify());',
         replace: 'place.onHint(() => undefined);',
       },
     ],

@@ -146,7 +146,7 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/acquire/pending-acquire.ts',
-        find: 'if (this.ticket) this.limiter.withdraw(this.ticket);',
+        find: "if (typeof this.request === 'object') this.limiter.withdraw(this.request);",
         replace: '',
       },
     ],
