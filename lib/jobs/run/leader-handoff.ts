@@ -72,13 +72,10 @@ export class LeaderHandoff {
 
   /**
    * Resolves with the reason why the leader must not claim this tick, such as that it is left to the next leader.
-   * Returns undefined at once for a call that is no tick of a leader-only job.
+   * Returns undefined at once if the job is not leader-only.
    */
-  refusalOf(
-    job: JobDefinition | undefined,
-    tick: DueTick | undefined,
-  ): Promise<string | undefined> | undefined {
-    if (!job || tick?.tickMs === undefined || tick.origin === 'call') return undefined;
+  refusalOf(job: JobDefinition, tick: DueTick): Promise<string | undefined> | undefined {
+    if (tick.tickMs === undefined) return undefined;
     return this.jobs.get(job.name)?.admit(tick.tickMs, tick.isResumed === true);
   }
 }

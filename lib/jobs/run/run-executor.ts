@@ -22,8 +22,9 @@ import { Delegation } from './delegation.js';
 import { RunWatchdog } from './run-watchdog.js';
 import type { StartCheck } from './start-check.js';
 
-/** A grant for a run, which may hold the lock of its tick. */
 export interface RunGrant extends CallGrant {
+  /** Whether it holds the lock of its tick. */
+  readonly isClaimed?: true;
   /** Keeps that lock after the run, because its next attempt is requested through the records. */
   readonly retainClaim?: () => void;
   /** Called when the start has been recorded, which may be well before the body is called. Idempotent. */

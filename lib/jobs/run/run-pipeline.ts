@@ -1,32 +1,32 @@
 /**
- * Takes every run of every job through the same four steps:
+ * Takes a call of a job through the steps that its kind needs. `call-classifier.ts` defines the kinds.
+ *
+ * | Kind       | Claimed                                  | Recorded         | Stopped by a pause | Retried      |
+ * | ---------- | ---------------------------------------- | ---------------- | ------------------ | ------------ |
+ * | tick       | by `@OncePerTick`, or else by its record | yes              | yes                | with `retry` |
+ * | direct     | only by `@OncePerTick`, as the last tick | yes              | yes                | with `retry` |
+ * | requested  | by its record, then by `@OncePerTick`    | before admission | unless manual      | with `retry` |
+ * | inner      | no                                       | as its run       | as its run         | as its run   |
+ * | reentrant  | no                                       | as its run       | no                 | as its run   |
+ * | handler    | no; `@OncePerTick` locks a unique key    | no               | no                 | no           |
+ * | claim-only | by `@OncePerTick`                        | no               | no                 | no           |
+ * | untracked  | no                                       | no               | no                 | no           |
  *
  * 1. **Admit.** The decorator's policy decides whether this instance may run the job: it leads, holds the lock, owns
  *    shards, or, for `@OncePerTick` and `register`, merely has the job.
- * 2. **Claim.** One admitted instance gets the tick. A once-per-tick job takes a lock on it. The others already hold
- *    a lock, so the record of the next step serves as their claim. That saves a request per run, at a price: while
- *    records cannot be written, their ticks wait.
+ * 2. **Claim.** One admitted instance gets the tick. A once-per-tick job acquires a lock on it. The others already hold
+ *    a lock, so their record serves as the claim. That saves a request, but their ticks wait while it cannot be written.
  * 3. **Record** the start, which also applies pauses and dependencies, and waits for a run that has started late.
- * 4. **Execute**, unless the operator has stopped the run while it waited, and record the end.
+ * 4. **Execute**, and record the end. A pause or cancellation still stops the run until its method is called.
  *
- * A requested run, such as a retry, is recorded first, because the log assigns it to one instance. It then passes the
- * same steps inside that record, as do the inner guards of a method. A stored job is admitted by a free slot of its
- * handler, and claimed and recorded in one write.
- *
- * A request to a method that is also a handler is no run of the job. It only gets the method's locks and a signal.
+ * A stored job is admitted by a free slot of its handler, and claimed and recorded in one write. It joins at step 4.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { errorMessage } from '../../common/errors.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { isRequest, refusedRequest } from '../../nest/invocation/handler-requests.js';
-import {
-  CLOSING,
-  skipCall,
-  UNTRACKED,
-  type AdmissionPolicy,
-  type CallGrant,
-  type Refusal,
-} from '../../nest/invocation/job-tracker.js';
+import { refusedRequest } from '../../nest/invocation/handler-requests.js';
+import { CLOSING, skipCall, UNTRACKED } from '../../nest/invocation/job-tracker.js';
+import type { AdmissionPolicy, AdmissionSteps, Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition, RunnableJob } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
@@ -37,32 +37,24 @@ import type { Recording } from '../records/recording.js';
 import type { RunSink, RunStart, StartedRun } from '../records/run-journal.js';
 import { explainCancelled, PAUSED, REMOVED } from '../records/state/run-reasons.js';
 import type { RunLogger } from '../run-logger.js';
-import { currentRunScope, type RunScope } from '../run-scope.js';
-import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
+import type { JobScheduler } from '../schedule/job-scheduler.js';
 import { wallNowMs } from '../wall-clock.js';
+import { CallClassifier } from './call-classifier.js';
+import type { ClaimOnly, Direct, Handler, Inner, Requested, Tick, Untracked } from './call-classifier.js';
 import { DirectCallWarner } from './direct-call-warner.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
 import type { LeaderHandoff } from './leader-handoff.js';
-import { HandlerScope, type RequestRunner } from './request-runner.js';
+import type { RequestRunner } from './request-runner.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import { StartCheck } from './start-check.js';
 import type { TickAdmission } from './tick-admission.js';
 import type { RunOutcome, TickClaim, TickClaimer } from './tick-claimer.js';
 import type { TickGrants } from './tick-grants.js';
 
-/** A call on its way through the pipeline. */
-interface Run {
-  readonly call: ScheduledCall;
-  /** Undefined if this process does not know the method as a job, as in a unit test. */
-  readonly job: JobDefinition | undefined;
-  /**
-   * The tick that the call is for. Undefined if another decorator of the method handles the tick: an outer one that has
-   * already started the run, or an inner `@OncePerTick`.
-   */
-  readonly tick: DueTick | undefined;
-  /** Called if the call does not get its tick. */
-  readonly onRefused?: (why: string) => void;
-}
+type Admissible = Tick | Direct | Inner | Untracked | ClaimOnly;
+type Executable = Admissible | Requested | Handler;
+type Refuse = (refusal: Refusal) => undefined;
+type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'isContested'>;
 
 export interface PipelineParts {
   readonly context: RuntimeContext;
@@ -82,9 +74,11 @@ export interface PipelineParts {
 export class RunPipeline {
   /** The ids of the requested runs that this process is starting or running. */
   private readonly requestedIds = new Set<string>();
+  private readonly classifier: CallClassifier;
   private readonly directCalls: DirectCallWarner;
 
   constructor(private readonly parts: PipelineParts) {
+    this.classifier = new CallClassifier(parts.registry, parts.scheduler, parts.claimer);
     this.directCalls = new DirectCallWarner(parts.context);
   }
 
@@ -93,44 +87,25 @@ export class RunPipeline {
    * instance may run it, and if so calls `enter`, which records and executes the run.
    */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    const { context, registry, scheduler, recording, handoff, executor } = this.parts;
-    const job = registry.jobOf(call);
-    if (isRequest(call.site, call.property))
-      return context.shutdown.track(() =>
-        admission.admit({ ...UNTRACKED, enter: (grant) => this.parts.requests.serve(job, grant) }),
-      );
-    const enclosing = scopeOf(job?.name);
-    // This call has no tick of its own if `@OncePerTick` handles it, or an outer decorator has started the run.
-    const tick = job && !job.isOncePerTick && !enclosing ? scheduler.tickOf(job, call) : undefined;
-    const run = { call, job, tick };
-    // This is set only for a tick that all instances share, so not for a direct call or an interval of Nest's.
-    const timed = job && tick?.tickMs !== undefined && tick.origin !== 'call' && { job, tickMs: tick.tickMs };
-    const startedShards =
-      timed && timed.job.shards ? recording.recorder?.startedShards(timed.job, timed.tickMs) : 0n;
+    const { context, requests, handoff, executor } = this.parts;
+    const run = this.classifier.ofGuard(call);
+    const admit = (steps: Partial<AdmissionSteps>): Promise<unknown> =>
+      context.shutdown.track(() => admission.admit({ ...UNTRACKED, ...steps }));
+    if (run.kind === 'handler') return admit({ enter: (grant) => requests.serve(run.job, grant) });
+    const skip = (refusal: Refusal): undefined => this.skip(call, admission.key(), refusal);
     let hasEntered = false;
-    const policy = (): Promise<unknown> =>
-      admission.admit({
-        // A new run leaves out the shards that have already started for the tick. An inner guard is confined to the
-        // shards of its run.
-        excludedShards: enclosing?.shards === undefined ? (startedShards ?? 0n) : ~enclosing.shards,
-        ownsTick: ownsTick(run),
-        isTimed: Boolean(timed),
-        decline: (key, why) =>
-          timed &&
-          recording.recorder?.declined.add(timed.job, { ...timed, part: partOf(key), why, reason: 'guard' }),
-        enter: async (grant) => {
-          hasEntered = true;
-          const refusal = handoff.refusalOf(job, tick);
-          const why = refusal && (await refusal);
-          if (why !== undefined) return this.skip(run, admission, { why });
-          return this.resultOf(run, admission, await this.record(run, grant, claimOf(run, grant)));
-        },
-      });
+    const enter = async (grant: RunGrant): Promise<unknown> => {
+      hasEntered = true;
+      const handedOff = run.kind === 'tick' ? handoff.refusalOf(run.job, run.tick) : undefined;
+      const why = handedOff && (await handedOff);
+      return why === undefined ? resultOf(await this.execute(run, grant), skip) : skip({ why });
+    };
     try {
-      return await this.admit(run, admission, policy);
+      const refusal = this.lifecycleRefusalOf(run) ?? this.duplicateRefusalOf(run) ?? timerRefusalOf(run);
+      return refusal ? skip(refusal) : await admit({ ...this.stepsOf(run), enter });
     } catch (error) {
       // Cancelling a run aborts its wait for an inner lock. The run then counts as skipped, not as failed.
-      if (enclosing && !hasEntered && executor.skipIfRefused(enclosing, call)) return undefined;
+      if (run.kind === 'inner' && !hasEntered && executor.skipIfRefused(run.scope, call)) return undefined;
       throw error;
     }
   }
@@ -141,47 +116,12 @@ export class RunPipeline {
    * @param isEarly whether it was made before the scheduler's timers could be observed
    */
   async runTick(call: TickCall, isEarly = false): Promise<unknown> {
-    const { context, registry, scheduler, admission, handoff, claimer } = this.parts;
-    const { site, settings } = call;
-    // an overriding method may call a `super` method that also runs once per tick
-    const claimed = claimer.enclosing(settings.job);
-    if (claimed) return call.body(claimed.lease);
-    if (call.isRequest) return context.shutdown.track(() => this.serveRequest(call));
-    const job = registry.get(settings.job);
-    const requested = scopeOf(settings.job);
-    if (requested?.isRecorded) {
-      // This is a requested run, such as a retry, whose start is already recorded. It may start however late, because
-      // the log has assigned it to this instance alone.
-      const order = claimedAs(requested.order, job?.policy.after);
-      const { formerJob: _, ...rest } = settings;
-      const claim = { site, order, tickMs: order.tickMs, settings: { ...rest, latestMs: Infinity } };
-      return context.shutdown.track(() => this.claim({ call, job, tick: undefined }, call, claim));
-    }
-    const tick = scheduler.claimedTickOf(call);
-    const { tickMs, source } = tick;
-    // A call is direct if no cron timer has made it. An early call does not count, because its timer could not be
-    // observed yet.
-    const isDirect = tick.origin === 'call' && !isEarly;
-    const run = {
-      call,
-      job,
-      tick,
-      ...(isDirect && { onRefused: (why: string) => this.directCalls.onSkipped(call, why) }),
-    };
-    const subject = { key: () => tickKey(settings.job, tickMs) };
-    return this.admit(run, subject, async () => {
-      if (tickMs === undefined)
-        return this.skip(run, subject, { why: `no tick was due within the last ${settings.latestMs} ms` });
-      const why = (await handoff.refusalOf(job, tick)) ?? (await admission.refusalOf(call, tickMs, source));
-      return why === undefined
-        ? this.claim(run, call, {
-            site,
-            settings,
-            tickMs,
-            isDirect: isDirect && call.schedule.kind === 'cron',
-          })
-        : this.skip({ call }, subject, { why });
-    });
+    const { shutdown } = this.parts.context;
+    const run = this.classifier.ofOncePerTick(call);
+    if (run.kind === 'reentrant') return call.body(run.lease);
+    if (run.kind === 'handler') return shutdown.track(() => this.claimForHandler(run, call));
+    if (run.kind === 'requested') return shutdown.track(() => this.claimRequested(run, call));
+    return this.claimTick(run, call, isEarly);
   }
 
   /** Starts a pending run, unless another instance does so first. Never rejects: errors are recorded and logged. */
@@ -218,113 +158,144 @@ export class RunPipeline {
 
   /** Records and executes a call that a decorator of an older release has admitted. */
   async runAdmitted(call: ScheduledCall, body: () => unknown): Promise<unknown> {
-    const job = this.parts.registry.jobOf(call);
-    const isOwnRun = job && !job.isOncePerTick && !scopeOf(job.name);
-    const run = { call, job, tick: isOwnRun ? this.parts.scheduler.tickOf(job, call) : undefined };
-    const outcome = await this.record(run, { body }, claimOf(run, { body }));
-    return this.resultOf(run, { key: () => call.site }, outcome);
+    const outcome = await this.execute(this.classifier.ofScheduled(call), { body });
+    return resultOf(outcome, (refusal) => this.skip(call, call.site, refusal));
   }
 
-  /**
-   * Skips the call if a rule for all jobs forbids it, as during shutdown or a crash loop. Otherwise it calls `policy`,
-   * and makes shutdown wait for it. A run that this instance has already claimed may start during shutdown.
-   */
-  private admit(run: Run, subject: Subject, policy: () => Promise<unknown>): unknown {
-    const { context, claimer, duplicates, recording } = this.parts;
-    const { call, job, tick } = run;
-    if (context.shutdown.closing.aborted && !ownsTick(run) && (tick || !claimer.enclosing()))
-      return this.skip(run, subject, CLOSING);
-    if (job && tick && tick.origin !== 'call' && recording.recorder?.isCrashLooping(job))
-      return this.skip(run, subject, {
-        why: 'its last runs crashed, and this instance has only just started',
-      });
-    // Nest fires a job twice if its class is provided twice, or `ScheduleModule.forRoot()` is imported twice. Ticks that
-    // this package fires, and nested calls within the job's own run, cannot be such duplicates.
-    const mayComeFromNest = tick ? tick.origin !== 'runtime' : !scopeOf(job?.name);
-    const duplicate = mayComeFromNest ? duplicates.skipReason(call) : undefined;
-    if (duplicate !== undefined) return this.skip({ call }, subject, { why: duplicate });
-    const why = tick?.refusal;
-    return why === undefined ? context.shutdown.track(policy) : this.skip(run, subject, { why });
+  /** No run starts in a crash loop, nor during shutdown unless this instance has already claimed it. */
+  private lifecycleRefusalOf(run: Admissible): Refusal | undefined {
+    const { context, claimer, recording } = this.parts;
+    if (context.shutdown.closing.aborted) {
+      if (run.kind === 'inner' && run.ownsTick) return undefined;
+      return (run.kind === 'inner' || run.kind === 'untracked') && claimer.enclosing() ? undefined : CLOSING;
+    }
+    if (run.kind !== 'tick' || !recording.recorder?.isCrashLooping(run.job)) return undefined;
+    return { why: 'its last runs crashed, and this instance has only just started' };
   }
 
-  /**
-   * Runs a `@OncePerTick` method for a request, such as an HTTP call, instead of a tick. The request gets a lock with a
-   * unique key, which is released when it ends. If `overlap` forbids concurrent runs, it waits and is not skipped.
-   */
-  private async serveRequest(call: TickCall): Promise<unknown> {
-    const { registry, claimer, grants, requests } = this.parts;
-    const { site } = call;
+  /** Only Nest fires a job twice, so neither an inner call nor a tick that this package fires can be a duplicate. */
+  private duplicateRefusalOf(run: Admissible): Refusal | undefined {
+    if (run.kind === 'inner' || (run.kind !== 'untracked' && run.tick.origin === 'runtime')) return undefined;
+    const why = this.parts.duplicates.skipReason(run.call);
+    return why === undefined ? undefined : { why };
+  }
+
+  /** A tick leaves out the shards that have already started it. An inner decorator gets only those of its run. */
+  private stepsOf(run: Tick | Direct | Inner | Untracked): Partial<AdmissionSteps> {
+    const { recording } = this.parts;
+    if (run.kind === 'inner') {
+      const { shards } = run.scope;
+      return { ownsTick: run.ownsTick, excludedShards: shards === undefined ? 0n : ~shards };
+    }
+    if (run.kind !== 'tick' || run.tick.tickMs === undefined) return {};
+    const { tickMs } = run.tick;
+    return {
+      isTimed: true,
+      excludedShards: (run.job.shards && recording.recorder?.startedShards(run.job, tickMs)) ?? 0n,
+      decline: (key, why) =>
+        recording.recorder?.declined.add(run.job, { tickMs, part: partOf(key), why, reason: 'guard' }),
+    };
+  }
+
+  /** Admits a call of `@OncePerTick` that competes for a tick, and claims that tick. */
+  private claimTick(run: Tick | Direct | ClaimOnly, call: TickCall, isEarly: boolean): unknown {
+    const { context, admission, handoff } = this.parts;
+    const { site, settings, schedule } = call;
+    const { tickMs, source, origin } = run.tick;
+    // The timer of an early call could not be observed yet, so that call is not put down to the application.
+    const isByApplication = origin === 'call' && !isEarly;
+    const skip = (refusal: Refusal): undefined => this.skip(call, tickKey(settings.job, tickMs), refusal);
+    const warnAndSkip = (refusal: Refusal): undefined => {
+      if (isByApplication) this.directCalls.onSkipped(call, refusal.why);
+      return skip(refusal);
+    };
+    const refusal = this.lifecycleRefusalOf(run) ?? this.duplicateRefusalOf(run);
+    if (refusal) return skip(refusal);
+    if (run.tick.refusal !== undefined) return warnAndSkip({ why: run.tick.refusal });
+    return context.shutdown.track(async () => {
+      if (tickMs === undefined)
+        return warnAndSkip({ why: `no tick was due within the last ${settings.latestMs} ms` });
+      const handedOff = run.kind === 'tick' ? handoff.refusalOf(run.job, run.tick) : undefined;
+      const why = (await handedOff) ?? (await admission.refusalOf(call, tickMs, source));
+      const claim = { site, settings, tickMs, isDirect: isByApplication && schedule.kind === 'cron' };
+      return why === undefined ? this.claim(run, call, claim, warnAndSkip) : skip({ why });
+    });
+  }
+
+  /** The log has assigned the run to this instance alone, so it may start however late. */
+  private claimRequested(run: Requested, call: TickCall): Promise<unknown> {
+    const { formerJob: _, ...rest } = call.settings;
+    const order = claimedAs(run.scope.order, this.parts.registry.get(rest.job)?.policy.after);
+    const claim = { site: call.site, order, tickMs: order.tickMs, settings: { ...rest, latestMs: Infinity } };
+    return this.claim(run, call, claim, (why) => this.skip(call, tickKey(rest.job, order.tickMs), why));
+  }
+
+  /** A request must not be skipped, so it locks a unique key until it ends, and waits under any `overlap` rule. */
+  private claimForHandler(run: Handler, call: TickCall): Promise<unknown> {
     const { formerJob: _, overlap = 'allow', ...rest } = call.settings;
-    const settings = {
-      ...rest,
-      keepMs: 0,
-      latestMs: Infinity,
-      retries: false,
-      hasDefaultTtl: false,
-      overlap: overlap === 'allow' ? overlap : 'queue',
-    } as const;
-    const claim = { site, settings, tickMs: wallNowMs(), part: randomBytes(6).toString('hex') };
-    const outcome = await claimer.run(claim, async (claimed) => ({
-      result: await requests.serve(
-        registry.get(settings.job),
-        grants.of({ ...call, settings }, claim, claimed),
-      ),
-    }));
-    if ('why' in outcome) throw refusedRequest(site, outcome.why);
-    return outcome.result;
+    const unretained = { keepMs: 0, latestMs: Infinity, retries: false, hasDefaultTtl: false };
+    const settings = { ...rest, ...unretained, overlap: overlap === 'allow' ? overlap : 'queue' } as const;
+    const claim = { site: call.site, settings, tickMs: wallNowMs(), part: randomBytes(6).toString('hex') };
+    return this.claim(run, call, claim, ({ why }) => {
+      throw refusedRequest(call.site, why);
+    });
   }
 
-  /** Locks the tick and, if this instance gets it, records and executes the run. */
-  private async claim(run: Run, call: TickCall, claim: TickClaim): Promise<unknown> {
+  /** Locks the tick and, if this instance gets it, executes the call. */
+  private async claim(run: Executable, call: TickCall, claim: TickClaim, refuse: Refuse): Promise<unknown> {
     const { claimer, grants } = this.parts;
-    const { settings, tickMs } = claim;
     const outcome = await claimer.run(claim, (claimed) =>
-      this.record(run, grants.of({ ...call, settings }, claim, claimed), { isClaimed: true }),
+      this.execute(run, grants.of({ ...call, settings: claim.settings }, claim, claimed)),
     );
-    return this.resultOf(run, { key: () => tickKey(settings.job, tickMs) }, outcome);
+    return resultOf(outcome, refuse);
   }
 
-  /**
-   * Records the start of the run and executes it. The call of an inner decorator continues the enclosing run instead,
-   * and a call without a job, a tick or a journal just runs its body.
-   */
-  private async record({ call, job, tick }: Run, grant: RunGrant, claim: RunClaim): Promise<RunOutcome> {
-    const { registry, recording, executor } = this.parts;
-    const enclosing = scopeOf(job?.name);
-    if (enclosing) return { result: await executor.continue(enclosing, { ...grant, call }) };
-    if (tick?.source?.isRegistered && !registry.get(tick.source.job)) return { why: REMOVED.error };
-    if (job && tick && recording.opening) await recording.opening;
-    const journal = job && tick && recording.journalOf(job);
+  /** Runs an admitted call: as a new run, as part of the enclosing one, or without any. */
+  private execute(run: Executable, grant: RunGrant): Promise<RunOutcome> {
+    const { executor, requests } = this.parts;
+    switch (run.kind) {
+      case 'tick':
+      case 'direct':
+        return this.record(run, grant);
+      case 'requested':
+      case 'inner':
+        // If the job has not awaited this call, its run may have ended while the call waited for a lock.
+        if (!run.scope.isOpen) return outcomeOf(grant.body);
+        return outcomeOf(() => executor.continue(run.scope, { ...grant, call: run.call }));
+      case 'handler':
+        return outcomeOf(() => requests.serve(run.job, grant));
+      case 'claim-only':
+        return this.isRemoved(run) ? Promise.resolve({ why: REMOVED.error }) : outcomeOf(grant.body);
+      case 'untracked':
+        return outcomeOf(grant.body);
+    }
+  }
+
+  /** Records the start of a run and executes it. Before bootstrap there is no journal, so it just runs. */
+  private async record(run: Tick | Direct, grant: RunGrant): Promise<RunOutcome> {
+    const { recording, executor } = this.parts;
+    const { call, job, tick } = run;
+    if (this.isRemoved(run)) return { why: REMOVED.error };
+    if (recording.opening) await recording.opening;
+    const journal = recording.journalOf(job);
     if (!journal) return { result: await grant.body() };
     const { tickMs = wallNowMs(), source, isResumed } = tick;
     const { shards, signals } = grant;
     const onRecorded = (): void => [tick, grant].forEach(({ onStarted }) => onStarted?.());
-    const start = {
-      job,
-      tickMs,
-      source,
-      isResumed,
-      shards,
-      signals,
-      // An interval of Nest's looks like a direct call, but with `@OncePerTick` it counts as timed. After a stall it
-      // can start a tick that all instances share, and the next tick must wait for that late run.
-      isTimed: tick.origin !== 'call' || (job.isOncePerTick && call.schedule.kind === 'interval'),
-      onRecorded,
-    };
-    const started = await journal.begin({ ...start, ...claim });
+    // An interval of Nest's looks like a direct call. With `@OncePerTick`, it can start a shared tick after a stall, and
+    // the next tick must wait for that late run, so it counts as timed.
+    const isTimed = run.kind === 'tick' || (job.isOncePerTick && call.schedule.kind === 'interval');
+    const start = { job, tickMs, source, isResumed, shards, signals, isTimed, onRecorded };
+    const started = await journal.begin({ ...start, ...claimOf(run, grant) });
     if ('why' in started) return started;
     onRecorded();
-    const checked = {
-      ...grant,
-      call,
-      isFiredByNest: tick.origin === 'scheduler',
-      startCheck: this.startCheckOf(job, started),
-    };
+    const isFiredByNest = tick.origin === 'scheduler';
+    const checked = { ...grant, call, isFiredByNest, startCheck: this.startCheckOf(job, started) };
     try {
       return { result: await executor.execute(job, started, journal, checked), isNoted: started.isNoted };
     } catch (thrown) {
       // Nest's scheduler logs the error too, but without the job's name
-      if (tick.origin === 'scheduler')
+      if (isFiredByNest)
         this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, errorMessage(thrown));
       throw thrown;
     }
@@ -345,44 +316,35 @@ export class RunPipeline {
     });
   }
 
-  private resultOf(run: Run, subject: Subject, outcome: RunOutcome): unknown {
-    return 'why' in outcome ? this.skip(run, subject, outcome) : outcome.result;
+  private isRemoved({ tick: { source } }: Tick | Direct | ClaimOnly): boolean {
+    return source?.isRegistered === true && !this.parts.registry.get(source.job);
   }
 
-  /** Reports that the call is skipped, and returns undefined as its result. */
-  private skip(
-    { call: { site }, onRefused }: Pick<Run, 'call' | 'onRefused'>,
-    subject: Subject,
-    refusal: Refusal,
-  ): undefined {
-    onRefused?.(refusal.why);
-    return skipCall(this.parts.context, this.parts.executor, { site, key: subject.key(), ...refusal });
+  private skip({ site }: ScheduledCall, key: string, refusal: Refusal): undefined {
+    return skipCall(this.parts.context, this.parts.executor, { site, key, ...refusal });
   }
 }
 
-type Subject = Pick<AdmissionPolicy, 'key'>;
-type RunClaim = Pick<RunStart, 'part' | 'isClaimed' | 'isContested'>;
-
-/** Returns the run that encloses the caller, if it is a run of this job. */
-function scopeOf(job: string | undefined): RunScope | undefined {
-  const scope = currentRunScope();
-  return job !== undefined && scope?.job === job && !(scope instanceof HandlerScope) ? scope : undefined;
+function timerRefusalOf(run: Admissible): Refusal | undefined {
+  return 'tick' in run && run.tick.refusal !== undefined ? { why: run.tick.refusal } : undefined;
 }
 
-/** Whether the call comes from an inner decorator of a run that has started for a cron tick. */
-function ownsTick({ call, job, tick }: Run): boolean {
-  return !tick && call.schedule.kind === 'cron' && scopeOf(job?.name)?.order.cause === 'cron';
+async function outcomeOf(body: () => unknown): Promise<RunOutcome> {
+  return { result: await body() };
+}
+
+function resultOf(outcome: RunOutcome, refuse: Refuse): unknown {
+  return 'why' in outcome ? refuse(outcome) : outcome.result;
 }
 
 /**
- * Chooses the last part of the run's id, and says whether instances compete for the tick (`isContested`). The log
- * accepts one run per id. Instances that use the same exclusive key derive the same id from it, so only one of them
- * runs the tick. Any other run gets a random id.
+ * A run without the lock of its tick is claimed by its id, because the log accepts each id once. Instances that use
+ * the same exclusive key derive the same id from it, so only one of them runs the tick. Any other run gets a random id.
  */
-function claimOf({ job, tick }: Run, { exclusiveKey: key, shards }: CallGrant): RunClaim {
-  const isTimed = tick !== undefined && tick.origin !== 'call';
-  if (isTimed && key !== undefined && !job?.shards) return { part: partOf(key), isContested: true };
-  return { part: randomBytes(3).toString('hex'), isContested: isTimed && shards !== undefined };
+function claimOf({ kind, job }: Tick | Direct, { exclusiveKey: key, shards, isClaimed }: RunGrant): RunClaim {
+  if (isClaimed) return { isClaimed };
+  if (kind === 'tick' && key !== undefined && !job.shards) return { part: partOf(key), isContested: true };
+  return { part: randomBytes(3).toString('hex'), isContested: kind === 'tick' && shards !== undefined };
 }
 
 function partOf(key: string): string {

@@ -44,7 +44,7 @@ export class TickGrants {
         !call.isRequest && scope?.job === call.settings.job ? undefined : call.settings.atMostMs;
       return withTimeLimit(this.context, lease, atMostMs, call.site, work, scope?.cancelling.signal);
     };
-    return { body, retainClaim: retain, onStarted };
+    return { body, isClaimed: true, retainClaim: retain, onStarted };
   }
 
   /** Lets the run's signal follow a lease. */
