@@ -32,7 +32,8 @@ it.each(Array.from({ length: IS_SAMPLED ? 3 : 12 }, (_, seed) => seed))(
   },
 );
 
-it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
+// In the seed 11, the response to a report is lost, and its record leaves the history before it is read.
+it.each(IS_SAMPLED ? [11] : Array.from({ length: 12 }, (_, seed) => seed))(
   'each shard of a tick runs or is reported on an overloaded document server (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS['slow-shards'](seed);

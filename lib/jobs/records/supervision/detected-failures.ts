@@ -3,7 +3,13 @@ import type { StoredRun } from '../state/job-data.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { SupervisorHost } from './supervisor-host.js';
 
-type ExpectedRecord = Pick<StoredRun, 'id' | 'outcome'>;
+interface ExpectedRecord extends Pick<StoredRun, 'id' | 'outcome'> {
+  /**
+   * After a lost response, a burst of failures can push the record out of the history before this instance reads it.
+   * Returns a copy of the record if the log still shows its effect, because a second report is better than none.
+   */
+  readonly recover?: () => StoredRun | undefined;
+}
 
 interface PendingWrite extends ExpectedRecord {
   readonly untilMs: number;
@@ -32,8 +38,8 @@ export class DetectedFailures {
   confirm(job: string): void {
     const { logs, replica } = this.recorder;
     const writes = this.unconfirmed.get(job);
-    for (const { id, outcome, untilMs } of writes?.values() ?? []) {
-      const run = logs.job(job).runToReport(id);
+    for (const { id, outcome, untilMs, recover } of writes?.values() ?? []) {
+      const run = logs.job(job).runToReport(id) ?? recover?.();
       const isRecorded = run !== undefined && run.outcome === outcome;
       if (isRecorded || untilMs <= this.host.context.clock.now()) writes?.delete(id);
       if (isRecorded && (run.foundBy ?? run.replica) === replica) this.host.reportFailure(job, run);

@@ -4,7 +4,7 @@ import { allShards, describeShards, parseMask } from '../../definitions/shard-ma
 import { wallNowMs } from '../../wall-clock.js';
 import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
-import type { PendingRun } from '../state/job-data.js';
+import type { PendingRun, StoredRun } from '../state/job-data.js';
 import { RETAINED_RUNS } from '../state/job-state.js';
 import { isTriggered, runId } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
@@ -213,9 +213,8 @@ export class ShardCompleter {
     const { logs, replica } = this.recorder;
     const id = runId(job.name, tickMs, 1, isManual ? 'rest~manual' : 'rest');
     const atMs = Math.floor(logs.nowMs);
-    const write = logs.add(job.name, {
-      type: 'late',
-      order: { id, tickMs, cause: isManual ? 'manual' : 'cron', attempt: 1, foundBy: replica },
+    const order = { id, tickMs, cause: isManual ? 'manual' : 'cron', attempt: 1, foundBy: replica } as const;
+    const missed = {
       replica: '',
       outcome: 'missed',
       reason: 'not-started',
@@ -223,8 +222,11 @@ export class ShardCompleter {
       beganMs: atMs,
       endedMs: atMs,
       shards: storedShards({ of, mask: left }),
-    });
-    await this.failures.reportAfter(write, job.name, { id, outcome: 'missed' });
+    } as const;
+    const recover = (): StoredRun | undefined =>
+      (left & ~this.recorder.startedShards(job, tickMs)) === 0n ? { ...order, ...missed } : undefined;
+    const write = logs.add(job.name, { type: 'late', order, ...missed });
+    await this.failures.reportAfter(write, job.name, { id, outcome: 'missed', recover });
   }
 
   /** The mask of the shards that this instance owns, and on which it has no open run of the job. */
