@@ -26,10 +26,10 @@ jobs:
           ${{ fromJSON(github.event_name == 'schedule'
             && '["exhaustive"]'
             || '["check", "test", "servers", "compat", "simulate", "package"]') }}
-        node: [20]
+        node: [24]
         include:
+          - { step: test, node: 20 }
           - { step: test, node: 22 }
-          - { step: test, node: 24 }
     runs-on: ubuntu-24.04
     # The tests are developed against the servers of Debian 12.
     container:
@@ -48,6 +48,13 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.npm
+            .tmp/servers
+            .tmp/conda
+          key: ${{ matrix.step }}-${{ matrix.node }}-${{ hashFiles('.ci/run', 'scripts/servers/*', '**/package-lock.json') }}
       - run: .ci/run install ${{ matrix.step }}
 
   # Users install the package from a checkout, so it must build on their systems.
@@ -65,7 +72,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 24
+          cache: npm
       # Installs and builds first.
       - run: npm start
       - run: npm pack
