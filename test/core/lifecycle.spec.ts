@@ -287,7 +287,7 @@ describe('shutdown', () => {
     const waiting = rig.watch(rig.locks.acquire('k'));
     await rig.locks.stop();
     await rig.clock.settle();
-    expect(starting.settled).toBe(true);
+    expect(starting.error).toMatchObject({ name: 'LockUnavailableError' });
     expect(waiting.error).toMatchObject({ name: 'LockUnavailableError' });
     expect(await rig.failure(0, rig.locks.acquire('k'))).toMatchObject({ name: 'LockUnavailableError' });
   });

@@ -1,6 +1,7 @@
 /** Contract cases for retries, wake-up notifications and idempotent claims. */
 import assert from 'node:assert/strict';
 import type { LockMode } from '../../../spi/lock-backend.js';
+import { heartbeatOf } from '../../../spi/renamed-members.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import type { ContractFixture } from '../contract-fixture.js';
@@ -42,6 +43,8 @@ async function notifiesOnlyNextWaiter(t: ContractFixture): Promise<void> {
     waiters.push({ place, hints: t.listen(place) });
   }
   for (const [n, { place, hints }] of waiters.slice(0, 3).entries()) {
+    // A queue entry may live for only a second without a heartbeat, and the handoffs together can take longer.
+    await heartbeatOf(t.backend)?.(waiters.slice(n).map((waiter) => waiter.place.claim));
     await t.backend.release(holder);
     await t.hinted(hints, `the waiter at queue position ${n}`);
     await t.quiet();
