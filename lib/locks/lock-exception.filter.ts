@@ -52,7 +52,7 @@ export class LockExceptionFilter implements ExceptionFilter {
     // An event has no response, and Nest does not tell a filter whether the message was one.
     else if (kind !== 'http' && kind !== 'graphql' && !(error instanceof LockDuplicateError))
       this.logger.warn(
-        `A message failed with a lock error and is lost unless it is sent again: ${error.message}${holderOf(error)}`,
+        `A message failed with a lock error and is retried only if its broker or sender delivers it again: ${error.message}${holderOf(error)}`,
       );
     if (kind === 'http') return this.reply(host, refusal);
     if (kind === 'ws') return sendWsError(host.switchToWs().getClient<WsClient>(), refusal);

@@ -72,7 +72,9 @@ test.each([
   client.emit(pattern, {});
   await until(() => warnings.length === 2, 'both events are logged');
   expect(warnings).toEqual(
-    Array(2).fill(expect.stringMatching(`is lost unless it is sent again: .*${cause}`)),
+    Array(2).fill(
+      expect.stringMatching(`is retried only if its broker or sender delivers it again: .*${cause}`),
+    ),
   );
 });
 
@@ -112,7 +114,9 @@ describe('a gateway', () => {
       event: 'exception',
       data: { statusCode: 409 },
     });
-    expect(warnings).toEqual([expect.stringContaining('is lost unless it is sent again')]);
+    expect(warnings).toEqual([
+      expect.stringContaining('is retried only if its broker or sender delivers it again'),
+    ]);
   });
 
   test("gets the refusalOf of a subclass in useGlobalFilters, but not the subclass's catch", async () => {
