@@ -52,11 +52,12 @@ export type JobHandler = RegisteredHandler;
  * Runs the jobs that `JobService.schedule` has stored with this handler's name. Each run takes place on one of the
  * instances that have it.
  *
- * @throws LockConfigurationError at class definition, if an argument is invalid
+ * >```ts
+ * >@JobHandler('report', { concurrency: 20 })
+ * >async send({ data }: JobContext<{ customer: string }>) {}
+ * >```
  *
- * @example
- * @JobHandler('report', { concurrency: 20 })
- * async send({ data }: JobContext<{ customer: string }>) {}
+ * @throws LockConfigurationError at class definition, if an argument is invalid
  */
 export function JobHandler(name: string, options: JobHandlerOptions = {}): MethodDecorator {
   const mark = markMethod<HandlerMetadata>(JOB_HANDLERS, '@JobHandler', (site) => {

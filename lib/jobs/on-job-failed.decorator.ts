@@ -24,13 +24,14 @@ export interface JobListenerMetadata {
  * `timed-out`, `died`, `missed`, or `skipped` if the job named in `after` did not complete. Without job records, only
  * the first two are detected.
  *
+ * >```ts
+ * >@OnJobFailed()
+ * >async notify({ job, error }: JobRecord) {}
+ * >```
+ *
  * @param job the name of a job, of its timer as in `@Cron(…, { name })`, or of a `@JobHandler`. One that matches nothing
  *   is logged after startup. Default: all jobs
  * @throws LockConfigurationError at class definition, if an argument is invalid
- *
- * @example
- * @OnJobFailed()
- * async notify({ job, error }: JobRecord) {}
  */
 export function OnJobFailed(job?: string, options: JobListenerOptions = {}): MethodDecorator {
   return markMethod<JobListenerMetadata>(JOB_FAILED, '@OnJobFailed', (site) => {

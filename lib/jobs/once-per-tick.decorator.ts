@@ -31,12 +31,13 @@ export interface OncePerTickGuard extends GuardRecord {
  *
  * Runs can overlap if one outlasts the interval; set `overlap` to prevent that.
  *
- * @throws LockConfigurationError at class definition, if an option is invalid
+ * >```ts
+ * >@Cron('0 3 * * *', { timeZone: 'Europe/Berlin' })
+ * >@OncePerTick()
+ * >async nightly() {}
+ * >```
  *
- * @example
- * @Cron('0 3 * * *', { timeZone: 'Europe/Berlin' })
- * @OncePerTick()
- * async nightly() {}
+ * @throws LockConfigurationError at class definition, if an option is invalid
  */
 export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {

@@ -53,12 +53,13 @@ export interface LeaderOnlyOptions {
  * The decorated method returns a Promise, or an Observable if declared so. Each subscription checks
  * leadership again.
  *
- * @throws LockConfigurationError at class definition, if an argument is invalid
+ * >```ts
+ * >@Interval(5_000)
+ * >@LeaderOnly('prices')
+ * >async refresh() {}
+ * >```
  *
- * @example
- * @Interval(5_000)
- * @LeaderOnly('prices')
- * async refresh() {}
+ * @throws LockConfigurationError at class definition, if an argument is invalid
  */
 export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {

@@ -22,10 +22,11 @@ const OPTIONS: ReadonlySet<string> = new Set(['locks']);
  *
  * It checks only before the handler runs. Use `@LeaderOnly` if the handler must not outlast the term.
  *
- * @example
- * @UseGuards(LeaderGuard.of('reports'))
- * @Post('reports')
- * create() {}
+ * >```ts
+ * >@UseGuards(LeaderGuard.of('reports'))
+ * >@Post('reports')
+ * >create() {}
+ * >```
  */
 @Injectable()
 export class LeaderGuard implements CanActivate {

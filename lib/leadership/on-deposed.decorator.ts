@@ -5,9 +5,10 @@ import { electionListener, type ElectionListenerOptions } from './election-liste
  * Calls a provider method once per term when this instance's leadership ends through resignation, loss or
  * shutdown. The lock is released when the method finishes, or after `stepDownTimeout`.
  *
- * @example
- * @OnDeposed('reports')
- * async close({ term }: Leadership) {}
+ * >```ts
+ * >@OnDeposed('reports')
+ * >async close({ term }: Leadership) {}
+ * >```
  */
 export function OnDeposed(
   group: string = DEFAULT_GROUP,

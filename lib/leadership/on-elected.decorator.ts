@@ -8,9 +8,10 @@ import { electionListener, type ElectionListenerOptions } from './election-liste
  * An error during the term is logged and degrades health. With `strict`, the method is then called again with
  * backoff, and the instance resigns after five consecutive failures, at most once an hour.
  *
- * @example
- * @OnElected('reports')
- * async open({ term, signal }: Leadership) {}
+ * >```ts
+ * >@OnElected('reports')
+ * >async open({ term, signal }: Leadership) {}
+ * >```
  */
 export function OnElected(
   group: string = DEFAULT_GROUP,

@@ -6,9 +6,10 @@ const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
 /**
  * Names a parameter for the method's `@Locked` key templates, in a way that survives minification.
  *
- * @example
- * @Locked('seat:<seat>')
- * sell(@KeyParam('seat') seatId: string) {}
+ * >```ts
+ * >@Locked('seat:<seat>')
+ * >sell(@KeyParam('seat') seatId: string) {}
+ * >```
  */
 export function KeyParam(name: string): ParameterDecorator {
   return (target, property, index) => {

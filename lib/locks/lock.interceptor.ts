@@ -25,10 +25,11 @@ export type { RequestKey };
  * `<user.id>` reads a value that a guard set on the request (or client). A bare name that an HTTP request lacks, such
  * as `<id>`, reads the route parameter. Values are encoded as for `@Locked`.
  *
- * @example
- * @Post('orders/:id/pay')
- * @UseInterceptors(LockInterceptor.on('order:<params.id>', { wait: '2s' }))
- * pay() {}
+ * >```ts
+ * >@Post('orders/:id/pay')
+ * >@UseInterceptors(LockInterceptor.on('order:<params.id>', { wait: '2s' }))
+ * >pay() {}
+ * >```
  */
 export abstract class LockInterceptor implements NestInterceptor {
   /** @internal */

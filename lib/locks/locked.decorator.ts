@@ -44,6 +44,11 @@ export type KeyedDecorator<A extends readonly unknown[], T extends object> = {
  * On scheduled methods the defaults are `wait: 0` and `onBusy: 'skip'`. With `@OncePerTick` above they are `wait: Infinity`
  * and `onBusy: 'throw'`: the tick is already claimed, so no other instance will run it.
  *
+ * >```ts
+ * >@Locked('seat:<seatId>', { wait: '2s' })
+ * >async sell(seatId: string, buyer: Buyer) {}
+ * >```
+ *
  * @param key a template like `'order:<order.id>'`, a list of templates (all are locked, or none), or a function
  *   of the arguments. In a template, `<name>` is the parameter of that name or marked `@KeyParam('name')`,
  *   `<0>` the first one, and `<name.path>` a property of it; `<class>` is the name of the instance's class, and
@@ -52,10 +57,6 @@ export type KeyedDecorator<A extends readonly unknown[], T extends object> = {
  *   separator characters are percent-encoded.
  * @throws LockConfigurationError at class definition, if the key or an option is invalid
  * @throws LockTimeoutError, LockUnavailableError, LockKeyError from the method, before its body runs
- *
- * @example
- * @Locked('seat:<seatId>', { wait: '2s' })
- * async sell(seatId: string, buyer: Buyer) {}
  */
 export function Locked(key: string | readonly string[], options?: LockedOptions): MethodDecorator;
 /** Derives the key from the arguments and `this`. The function's parameters must match the method's. */

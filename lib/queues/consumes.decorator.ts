@@ -66,9 +66,10 @@ const MODULE = { decorator: '@Consumes', module: 'QueueModule', token: queueServ
  * message. Throwing redelivers it after a delay, or moves it to the dead-letter queue after its last
  * delivery. Shutdown stops receiving and lets running handlers finish.
  *
- * @example
- * @Consumes('mail', { concurrency: 10 })
- * async send({ data, signal }: Message<Mail>) {}
+ * >```ts
+ * >@Consumes('mail', { concurrency: 10 })
+ * >async send({ data, signal }: Message<Mail>) {}
+ * >```
  */
 export function Consumes(queue: string, options: ConsumesOptions = {}): MethodDecorator {
   const mark = markMethod<Consumer>(CONSUMERS, '@Consumes', (site) => {

@@ -39,14 +39,15 @@ export interface ShardedGuard extends GuardRecord {
  *
  * Works on any provider method, scheduled or not, above or below other decorators.
  *
- * @throws LockConfigurationError at class definition, if an option is invalid
+ * >```ts
+ * >@Interval(1_000)
+ * >@Sharded({ group: 'imports', shards: 16 })
+ * >async import(shards: readonly Shard[]) {
+ * >   for (const { index, of, fence, signal } of shards) {}
+ * >}
+ * >```
  *
- * @example
- * @Interval(1_000)
- * @Sharded({ group: 'imports', shards: 16 })
- * async import(shards: readonly Shard[]) {
- *   for (const { index, of, fence, signal } of shards) {}
- * }
+ * @throws LockConfigurationError at class definition, if an option is invalid
  */
 export function Sharded(
   options: ShardedOptions,

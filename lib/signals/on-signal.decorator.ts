@@ -30,9 +30,10 @@ export interface OnSignalOptions {
  * Calls a provider method for each matching signal, from bootstrap to shutdown. It receives the signal, then
  * the values of the `<…>` placeholders in order. Errors are logged.
  *
- * @example
- * @OnSignal('order.<id>')
- * async paid({ data }: Signal<{ paid: boolean }>, id: string) {}
+ * >```ts
+ * >@OnSignal('order.<id>')
+ * >async paid({ data }: Signal<{ paid: boolean }>, id: string) {}
+ * >```
  */
 export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {

@@ -27,7 +27,9 @@ const source = (paths, ...tests) => ({
   paths: `lib/${paths}`,
   tests: [
     'lib/**/*',
-    ...['docs/{defaults,troubleshooting}', 'faults/patches', ...tests].map((glob) => `test/${glob}`),
+    ...['docs/{defaults,editor-hover,troubleshooting}', 'faults/patches', ...tests].map(
+      (glob) => `test/${glob}`,
+    ),
   ],
 });
 

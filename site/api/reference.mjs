@@ -97,9 +97,18 @@ async function writeSymbolPages(app, project, symbols) {
   }
   app.renderer.defineRouter('feature', FeatureRouter);
   app.renderer.on(MarkdownPageEvent.END, (page) => {
-    page.contents = page.contents.replace(/^# .*/, () => symbolHeader(byDeclaration.get(page.model)));
+    const header = symbolHeader(byDeclaration.get(page.model));
+    page.contents = unquoteExamples(page.contents).replace(/^# .*/, () => header);
   });
   await app.generateOutputs(project);
+}
+
+/**
+ * An example with decorators is a block quote only for the sake of editors; see docs/contributing/site.md.
+ * @param {string} markdown
+ */
+function unquoteExamples(markdown) {
+  return markdown.replace(/^>```ts\n(>.*\n)+?>```$/gm, (example) => example.replace(/^> ?/gm, ''));
 }
 
 /**

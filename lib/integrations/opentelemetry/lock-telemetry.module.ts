@@ -9,8 +9,10 @@ const OPTIONS = Symbol('options of LockTelemetryModule');
 /**
  * Records OpenTelemetry metrics and spans for all lock services of an application.
  *
- * @example
- * @Module({ imports: [LockModule.forRoot({ backend }), LockTelemetryModule.forRoot()] })
+ * >```ts
+ * >@Module({ imports: [LockModule.forRoot({ backend }), LockTelemetryModule.forRoot()] })
+ * >class AppModule {}
+ * >```
  */
 @Module({})
 export class LockTelemetryModule implements OnModuleInit {

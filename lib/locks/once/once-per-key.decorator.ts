@@ -27,15 +27,16 @@ const DECORATOR = "@OncePerKey('key', { within: '1h' })";
  * meantime waits for that outcome, and runs if it was a failure. Results are not stored, and a crash between the effect
  * and its marker repeats the work.
  *
+ * >```ts
+ * >@OncePerKey('webhook:<event.id>', { within: '3d' })
+ * >async handle(event: PaymentEvent) {}
+ * >```
+ *
  * @param key a template as for `@Locked`, or a function of the arguments. Methods with the same key are duplicates of
  *   each other. A lock with the same key is unrelated.
  * @throws LockConfigurationError at class definition if the key or an option is invalid, and at startup if the backend
  *   cannot keep a marker for `within`
  * @throws LockTimeoutError, LockUnavailableError, LockDuplicateError, LockKeyError from the method, whose body does not run
- *
- * @example
- * @OncePerKey('webhook:<event.id>', { within: '3d' })
- * async handle(event: PaymentEvent) {}
  */
 export function OncePerKey(key: string, options: OncePerKeyOptions): MethodDecorator;
 /** Derives the key from the arguments and `this`. The function's parameters must match the method's. */

@@ -12,10 +12,11 @@ import { runtimeOf } from '../runtime-of.js';
  * succeeded when the handler has, and the tracked transactions around it have committed. A handler that outlasts a
  * timeout keeps the key, and its own outcome counts.
  *
- * @example
- * @Post('checkout')
- * @UseInterceptors(OncePerKeyInterceptor.on('checkout:<user.id>:<body.cartId>', { within: '10m', onDuplicate: 'throw' }))
- * checkout() {}
+ * >```ts
+ * >@Post('checkout')
+ * >@UseInterceptors(OncePerKeyInterceptor.on('checkout:<user.id>:<body.cartId>', { within: '10m', onDuplicate: 'throw' }))
+ * >checkout() {}
+ * >```
  */
 export abstract class OncePerKeyInterceptor implements NestInterceptor {
   /** @internal */
