@@ -21,10 +21,11 @@ groups:
           summary: 'The lock server {{ $labels.interlock_node }} is down for at least one instance.'
           runbook_url: 'docs/operations/troubleshooting.md#lockserverdown'
 
+      # An outage affects every pattern, so there is one alert for each lock service.
       # One failure satisfies the expression for 90 s, so `for` is that much longer than a minute.
       - alert: LocksUnavailable
         expr: >-
-          sum by (job, interlock_name, interlock_pattern) (
+          sum by (job, interlock_name) (
             increase(interlock_acquisitions_total{interlock_outcome=~"denied|unknown"}[90s]) > 0
             or max_over_time(interlock_acquisitions_total{interlock_outcome=~"denied|unknown"}[90s]) > 0
             unless max_over_time(interlock_acquisitions_total[90s]) == last_over_time(interlock_acquisitions_total[60m] offset 90s)
@@ -34,7 +35,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Requests for {{ $labels.interlock_pattern }} fail, because the lock server refuses them or does not respond.'
+          summary: 'Lock requests of {{ $labels.job }}{{ with $labels.interlock_name }} ({{ . }}){{ end }} fail, because the lock server refuses them or does not respond.'
           runbook_url: 'docs/operations/troubleshooting.md#locksunavailable'
 
       - alert: LockLost

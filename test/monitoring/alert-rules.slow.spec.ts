@@ -2,8 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { failuresOf, type RuleScenario, type Samples } from '../support/servers/promtool.js';
+import { failuresOf, type RuleScenario } from '../support/servers/promtool.js';
 import { variants } from '../support/variants.js';
+import { during, eventsAt, every, only, withGap } from './samples.js';
 
 const RULES = readFileSync(join(import.meta.dirname, '../../monitoring/alerts.yml'), 'utf8');
 const [HEADER, ...SOURCES] = RULES.split(/^(?= +- alert: )/m);
@@ -18,32 +19,6 @@ const seriesOf =
   (metric: string, labels = ''): SeriesOf =>
   (instance) =>
     `${metric}{job="shop",instance="${instance}"${labels && `,${labels}`}}`;
-
-/** A counter with one event at each of the minutes. */
-const eventsAt =
-  (...minutes: number[]): Samples =>
-  (minute) =>
-    minutes.filter((at) => at <= minute).length;
-
-const every = (step: number, from: number, to: number): number[] =>
-  Array.from({ length: Math.floor((to - from) / step) + 1 }, (_, index) => from + index * step);
-
-/** One value or series from a minute to another, and another one at all other times. */
-const during =
-  (
-    from: number,
-    to: number,
-    inside: Samples | number | undefined,
-    outside: Samples | number | undefined,
-  ): Samples =>
-  (minute) => {
-    const value = from <= minute && minute < to ? inside : outside;
-    return typeof value === 'function' ? value(minute) : value;
-  };
-
-const withGap = (from: number, to: number, samples: Samples): Samples => during(from, to, undefined, samples);
-const only = (from: number, to: number, samples: Samples | number): Samples =>
-  during(from, to, samples, undefined);
 
 /** For an alert that fires at an event, and resolves after a window without another. */
 function eventScenarios(of: SeriesOf, window: number, ignored: SeriesOf): RuleScenario[] {
@@ -113,6 +88,8 @@ function stateScenarios(of: SeriesOf, good: number, bad: number, wait: number): 
 function unavailableScenarios(): RuleScenario[] {
   const outcome = (value: string) => seriesOf('interlock_acquisitions_total', `interlock_outcome="${value}"`);
   const [a, b] = [outcome('unknown')('a'), outcome('denied')('b')];
+  const failing = (label: string) =>
+    seriesOf('interlock_acquisitions_total', `interlock_outcome="unknown",${label}`)('a');
   const outage = eventsAt(...every(0.1, 5, 30));
   const fires = [[7.5, 31.5 + KEEP_FIRING]] as const;
   return [
@@ -124,6 +101,19 @@ function unavailableScenarios(): RuleScenario[] {
     { name: 'a gap', series: { [a]: withGap(20, 30, eventsAt(5)) }, fires: [] },
     { name: 'busy keys', series: { [outcome('busy')('a')]: outage }, fires: [] },
     { name: 'an outage', series: { [a]: outage }, fires },
+    {
+      name: 'an outage of several patterns',
+      series: {
+        [failing('interlock_pattern="seat"')]: outage,
+        [failing('interlock_pattern="cart"')]: outage,
+      },
+      fires,
+    },
+    {
+      name: 'an outage of two lock services',
+      series: { [a]: outage, [failing('interlock_name="billing"')]: outage },
+      fires: [...fires, ...fires],
+    },
     { name: 'an outage with one call a minute', series: { [a]: eventsAt(...every(1, 5, 30)) }, fires },
     { name: 'failed scrapes in an outage', series: { [a]: withGap(15, 18, outage) }, fires },
     {

@@ -180,6 +180,7 @@ it('fires and resolves every alert, and has data for every panel', async () => {
         title,
         hasData: true,
       });
+      if (title !== 'Lost locks') expect(JSON.stringify(series)).not.toMatch(/"(tick|leader):/);
     }
 
   await server.restart();

@@ -1,4 +1,4 @@
-/** Evaluates alert rules on synthetic series with `promtool test rules`. */
+/** Evaluates alert rules and queries on synthetic series with `promtool test rules`. */
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,10 +9,19 @@ import { findPromtool } from '../../../scripts/servers/programs.mjs';
 /** The value of a series at a minute. Undefined while it is not scraped. */
 export type Samples = (minute: number) => number | undefined;
 
-export interface RuleScenario {
+interface Scenario {
   readonly name: string;
   /** By metric name and labels. */
   readonly series: Readonly<Record<string, Samples>>;
+}
+
+export interface QueryResult {
+  readonly expression: string;
+  readonly minute: number;
+  readonly values: readonly { readonly labels: string; readonly value: number }[];
+}
+
+export interface RuleScenario extends Scenario {
   /** From which minute to which the alert fires, for each time that it does. */
   readonly fires: readonly (readonly [from: number, to: number])[];
 }
@@ -51,25 +60,47 @@ function checksOf({ fires }: RuleScenario, scrapeSeconds: number): object[] {
 }
 
 /** Runs each scenario for an hour at each scrape interval. Returns promtool's report of the failures, if any. */
-export async function failuresOf(
+export function failuresOf(
   rules: string,
   scenarios: readonly RuleScenario[],
   scrapeIntervalsSeconds: readonly number[],
 ): Promise<string> {
+  const tests = scrapeIntervalsSeconds.flatMap((seconds) =>
+    scenarios.map((scenario) => testOf(scenario, seconds, checksOf(scenario, seconds))),
+  );
+  return runTests(rules, tests);
+}
+
+/** Returns promtool's report of the queries that have another result, if any. */
+export function wrongResultsOf(
+  scenario: Scenario,
+  scrapeSeconds: number,
+  results: readonly QueryResult[],
+): Promise<string> {
+  const checks = results.map(({ expression, minute, values }) => ({
+    expr: expression,
+    eval_time: `${minute * 60}s`,
+    exp_samples: values,
+  }));
+  return runTests('groups: []', [testOf(scenario, scrapeSeconds, checks)]);
+}
+
+function testOf({ name, series }: Scenario, scrapeSeconds: number, checks: readonly object[]): object {
+  return {
+    name: `${name}, scraped every ${scrapeSeconds} s`,
+    interval: `${scrapeSeconds}s`,
+    input_series: Object.entries(series).map(([selector, samples]) => ({
+      series: selector,
+      values: valuesOf(samples, scrapeSeconds),
+    })),
+    promql_expr_test: checks,
+  };
+}
+
+async function runTests(rules: string, tests: readonly object[]): Promise<string> {
   const program = findPromtool();
   if (!program)
     throw new Error('promtool is missing: run `node scripts/servers/prerequisites.mjs prometheus`.');
-  const tests = scrapeIntervalsSeconds.flatMap((seconds) =>
-    scenarios.map((scenario) => ({
-      name: `${scenario.name}, scraped every ${seconds} s`,
-      interval: `${seconds}s`,
-      input_series: Object.entries(scenario.series).map(([series, samples]) => ({
-        series,
-        values: valuesOf(samples, seconds),
-      })),
-      promql_expr_test: checksOf(scenario, seconds),
-    })),
-  );
   const folder = await mkdtemp(join(tmpdir(), 'interlock-promtool-'));
   try {
     const file = { rule_files: ['rules.yml'], evaluation_interval: `${EVALUATION_SECONDS}s`, tests };
