@@ -11,6 +11,14 @@ import { until } from '../support/until.js';
 
 const START_LIMIT_MS = 60_000;
 
+/** The arguments of the README's `npm install`, with the path of the tarball. */
+export async function readmePackages(tarball: string): Promise<string[]> {
+  const readme = await readFile(join(root, 'README.md'), 'utf8');
+  const packages = /^npm install ([^#\n]+)/m.exec(readme)?.[1]?.trim().split(' ');
+  assert(packages, 'README.md must have a line that starts with "npm install"');
+  return packages.map((name) => (name.endsWith('.tgz') ? tarball : name));
+}
+
 /** The README's `main.ts`, with the test's Redis URL and port. */
 export async function firstExample(redisUrl: string): Promise<string> {
   const readme = await readFile(join(root, 'README.md'), 'utf8');

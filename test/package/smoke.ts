@@ -16,7 +16,7 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { IS_SAMPLED } from '../support/variants.js';
-import { firstExample, sellSeatOnce } from './first-example.js';
+import { firstExample, readmePackages, sellSeatOnce } from './first-example.js';
 import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 import { checkStarter } from './starter.js';
 
@@ -28,6 +28,23 @@ const LIMIT_BYTES = 10_000_000;
 
 /** Optional peers that some entry points need. */
 const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb', '@nestjs/terminus', '@opentelemetry/api'];
+
+/** The dependencies that `nest new` installs. */
+const NEW_APPLICATION = [
+  ...['common', 'core', 'platform-express'].map((name) => `@nestjs/${name}@12`),
+  'reflect-metadata@0.2',
+  'rxjs@7',
+];
+
+/** An existing application, whose other packages are too old for this one to use. */
+const NEST_10_APPLICATION = [
+  ...['common@10', 'core@10', 'platform-express@10', 'schedule@4'].map((name) => `@nestjs/${name}`),
+  'reflect-metadata@0.1',
+  'rxjs@7',
+  'redis@4',
+  'mysql2@2',
+  '@opentelemetry/api@1.8',
+];
 
 const RESOLUTIONS = [
   { module: 'node16', moduleResolution: 'node16' },
@@ -261,29 +278,25 @@ async function checkProject(
   log(`${folder.slice(-7)}: the first example sells a seat once: ${programs.join(', ')}`);
 }
 
-/** An existing Nest 10 application, whose other packages are too old for this one to use. */
-async function checkNest10(folder: string, tarball: string, prepared: Promise<Prepared>): Promise<void> {
+/** Adds only the packages that the README names to an application, and runs the README's example there. */
+async function checkReadme(
+  folder: string,
+  existing: readonly string[],
+  tarball: string,
+  prepared: Promise<Prepared>,
+): Promise<void> {
   await mkdir(folder);
   await writeJson(join(folder, 'package.json'), { private: true });
-  const nest = ['common@10', 'core@10', 'platform-express@10', 'schedule@4'].map((name) => `@nestjs/${name}`);
-  await install(
-    folder,
-    ...nest,
-    'reflect-metadata@0.1',
-    'rxjs@7',
-    'redis@4',
-    'mysql2@2',
-    '@opentelemetry/api@1.8',
-  );
-  assertSilentInstall(await install(folder, tarball, 'ioredis'));
+  await install(folder, ...existing);
+  assertSilentInstall(await install(folder, ...(await readmePackages(tarball))));
   await writeFile(join(folder, 'example.cts'), (await prepared).example);
   await writeJson(join(folder, 'tsconfig.json'), {
-    compilerOptions: { ...COMPILER_OPTIONS, module: 'node16' },
+    compilerOptions: { ...COMPILER_OPTIONS, module: 'nodenext' },
     files: ['example.cts'],
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
   await sellSeatOnce(folder, 'example.cjs');
-  log('nest-10: installs beside redis 4 and mysql2 2, and the first example sells a seat once');
+  log(`${folder.slice(-7)}: after the README's install line, the first example sells a seat once`);
 }
 
 interface Prepared {
@@ -330,12 +343,15 @@ await script(async () => {
     const onOlderVersions = [
       (tarball: string) =>
         checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5, mongodb: 6 }, tarball, prepared),
-      (tarball: string) => checkNest10(join(scratch, 'nest-10'), tarball, prepared),
+      (tarball: string) => checkReadme(join(scratch, 'nest-10'), NEST_10_APPLICATION, tarball, prepared),
     ];
     // all of them have to end before their files are removed
     const outcomes = await Promise.allSettled([
       IS_SAMPLED ? fromTarball.then(onNewest) : onNewest(fromGit),
       ...(IS_SAMPLED ? [] : onOlderVersions).map((check) => fromTarball.then(check)),
+      fromTarball.then((tarball) =>
+        checkReadme(join(scratch, 'new-app'), NEW_APPLICATION, tarball, prepared),
+      ),
       fromTarball.then(async (tarball) => {
         await checkStarter(tarball, starterFolder);
         log('the starter passes its tests and answers its curl lines on memory, Redis and MongoDB');
