@@ -71,8 +71,9 @@ export class AbandonedWork {
     // Outside HTTP, a source without values may just be a quiet stream, so only once-per-key work gets the warning
     // there. `atMost` has its own warning.
     if (!this.isOverdue || atMostMs !== undefined || (!once && this.request?.type !== 'http')) return;
+    const ifSlow = once ? ' If the work is slow but healthy, set ttl above its duration.' : '';
     this.running.context.log.warn(
-      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is free. Its outcome is unknown, and remote work may continue; increase ${once ? 'ttl' : 'atMost'} to wait longer.`,
+      `The Observable of ${site} was still running ${this.limitMs} ms after its request was abandoned, so it was unsubscribed and its key is free. Its outcome is unknown, and remote work may continue. A timeout interceptor or a disconnect does not cancel the call, so give the call itself a timeout, such as pipe(timeout(5_000)) in the method.${ifSlow}`,
     );
   }
 
@@ -106,8 +107,15 @@ export class AbandonedWork {
  * Wraps a handler's Observable, so that it stays subscribed, and its lock held, after a timeout has unsubscribed from
  * it. This is for the order `LockInterceptor`, timeout interceptor, handler. There the lock interceptor sees only the
  * timeout's error, and not when the handler's work ends.
+ *
+ * @param attempts emits before each call of the handler. A retry shares the lock of the abandoned attempt, so that
+ *   attempt is unsubscribed, or the two would run at once.
  */
-export function outlastInnerTimeout(source: Observable<unknown>, running: RunningCall): Observable<unknown> {
+export function outlastInnerTimeout(
+  source: Observable<unknown>,
+  running: RunningCall,
+  attempts: Observable<void>,
+): Observable<unknown> {
   return new Observable((subscriber) => {
     if (subscriber.closed) return;
     const work = new AbandonedWork(running);
@@ -115,8 +123,11 @@ export function outlastInnerTimeout(source: Observable<unknown>, running: Runnin
     let values = 0;
     let isOnValue = false;
     let hasEnded = false;
+    const stopIfAbandoned = (): void => {
+      if (subscriber.closed && !hasEnded) work.cut(() => stopped.next());
+    };
     const stopUnlessAwaited = (): void => {
-      if (subscriber.closed && !hasEnded && !work.isAwaited(values)) work.cut(() => stopped.next());
+      if (!work.isAwaited(values)) stopIfAbandoned();
     };
     const end = (notify: () => void): void => {
       hasEnded = true;
@@ -127,10 +138,14 @@ export function outlastInnerTimeout(source: Observable<unknown>, running: Runnin
       work.onUnsubscribe(values, false, stopUnlessAwaited);
       stopUnlessAwaited();
     });
+    const retries = attempts.subscribe(stopIfAbandoned);
     source
       .pipe(
         takeUntil(stopped),
-        finalize(() => work.onEnd()),
+        finalize(() => {
+          retries.unsubscribe();
+          work.onEnd();
+        }),
       )
       .subscribe({
         next: (value) => {

@@ -10,6 +10,7 @@ import {
   retry,
   Subject,
   takeUntil,
+  timeout,
   type MonoTypeOperatorFunction,
   Observable,
 } from 'rxjs';
@@ -81,7 +82,19 @@ describe.each(SETUPS.map((setup, index) => ({ ...setup, index })))('a timeout wi
     await timeOut();
     await clock.advance(TTL_MS);
     expect([remote.observed, locks.gauges.held, await outcomeOf(locks)]).toEqual([false, 0, 'free']);
-    expect(log.warn).toEqual([expect.stringMatching(/Host.run was still running 30000 ms after/)]);
+    expect(log.warn).toEqual([
+      expect.stringMatching(/Host.run was still running 30000 ms after.* give the call itself a timeout/),
+    ]);
+    expect(log.warn[0]).not.toContain('atMost');
+  });
+
+  test('frees the key without a warning if the call has a timeout of its own', async () => {
+    const remote = new Subject<string>();
+    const handler = { isObservable: setup.isObservable ?? true, run: () => remote.pipe(timeout(20)) };
+    const { client, locks } = await serveHandler(EXPRESS, handler, setup.decorators(piping(timeout(10))));
+    expect(await client.send()).toBe(false);
+    await until(() => locks.gauges.held === 0);
+    expect([remote.observed, log.warn]).toEqual([false, []]);
   });
 
   test("keeps the request's locks, and lets the work acquire more", async () => {
@@ -129,23 +142,37 @@ test.each(SETUPS.filter(({ isOnce }) => !isOnce))(
   },
 );
 
-test('a retry inside LockInterceptor responds, and the lock lasts until both attempts have ended', async () => {
-  const [abandoned, repeated, deadline] = [new Subject<string>(), new Subject<string>(), new Subject<void>()];
-  const timeout = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
-  const handler = { isObservable: true, run: () => (abandoned.observed ? repeated : abandoned) };
-  const retrying = piping((source) => source.pipe(takeUntil(timeout), retry(1)));
-  const { client, locks, clock } = await serveHandler(EXPRESS, handler, [lockInterceptor, retrying]);
-  const sent = client.send();
-  await until(() => abandoned.observed);
-  deadline.next();
-  await until(() => repeated.observed);
-  repeated.next('paid');
-  repeated.complete();
-  expect([await sent, locks.gauges.held]).toEqual([true, 1]);
-  abandoned.complete();
-  await clock.settle();
-  expect(locks.gauges.held).toBe(0);
-});
+test.each([
+  ['LockInterceptor', [lockInterceptor], 'free'],
+  ['OncePerKeyInterceptor', [onceInterceptor], 'done'],
+  ['both interceptors', [onceInterceptor, lockInterceptor], 'done'],
+  ['LockInterceptor, around @Locked,', [Locked('inner'), lockInterceptor], 'free'],
+])(
+  'a retry inside %s unsubscribes the abandoned attempt before it starts',
+  async (_name, guards, outcome) => {
+    const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
+    const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
+    const overlaps: boolean[] = [];
+    const run = (): Observable<string> => {
+      overlaps.push(remote.observed);
+      return remote;
+    };
+    const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
+    const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
+      ...guards,
+      retrying,
+    ]);
+    const sent = client.send();
+    await until(() => remote.observed);
+    deadline.next();
+    await until(() => overlaps.length === 2 && remote.observed);
+    remote.next('paid');
+    remote.complete();
+    expect([await sent, overlaps]).toEqual([true, [false, false]]);
+    await clock.settle();
+    expect([locks.gauges.held, await outcomeOf(locks), log.warn]).toEqual([0, outcome, []]);
+  },
+);
 
 test.each([
   ['an interceptor keeps', true],
