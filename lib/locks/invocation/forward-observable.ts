@@ -1,7 +1,7 @@
 /** Forwards a guarded Observable to its subscriber and reports when the lock can be released. */
 import { isPromise } from 'node:util/types';
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
-import { currentScope, runAsSubscriber } from '../../core/context/context.js';
+import { currentScope, runAsSubscriber, type Scope } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import { FollowedSource, markFinished } from '../../nest/invocation/followed-source.js';
 import { AbandonedWork } from './abandoned-work.js';
@@ -11,6 +11,17 @@ import { awaitStreamRead } from './returned-stream.js';
 interface ForwardedCall extends RunningCall {
   /** Settles when the lock has been released. */
   readonly ended: Promise<unknown>;
+}
+
+/** The guards that forward an Observable, by the scope of their lock. */
+const guards = new WeakMap<Scope, { readonly site: string; readonly announceRelease: () => void }>();
+
+/** The outer guards of a method see its completion only after the inner release, but its value has gone out already. */
+function announceOuterReleases(scope: Scope, site: string): void {
+  for (let { outer } = scope; outer; outer = outer.outer) {
+    const guard = guards.get(outer);
+    if (guard?.site === site) guard.announceRelease();
+  }
 }
 
 /**
@@ -58,11 +69,13 @@ export function forwardObservable(
       if (unsettled.size === 0) finish();
       else Promise.all(unsettled).then(finish).catch(reject);
     };
-    // `firstValueFrom` resumes its caller before the release, and that caller may want the key again.
+    // `firstValueFrom` and message transports pass a value on before the release. Its receiver may want the key again.
     const announceRelease = (): void => {
-      if (!(running?.lease instanceof HeldLease) || scope?.handler || unsettled.size > 0) return;
+      if (!(running?.lease instanceof HeldLease) || scope?.handler?.running.size || unsettled.size > 0)
+        return;
       for (const hold of running.lease.holdsByKey.values()) hold.announceRelease(running.ended);
     };
+    if (scope) guards.set(scope, { site: running.call.site, announceRelease });
     const cutShort = (): void => {
       if (hasEnded) return;
       isCut = true;
@@ -108,6 +121,7 @@ export function forwardObservable(
           // the stream's reader starts only after completion
           if (read) runAsSubscriber(scope, () => subscriber.complete());
           else announceRelease();
+          if (scope && !read && !isCut) announceOuterReleases(scope, running.call.site);
           resolve(read);
         }),
     });
