@@ -1,4 +1,5 @@
 /** Lists and validates the guarded methods of an application. */
+import { nonSubscribingCallerOf } from '../../nest/internals/direct-callers.js';
 import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
 import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
 import { LockConfigurationError } from '../../common/errors.js';
@@ -67,15 +68,31 @@ function methodsOf(
     // a job's result is ignored, Nest awaits a handler's, and election listeners are not wrapped
     const isCalledByUsers = !schedule && !isHandlerMethod(method) && !kind.startsWith('on-');
     const value = isCalledByUsers && plainResultOf(type.prototype, property);
-    if (schedule && returnsObservable(method as object, type.prototype, property))
-      warnings.push(
-        `${site} is scheduled and returns an Observable, but the scheduler never subscribes to it. Return lastValueFrom() of it instead.`,
-      );
+    const unsubscribed = noSubscriberWarning(type, property, method);
+    if (unsubscribed) warnings.push(unsubscribed);
     if (value) warnings.push(returnTypeWarning(site, value));
     if (subject.split(/[^\w$]+/).includes(type.name) && hasUnstableName(type, types))
       warnings.push(mangledNameWarning(site, subject, kind));
     return { kind, site, subject, schedule, instances: size, warnings };
   });
+}
+
+/** A guarded method that declares an Observable runs only on subscription, even if its work needs no subscriber. */
+function noSubscriberWarning(
+  type: GuardedClass['type'],
+  property: string | symbol,
+  method: unknown,
+): string | undefined {
+  if (typeof method !== 'function' || !returnsObservable(method, type.prototype, property)) return undefined;
+  const site = methodName(type, { property });
+  const remedy = 'Return lastValueFrom() of it instead.';
+  if (scheduleOf(method))
+    return `${site} is scheduled and returns an Observable, but the scheduler never subscribes to it. ${remedy}`;
+  const caller = nonSubscribingCallerOf(type, String(property), method);
+  return (
+    caller &&
+    `${site} is guarded and returns an Observable, but ${caller} never subscribes to it, so the method does not run. ${remedy}`
+  );
 }
 
 /** Returns the declared return type if it is a primitive, for which a Promise is easily mistaken. */

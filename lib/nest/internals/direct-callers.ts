@@ -36,6 +36,13 @@ export function directCallerOf(type: object, name: string, method: object): stri
   return found?.[1];
 }
 
+/** Names the caller of a method if it never subscribes to the result. The command and query buses pass theirs on. */
+export function nonSubscribingCallerOf(type: object, name: string, method: object): string | undefined {
+  if (isLifecycleHook(type, name)) return 'Nest';
+  const caller = directCallerOf(type, name, method);
+  return caller === '@CommandHandler' || caller === '@QueryHandler' ? undefined : caller;
+}
+
 export function isLifecycleHook(type: object, name: string): boolean {
   return HOOKS.includes(name) || (isGateway(type) && GATEWAY_HOOKS.includes(name));
 }
