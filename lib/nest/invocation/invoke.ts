@@ -20,6 +20,8 @@ export interface Invocation {
   readonly lazy: 'hold' | 'observe' | 'reject' | 'consume';
   /** Unsubscribes from a consumed Observable. That has then not succeeded, so the call rejects with the reason. */
   readonly until?: AbortSignal | undefined;
+  /** Receives the method's return value before it is awaited. Not called with `hold`, which returns that value. */
+  readonly onReturn?: (returned: unknown) => void;
 }
 
 const warned = new WarnOnce<Method>();
@@ -35,11 +37,13 @@ export function invoke(how: Invocation, method: Method, self: object, args: read
 }
 
 async function settle(
-  { decorator, site, lazy, until }: Invocation,
+  { decorator, site, lazy, until, onReturn }: Invocation,
   method: Method,
   call: () => unknown,
 ): Promise<unknown> {
-  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
+  const returned = call();
+  onReturn?.(returned);
+  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await returned, site);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
       until?.throwIfAborted();

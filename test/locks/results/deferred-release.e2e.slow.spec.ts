@@ -143,16 +143,16 @@ describe('an undeclared Observable', () => {
     expect(await isFree()).toBe(true);
   });
 
-  it('repeats the call under a new lock for each further subscription', async () => {
+  it('serves a further subscription without calling the method again', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const stream = await made(shop.watch());
     expect(await lastValueFrom(stream)).toBe('sold');
     expect(await lastValueFrom(stream)).toBe('sold');
-    expect(shop.calls).toEqual(['k', 'k']);
+    expect(shop.calls).toEqual(['k']);
   });
 
-  it('releases the lock after a second without subscribers, and repeats the call for a late one', async () => {
+  it('releases the lock after a second without subscribers, and still serves a late one', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const stream = await made(shop.watch());
@@ -161,7 +161,7 @@ describe('an undeclared Observable', () => {
     await clock.advance(1);
     expect(locks.gauges.held).toBe(0);
     expect(await lastValueFrom(stream)).toBe('sold');
-    expect(shop.calls).toEqual(['k', 'k']);
+    expect(shop.calls).toEqual(['k']);
   });
 
   it('does not run under a lock that was lost before the method returned', async () => {
@@ -176,7 +176,7 @@ describe('an undeclared Observable', () => {
     await clock.settle();
     gate.open();
     expect(await lastValueFrom(await stream)).toBe('held: true');
-    expect(shop.calls).toEqual(['k', 'k']);
+    expect(shop.calls).toEqual(['k']);
   });
 
   it('does not repeat a call that has exceeded its atMost', async () => {

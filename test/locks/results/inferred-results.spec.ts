@@ -1,0 +1,134 @@
+/** Compares each result of a method without a declared type, for each consumer, with that of the undecorated method. */
+import { describe, expect, test } from '@jest/globals';
+import { Test } from '@nestjs/testing';
+import {
+  catchError,
+  concat,
+  concatMap,
+  defer,
+  EMPTY,
+  forkJoin,
+  from,
+  isObservable,
+  lastValueFrom,
+  map,
+  of,
+  repeat,
+  retry,
+  shareReplay,
+  switchMap,
+  take,
+  toArray,
+  type Observable,
+  type ObservableInput,
+} from 'rxjs';
+import {
+  currentLease,
+  LeaderOnly,
+  Locked,
+  LockModule,
+  memory,
+  MemoryServer,
+  OncePerKey,
+} from 'nestjs-interlock';
+import { ManualClock } from 'nestjs-interlock/testing';
+import { closeLater } from '../../support/apps/http-app.js';
+
+type Result = ObservableInput<unknown>;
+type Form = (work: () => Promise<number>) => Result;
+/** @param pause outlasts the time for which a lock waits for the first subscriber */
+type Consumer = (call: () => Result, pause: Observable<unknown>) => Observable<unknown>;
+
+function fail(): never {
+  throw new Error('planned');
+}
+
+const FORMS: Record<string, Form> = {
+  'from(promise)': (work) => from(work()),
+  'a cold Observable': (work) => defer(work),
+  'a shared Observable': (work) => defer(work).pipe(shareReplay()),
+  'several values': (work) => concat(of('first'), work(), of('last')),
+  'no value': (work) => (void work(), EMPTY),
+  'started work that fails': (work) => from(work()).pipe(map(fail)),
+  'cold work that fails': (work) => defer(work).pipe(map(fail)),
+  'an Observable of Observables': (work) => of(from(work())),
+  'a Promise': (work) => work(),
+  'a Promise of an array': (work) => work().then((count) => [count, count]),
+  'a Promise of an Observable': (work) => work().then((count) => of(count, count)),
+};
+
+const CONSUMERS: Record<string, Consumer> = {
+  from: (call) => from(call()),
+  switchMap: (call) => of(0).pipe(switchMap(call)),
+  forkJoin: (call) => forkJoin([call()]).pipe(map(([last]) => last)),
+  'take(1)': (call) => from(call()).pipe(take(1)),
+  'a late concat': (call, pause) => concat(pause, call()),
+  retry: (call) => from(call()).pipe(retry(1)),
+};
+
+/** Not for `@OncePerKey`, to which a subscription after a success is a duplicate. */
+const REPEATERS: Record<string, Consumer> = {
+  repeat: (call) => from(call()).pipe(repeat(2)),
+  'a late repeat': (call, pause) => from(call()).pipe(repeat({ count: 2, delay: () => pause })),
+};
+
+async function start(guards: readonly MethodDecorator[], body: () => Result) {
+  class Service {
+    run() {
+      return body();
+    }
+  }
+  const descriptor = Object.getOwnPropertyDescriptor(Service.prototype, 'run') as PropertyDescriptor;
+  for (const guard of guards) guard(Service.prototype, 'run', descriptor);
+  Object.defineProperty(Service.prototype, 'run', descriptor);
+  const clock = new ManualClock();
+  const imports = [LockModule.forRoot({ backend: memory({ server: new MemoryServer({ clock }) }), clock })];
+  const app = closeLater(await Test.createTestingModule({ imports, providers: [Service] }).compile());
+  await app.init();
+  const pause = defer(() => clock.settle().then(() => clock.advance(2_000)));
+  return { call: () => app.get(Service).run(), pause };
+}
+
+/** Lists the values, with those of an inner Observable as a nested list, and then any error. */
+function collect(source: Observable<unknown>): Observable<unknown[]> {
+  return source.pipe(
+    concatMap((value) => (isObservable(value) ? collect(value) : of(value))),
+    catchError((error: unknown) => of(String(error))),
+    toArray(),
+  );
+}
+
+let keys = 0;
+const once = OncePerKey(() => `once:${keys}`, { within: '1h' });
+
+describe.each([
+  ['@Locked', [Locked('k')]],
+  ['two @Locked', [Locked('inner'), Locked('outer')]],
+  ['@OncePerKey', [once]],
+  ['@OncePerKey above @Locked', [Locked('k'), once]],
+  ['@LeaderOnly', [LeaderOnly()]],
+  ['@LeaderOnly above @Locked', [Locked('k'), LeaderOnly()]],
+] as [string, MethodDecorator[]][])('%s changes neither the values nor the work', (_guards, guards) => {
+  const consumers = Object.entries({ ...CONSUMERS, ...(!guards.includes(once) && REPEATERS) });
+
+  test.each(Object.entries(FORMS))('of a method that returns %s', async (_form, form) => {
+    let runs = 0;
+    const plain = (): Result => form(async () => ++runs);
+    const { call, pause } = await start(guards, plain);
+    for (const [consumer, consume] of consumers) {
+      const outcomeOf = async (method: () => Result) => {
+        runs = 0;
+        keys++;
+        return { consumer, values: await lastValueFrom(collect(consume(method, pause))), runs };
+      };
+      expect(await outcomeOf(call)).toEqual(await outcomeOf(plain));
+    }
+  });
+});
+
+test('the cold work of a late or further subscriber runs under a new lock', async () => {
+  const { call, pause } = await start([Locked('k')], () => defer(() => of(currentLease()?.fence)));
+  const result = call();
+  await lastValueFrom(pause);
+  expect((await lastValueFrom(collect(concat(result, result)))).map(Number)).toEqual([2, 3]);
+});
