@@ -14,6 +14,7 @@ import type { RunStart, StartedRun } from './run-journal.js';
 const POLL_MS = 250;
 
 interface LocalRun {
+  readonly tickMs: number;
   /** How late the run has started, which is also the longest that the next tick waits for it. */
   readonly lateMs: number;
   readonly ended: Promise<void>;
@@ -102,7 +103,7 @@ export class StartQueue {
     const sinceMs = clock.now();
     const wasDrained = shutdown.drained.aborted;
     onRecorded?.();
-    const isAlone = await unlessAborted(shutdown.drained, this.awaitLocal(tickMs, previous));
+    const isAlone = await unlessAborted(shutdown.drained, this.awaitLocal(recorded.order, previous));
     // Only the ticks of a once-per-tick job move between instances. Those of other jobs stay with the instance that
     // holds the job's lock.
     if (job.isOncePerTick && isQueued) await unlessAborted(shutdown.drained, this.awaitRemote(job, recorded));
@@ -116,15 +117,18 @@ export class StartQueue {
     });
     // If the previous run has outlasted the wait, this one does not count as late. Otherwise a job whose runs always
     // overlap would delay each next tick, and stay late forever.
-    return { started, run: { lateMs: isAlone && isQueued ? wallNowMs() - tickMs : 0, ended } };
+    return { started, run: { tickMs, lateMs: isAlone && isQueued ? wallNowMs() - tickMs : 0, ended } };
   }
 
   /** Waits for the previous run in this process. Returns false if it is still running when the wait is over. */
-  private async awaitLocal(tickMs: number, previous: PreviousRun): Promise<boolean> {
+  private async awaitLocal({ tickMs, cause }: StartedRun['order'], previous: PreviousRun): Promise<boolean> {
     const run = await previous;
+    // After a stall, two timers can fire a job's ticks out of order. The older tick then waits as if it were the newer.
+    const isOvertaken = run && run.lateMs > 0 && cause === 'cron' && tickMs < run.tickMs;
+    const dueMs = isOvertaken ? run.tickMs + (run.tickMs - tickMs) : Math.min(tickMs, wallNowMs());
     // Wait until this tick is as late as the previous run was. After a run that was 5 s late, a tick that is itself 2 s
     // late waits for at most 3 s.
-    const waitMs = run ? run.lateMs - Math.max(0, wallNowMs() - tickMs) : 0;
+    const waitMs = run ? dueMs + run.lateMs - wallNowMs() : 0;
     return !run || waitMs <= 0 || settledWithin(this.context.clock, waitMs, run.ended);
   }
 

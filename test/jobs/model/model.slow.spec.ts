@@ -82,7 +82,8 @@ it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
   },
 );
 
-it.each(Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed))(
+// In the seed 30, the timer of an interval fires its latest tick before an older one.
+it.each([...Array.from({ length: IS_SAMPLED ? 1 : 12 }, (_, seed) => seed), 30])(
   'a job resumes after a stall of its process and its server (seed %i)',
   async (seed) => {
     const { violations, trace } = await SCENARIOS.stalls(seed);
