@@ -20,7 +20,8 @@ const OFFER_MS = 1_000;
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
  * subscriber inherits the lock, so checks made by the method still hold; reacquiring would let another holder in
  * between. A further or late subscriber gets the same Observable under a lock of its own, or without one if it is
- * connectable. The method is never called again, because it may have started its work, as with `from(promise)`.
+ * connectable. The method may have started its work, as with `from(promise)`, so it is called again only if its lock
+ * was lost before it returned, which makes its checks worthless.
  */
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
@@ -38,7 +39,8 @@ export function runWithDeferredRelease(
         if (read) resolve(result);
         return read ?? result;
       }
-      const later = needsSubscriber(result) ? calls.observe({ ...call, body: () => result }) : result;
+      const repeated = lease instanceof HeldLease && lease.loss ? call : { ...call, body: () => result };
+      const later = needsSubscriber(result) ? calls.observe(repeated) : result;
       return new Promise((release) => {
         resolve(
           startIfRunning(result, offerLock(result, running, { release, ended, later }), running, OFFER_MS),

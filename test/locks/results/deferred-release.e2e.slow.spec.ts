@@ -176,7 +176,7 @@ describe('an undeclared Observable', () => {
     await clock.settle();
     gate.open();
     expect(await lastValueFrom(await stream)).toBe('held: true');
-    expect(shop.calls).toEqual(['k']);
+    expect(shop.calls).toEqual(['k', 'k']);
   });
 
   it('does not repeat a call that has exceeded its atMost', async () => {
