@@ -12,6 +12,20 @@ export default {
   replacements: previous.replacements,
   changes: [
     {
+      file: '**/{deferred-release,observables}.*',
+      titles: [
+        'repeats the call under a new lock for each further subscription',
+        'and repeats the call for a late one',
+        'each subscription to a method compiled without metadata acquires the lock',
+      ],
+      note: 'no longer calls the method again',
+    },
+    {
+      file: 'locks/handlers/timeouts.slow.spec.ts',
+      titles: ['the lock lasts until both attempts have ended'],
+      note: 'unsubscribes the abandoned attempt',
+    },
+    {
       file: 'jobs/catch-up.slow.spec.ts',
       titles: ['does not hold up the current ticks of a job that depends on it'],
       note: 'waits for the pending catch-up of its dependency',

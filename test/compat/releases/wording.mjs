@@ -26,13 +26,15 @@ export function renameTerms(source) {
     .replaceAll('after the guard has ended', 'after the decorated call has ended');
 }
 
+const REWORDED = {
+  'in unit tests use provideLocks()': 'in unit tests use LockTestingModule or provideLocks()',
+  'is lost unless it is sent again': 'is retried only if its broker or sender delivers it again',
+};
+
 /**
  * Updates the messages that have been reworded since 0.5, in a test of any release.
  * @param {string} source
  */
 export function reword(source) {
-  return source.replaceAll(
-    'in unit tests use provideLocks()',
-    'in unit tests use LockTestingModule or provideLocks()',
-  );
+  return Object.entries(REWORDED).reduce((text, [before, now]) => text.replaceAll(before, now), source);
 }
