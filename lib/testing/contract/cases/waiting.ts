@@ -39,12 +39,13 @@ async function notifiesOnlyNextWaiter(t: ContractFixture): Promise<void> {
   let holder = await t.granted(t.claim());
   const waiters = [];
   for (let n = 0; n < 6; n++) {
-    const place = await t.queued();
-    waiters.push({ place, hints: t.listen(place) });
+    const claim = t.claim('exclusive', { queue: true });
+    const place = await t.busy(claim);
+    waiters.push({ claim, place, hints: t.listen(place) });
   }
   for (const [n, { place, hints }] of waiters.slice(0, 3).entries()) {
     // A queue entry may live for only a second without a heartbeat, and the handoffs together can take longer.
-    await heartbeatOf(t.backend)?.(waiters.slice(n).map((waiter) => waiter.place.claim));
+    await heartbeatOf(t.backend)?.(waiters.slice(n).map(({ claim }) => claim));
     await t.backend.release(holder);
     await t.hinted(hints, `the waiter at queue position ${n}`);
     await t.quiet();
