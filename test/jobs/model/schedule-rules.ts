@@ -1,4 +1,4 @@
-/** The precedence of schedules, as in the section "Schedule changes" of docs/reference/jobs.md. */
+/** The precedence of schedules, as in the section "Schedule changes" of docs/reference/job-edge-cases.md. */
 import type { Schedule } from './calendar.js';
 import type { Timeline } from './timeline.js';
 
