@@ -35,6 +35,7 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     isStopping: false,
     ask: refuse,
     limit: refuse,
+    includeInDrain: () => undefined,
     problems: new HealthProblems(),
   };
   const context: RuntimeContext = {

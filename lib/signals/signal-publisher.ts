@@ -4,8 +4,10 @@ import { backoffMs } from '../common/backoff.js';
 import { retry } from '../common/retry.js';
 import { pause, setResponseTimer } from '../common/timeouts.js';
 import type { Clock, Timer } from '../common/clock.js';
-import { quote } from '../common/errors.js';
+import { LockUnavailableError, quote } from '../common/errors.js';
 import type { Route } from '../core/requests/request-lane.js';
+import type { ServerAccess } from '../core/server/server-access.js';
+import { BackendError } from '../spi/backend-error.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';
@@ -16,6 +18,9 @@ const ACK_POLLING = { initialMs: 20, maxMs: 100 };
 
 /** An unclaimed unicast is withdrawn at the timeout, so busy subscribers get more time. */
 const UNICAST_TIMEOUT_FACTOR = 3;
+
+/** A shutdown accepts only follow-ups, which need a lane. */
+const DRAINING_ACK_ROUTE: Route = { lane: 'signal acknowledgements', isFollowUp: true };
 
 export interface OutgoingSignal {
   readonly name: string;
@@ -44,6 +49,10 @@ class AckCollector {
     this.checkDone();
   }
 
+  stopWaiting(): void {
+    this.done?.();
+  }
+
   get reached(): number {
     let sum = 0;
     for (const reached of this.acks.values()) sum += Math.max(0, reached);
@@ -67,6 +76,9 @@ export class SignalPublisher {
   private readonly collectors = new Map<string, AckCollector>();
   private readonly nonce = randomBytes(12).toString('base64url');
   private ids = 0;
+  private pendingCalls = 0;
+  /** Set when the shutdown has stopped waiting for acknowledgements. */
+  private hasDrainExpired = false;
   /** One read serves all pending signals. */
   private readingAcks: Promise<void> | undefined;
 
@@ -75,28 +87,48 @@ export class SignalPublisher {
     private readonly callStore: StoreCaller,
     private readonly clock: Clock,
     private readonly ackTimeoutMs: number,
+    private readonly server: Pick<ServerAccess, 'isStopping' | 'includeInDrain'>,
   ) {}
 
   receive(ack: DeliveryAck): void {
     this.collectors.get(ack.id)?.add(ack);
   }
 
-  /** Whether no acknowledgement is awaited. */
+  /** Whether no signal is being sent, awaited or withdrawn. */
   get isIdle(): boolean {
-    return this.collectors.size === 0;
+    return this.pendingCalls === 0;
   }
 
   /** @returns the number of subscribers that acknowledged in time */
   async broadcast(signal: OutgoingSignal): Promise<number> {
-    return (await this.send(this.newId(), signal, false)).reached;
+    return (await this.track((route) => this.send(this.newId(), signal, false, route))).reached;
   }
 
   /** @returns whether a subscriber received it */
-  async unicast(signal: OutgoingSignal): Promise<boolean> {
+  unicast(signal: OutgoingSignal): Promise<boolean> {
+    return this.track((route) => this.deliverOnce(signal, route));
+  }
+
+  /** Lets a call that begins before the lock service stops complete during the shutdown. */
+  private track<T>(start: (route: Route) => Promise<T>): Promise<T> {
+    const isAdmitted = !this.server.isStopping;
+    this.pendingCalls++;
+    const call = start({ lane: 'signals', isFollowUp: isAdmitted }).finally(() => this.pendingCalls--);
+    if (isAdmitted) this.server.includeInDrain?.(call, this.onDrainExpired);
+    return call;
+  }
+
+  private readonly onDrainExpired = (): void => {
+    if (this.hasDrainExpired) return;
+    this.hasDrainExpired = true;
+    for (const collector of this.collectors.values()) collector.stopWaiting();
+  };
+
+  private async deliverOnce(signal: OutgoingSignal, route: Route): Promise<boolean> {
     const endMs = this.clock.now() + this.ackTimeoutMs;
     for (;;) {
       const id = this.newId();
-      const collector = await this.send(id, signal, true);
+      const collector = await this.send(id, signal, true, route);
       if (collector.reached > 0) return true;
       if (!collector.wasReturned) return this.withdraw(id, signal.name);
       if (this.clock.now() >= endMs) return false;
@@ -109,6 +141,7 @@ export class SignalPublisher {
 
   /** Withdraws a unicast by claiming it. Returns true if a listener claimed it first. */
   private async withdraw(id: string, name: string): Promise<boolean> {
+    if (this.hasDrainExpired) throw unacknowledged(name);
     const sender = this.newId();
     return this.requestWithRetry(
       `withdraw the signal ${quote(name)}`,
@@ -123,6 +156,7 @@ export class SignalPublisher {
     id: string,
     { name, data, retainMs }: OutgoingSignal,
     isUnicast: boolean,
+    route: Route,
   ): Promise<AckCollector> {
     const { clock } = this;
     const collector = new AckCollector(isUnicast);
@@ -132,25 +166,21 @@ export class SignalPublisher {
     let ackTimeoutMs = 0;
     let isNotified = true;
     try {
-      const awaited = await this.requestWithRetry(
-        `send the signal ${quote(name)}`,
-        { lane: 'signals' },
-        (store) => {
-          ackTimeoutMs =
-            Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) *
-            (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
-          isNotified = store.pollAcks === undefined;
-          const envelope = encodeEnvelope({
-            id,
-            repeats: repeats++,
-            isUnicast,
-            sender: store.address,
-            name,
-            data,
-          });
-          return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
-        },
-      );
+      const awaited = await this.requestWithRetry(`send the signal ${quote(name)}`, route, (store) => {
+        ackTimeoutMs =
+          Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
+        isNotified = store.pollAcks === undefined;
+        const envelope = encodeEnvelope({
+          id,
+          repeats: repeats++,
+          isUnicast,
+          sender: store.address,
+          name,
+          data,
+        });
+        return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
+      });
+      if (this.hasDrainExpired) return collector;
       const acknowledged = new Promise<void>((resolve) => {
         // starts after publishing, however long that took
         timer = setResponseTimer(clock, resolve, ackTimeoutMs);
@@ -178,7 +208,8 @@ export class SignalPublisher {
 
   private async readAcks(): Promise<void> {
     const read: StoreOperation<readonly string[]> = async (store) => (await store.pollAcks?.()) ?? [];
-    const texts = await this.callStore('read signal acknowledgements', read, 'unqueued').catch(() => []);
+    const route = this.server.isStopping ? DRAINING_ACK_ROUTE : 'unqueued';
+    const texts = await this.callStore('read signal acknowledgements', read, route).catch(() => []);
     this.readingAcks = undefined;
     for (const text of texts) {
       const ack = decodeAck(text);
@@ -191,4 +222,9 @@ export class SignalPublisher {
     const policy = { clock: this.clock, backoff: RETRY_BACKOFF, budgetMs: this.ackTimeoutMs };
     return retry(policy, () => this.callStore(what, operation, route));
   }
+}
+
+function unacknowledged(name: string): LockUnavailableError {
+  const message = `The signal ${quote(name)} was sent, but not acknowledged within shutdownTimeout. It may still be handled.`;
+  return new LockUnavailableError(message, { cause: new BackendError(message, 'unknown') });
 }

@@ -37,7 +37,7 @@ export class SignalRuntime {
     const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
     const listener = randomBytes(12).toString('base64url');
     this.subscriptions = new SubscriptionManager(listener, this.subscribers, callStore, time, leaseMs);
-    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs);
+    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs, access);
   }
 
   /** @throws LockConfigurationError if the backend does not support signals */

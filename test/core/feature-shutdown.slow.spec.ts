@@ -15,6 +15,8 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { times } from '../support/backends/batches.js';
+import { MARIADB_DATABASE } from '../support/backends/sql-databases.js';
+import { failure } from '../support/failure.js';
 import { FaultProxy } from '../support/network/fault-proxy.js';
 import { PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
@@ -93,6 +95,67 @@ describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect 
       await Promise.all([expect(loop()).rejects.toThrow(LockUnavailableError), app.close()]);
     },
   );
+});
+
+describe.each(BACKENDS)('a sender that shuts down on $name', ({ start, connect }) => {
+  let server: Server;
+  beforeAll(async () => {
+    server = await start();
+  });
+  afterAll(() => server.stop());
+
+  class Handler {
+    @OnSignal('export')
+    handle(): void {}
+  }
+  const open = async (shutdownTimeout: number, ...providers: Type[]): Promise<TestingModule> => {
+    const timeouts = { callTimeout: '1m', shutdownTimeout, startTimeout: '1m' } as const;
+    const imports = [
+      LockModule.forRoot({ backend: connect(server.url), ...timeouts }),
+      SignalModule.forRoot(),
+    ];
+    return (await Test.createTestingModule({ imports, providers }).compile()).init();
+  };
+
+  it.each(['before', 'during'])('gets the acknowledgements of signals sent %s the shutdown', async (when) => {
+    const [receiver, sender] = [await open(30_000, Handler), await open(30_000)];
+    const signals = sender.get(SignalService);
+    await until(() => signals.unicast('export'), 'the handler is subscribed');
+    if (when === 'during') await signals.beforeApplicationShutdown();
+    const results: unknown[] = [];
+    const record = (result: unknown): void => void results.push(result);
+    for (const call of [...times(20, () => signals.unicast('export')), signals.broadcast('export')])
+      call.then(record, record);
+    await sender.close();
+    await receiver.close();
+    expect(results.map(Number)).toEqual(times(21, () => 1));
+  });
+});
+
+it('signals that are not acknowledged settle at the shutdown timeout', async () => {
+  await using server = await MariadbServer.start();
+  const open = async (): Promise<TestingModule> => {
+    const timeouts = { callTimeout: '1m', shutdownTimeout: 200, startTimeout: '1m' } as const;
+    const imports = [LockModule.forRoot({ backend: mysql(server.url), ...timeouts }), SignalModule.forRoot()];
+    return (await Test.createTestingModule({ imports }).compile()).init();
+  };
+  const [receiver, sender] = [await open(), await open()];
+  const admin = await MARIADB_DATABASE.connect(server.url);
+  const countRows = async (table: string): Promise<number> =>
+    (await admin.rows(`SELECT 1 FROM interlock_signal_${table}_v1`)).length;
+  const waiting = failure(receiver.get(SignalService).wait('export', { timeout: '1m' }));
+  await until(async () => (await countRows('wait')) > 0, 'the subscription');
+  // As after a crash, the subscription stays on the server.
+  await receiver.get(LockService).stop();
+  const signals = sender.get(SignalService);
+  let results: unknown;
+  void Promise.all([signals.broadcast('export'), failure(signals.unicast('export'))]).then(
+    (all) => (results = all),
+  );
+  await until(async () => (await countRows('mail')) === 3, 'both signals and the claim of the unicast');
+  await sender.close();
+  await Promise.all([receiver.close(), waiting, admin.end()]);
+  expect(results).toMatchObject([0, { name: 'LockUnavailableError', cause: { certainty: 'unknown' } }]);
 });
 
 it('a subscriber that shuts down returns the unicasts that it was claiming', async () => {

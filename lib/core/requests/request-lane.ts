@@ -28,6 +28,7 @@ export type LaneName =
   | 'pushes'
   | 'queue admin'
   | 'receives'
+  | 'signal acknowledgements'
   | 'signal claims'
   | 'signal withdrawals'
   | 'signals'
