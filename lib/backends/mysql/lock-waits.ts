@@ -11,9 +11,10 @@ export function withLockWaitLimit(
 ): Pick<MysqlStatement, 'sql' | 'tableWaitS'> {
   const [verb] = VERB.exec(sql) ?? [];
   if (verb === undefined) return { sql };
+  // ProxySQL pins a connection to one host group after a SET that it cannot parse. It skips this comment, which MariaDB runs.
   if (isMariadb)
     return {
-      sql: `SET STATEMENT lock_wait_timeout = ${limitS}, innodb_lock_wait_timeout = ${limitS} FOR ${sql}`,
+      sql: `/*M! SET STATEMENT lock_wait_timeout = ${limitS}, innodb_lock_wait_timeout = ${limitS} FOR */ ${sql}`,
     };
   // A CALL takes no optimizer hint.
   if (verb.endsWith('CALL')) return { sql, tableWaitS: limitS };
