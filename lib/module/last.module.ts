@@ -3,23 +3,27 @@ import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from
 import { ModulesContainer } from '@nestjs/core';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { LockService } from '../locks/lock.service.js';
+import { closeLocksBeforeClients } from './close-before-clients.js';
 import { LockInventory } from './inventory/lock-inventory.js';
 import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
 import { postponeMongooseShutdown } from './mongoose-shutdown.js';
 
 /**
  * Stops the lock services after their last possible user. Queue workers stop in `onApplicationShutdown`, and Nest
- * closes global modules in reverse import order.
+ * closes global modules in reverse import order. A service stops sooner if the application closes its client.
  */
 @Module({})
 export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
   private connectionClosers: (() => Promise<void>)[] | undefined;
+  private restoreHooks: (() => void) | undefined;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     setModuleDistance(Infinity, LastModule, modules);
   }
 
   onModuleDestroy(): void {
+    // This comes first, so that the locks are postponed together with the hooks of Mongoose.
+    this.restoreHooks ??= closeLocksBeforeClients(this.modules);
     for (const [instance, owner] of this.instances()) {
       if (!(instance instanceof LockService)) continue;
       const { shutdown, traits } = runtimeOf(instance).context;
@@ -37,6 +41,7 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
       await Promise.all(instances.map(async (instance) => instance.onApplicationShutdown()));
     } finally {
       await Promise.all(this.connectionClosers?.splice(0).map((close) => close()) ?? []);
+      this.restoreHooks?.();
     }
   }
 

@@ -15,7 +15,7 @@ const dependsOnNestVersion = matcher('**/{versions,internals,request-boundary,sc
 
 /** CI repeats these on Nest 10 only, because the module system and the order of hooks changed with Nest 11. */
 const dependsOnNestLifecycle = matcher(
-  '**/{module,duplicate-modules,shutdown,shutdown-handlers,global-filter}.e2e',
+  '**/{module,duplicate-modules,shutdown,shutdown-handlers,supplied-client,global-filter}.e2e',
 );
 
 /** The selection of `npm run coverage`: the tests of the library, without those of backends, documents and tools. */

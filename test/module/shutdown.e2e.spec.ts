@@ -463,7 +463,7 @@ describe('a worker that runs until onApplicationShutdown', () => {
     expect(await close(...imports)).toEqual([...jobs, 'the locks']);
   });
 
-  test('releases the locks before their client closes, except on Nest 10, which closes dependencies first', async () => {
+  test('releases the locks before the provider of their backend closes, except on Nest 10, which closes dependencies first', async () => {
     const inOrder = (...others: string[]) =>
       NEST_MAJOR === 10 ? ['the client', ...others] : [...others, 'the client'];
     expect(await close(ClientModule, lockModule)).toEqual(inOrder('the locks'));

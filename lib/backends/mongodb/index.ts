@@ -8,6 +8,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import type { MongodbClient, MongooseConnection, MongooseInstance } from './connection/supplied-client.js';
 import { MongodbBackend } from './mongodb-backend.js';
 import { settingsOf, type MongodbLockSettings, type MongodbOptions } from './mongodb-settings.js';
+import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 
 export type { MongodbClient, MongooseConnection, MongooseInstance } from './connection/supplied-client.js';
@@ -35,6 +36,10 @@ export function mongodb(
   settings?: MongodbLockSettings,
 ): LockBackend;
 export function mongodb(target: unknown, options?: MongodbLockSettings): LockBackend {
-  const backend = new MongodbBackend(settingsOf(target, options));
+  const settings = settingsOf(target, options);
+  const backend = withSuppliedClients(
+    new MongodbBackend(settings),
+    settings.source.isSupplied ? [target] : [],
+  );
   return withWrittenOptions(backend, { lockDelay: options?.lockDelay });
 }

@@ -37,6 +37,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
+import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -76,7 +77,7 @@ export function mysql(
   if (strange !== undefined) refuseTarget('mysql', strange);
   if (isPool(target)) {
     const warnings = ignoredBesideClient('mysql', more, withoutLockSettings(more));
-    return backendOf({ pool: toPromisePool(target), warnings }, more);
+    return withSuppliedClients(backendOf({ pool: toPromisePool(target), warnings }, more), [target]);
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);

@@ -29,6 +29,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
+import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -67,7 +68,7 @@ export function postgres(
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
   if (isPool(target)) {
     const warnings = ignoredBesideClient('postgres', more, withoutLockSettings(more));
-    return backendOf({ pool: target, warnings }, more);
+    return withSuppliedClients(backendOf({ pool: target, warnings }, more), [target]);
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(postgresConfig(target, more), settings);

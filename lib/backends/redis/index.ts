@@ -14,6 +14,7 @@ import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
 import { assertSupportedVersion, isSuppliedClient, type SuppliedClient } from './client/supplied-client.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
 import { lockSettingsOf, withoutLockSettings, type RedisLockSettings } from './redis-settings.js';
+import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { parametersOf } from '../shared/connection/connection-string.js';
 
@@ -67,7 +68,10 @@ export function redis(
         (problem) => `The supplied client's ${problem}.`,
       ),
     ];
-    const backend = new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
+    const backend = withSuppliedClients(
+      new RedisBackend({ client: target, warnings }, lockSettingsOf(more)),
+      [target],
+    );
     return withWrittenOptions(backend, { lockDelay: more?.lockDelay, replicaTimeout: more?.replicaTimeout });
   }
   assertNoClient(target);

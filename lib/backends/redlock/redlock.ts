@@ -2,6 +2,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import { QuorumBackend } from './quorum-backend.js';
 import { resolveRedlock, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';
+import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 
 /**
@@ -14,6 +15,8 @@ import { withWrittenOptions } from '../../spi/written-options.js';
  * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })
  */
 export function redlock(options: RedlockOptions): LockBackend {
-  const backend = new QuorumBackend(new RedisNodes(resolveRedlock(options)));
+  const settings = resolveRedlock(options);
+  const clients = settings.nodes.flatMap(({ target }) => ('client' in target ? [target.client] : []));
+  const backend = withSuppliedClients(new QuorumBackend(new RedisNodes(settings)), clients);
   return withWrittenOptions(backend, { maxTtl: options.maxTtl });
 }

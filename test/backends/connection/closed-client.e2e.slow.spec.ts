@@ -8,6 +8,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleDestroy,
 } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { MongoClient } from 'mongodb';
 import { createPool } from 'mysql2/promise';
@@ -17,7 +18,7 @@ import { Locked, LockModule, LockService, type LockBackend } from 'nestjs-interl
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
-import { redis } from 'nestjs-interlock/redis';
+import { redis, redlock } from 'nestjs-interlock/redis';
 import { Gate } from '../../support/gate.js';
 import { serve } from '../../support/apps/http-app.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
@@ -31,6 +32,7 @@ interface SuppliedClient {
   close(): Promise<unknown>;
 }
 
+const REDLOCK_NODES = ['first', 'second', 'third'];
 const started = new Map<string, { readonly url: string; stop(): Promise<void> }>();
 const urlOf = (name: string): string => started.get(name)?.url ?? '';
 const clients = {
@@ -42,6 +44,11 @@ const clients = {
     const client = createClient({ url: urlOf('redis') });
     client.on('error', () => undefined);
     return { backend: redis(client), close: () => client.close() };
+  },
+  redlock: () => {
+    const nodes = REDLOCK_NODES.map((name) => new Redis(urlOf(name)));
+    const backend = redlock({ nodes, durable: true, nodeTimeout: '10s' });
+    return { backend, close: () => Promise.all(nodes.map((node) => node.quit())) };
   },
   postgres: () => {
     const pool = new pg.Pool({ connectionString: urlOf('postgres') });
@@ -77,6 +84,8 @@ class Seats {
 beforeAll(async () => {
   const starts = { redis: RedisServer, postgres: PostgresServer, mysql: MariadbServer };
   for (const [name, server] of Object.entries(starts)) started.set(name, await server.start());
+  for (const name of REDLOCK_NODES)
+    started.set(name, await RedisServer.start('--appendonly', 'yes', '--appendfsync', 'always'));
   started.set('mongodb', await MongodbServer.startReplicated());
 });
 
@@ -146,7 +155,7 @@ describe('a user-supplied client closed', () => {
       await closeDuringRequest(name, 'onModuleDestroy');
       expect(warnings).toEqual([
         expect.stringMatching(
-          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of \d+ ms at the latest\.$/,
+          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Inject it into LockModule\.forRootAsync and close it in onApplicationShutdown .+\. The key is free within its ttl of \d+ ms at the latest\.$/,
         ),
       ]);
     },
@@ -160,4 +169,23 @@ describe('a user-supplied client closed', () => {
       expect(await isLocked(name)).toBe(false);
     },
   );
+
+  test.each<Name>([...names, 'redlock'])('by an injected provider outlasts the locks: %s', async (name) => {
+    const { backend, close } = clients[name]();
+    @Module({
+      providers: [{ provide: 'client', useValue: { onApplicationShutdown: close } }],
+      exports: ['client'],
+    })
+    class ClientModule {}
+    const locks = LockModule.forRootAsync({
+      imports: [ClientModule],
+      inject: ['client'],
+      useFactory: () => ({ backend, prefix: `${name}-onApplicationShutdown` }),
+    });
+    const app = await (await Test.createTestingModule({ imports: [locks] }).compile()).init();
+    await app.get(LockService).acquire('seat');
+    await app.close();
+    expect(warnings.join()).not.toContain('has closed the client');
+    expect(await isLocked(name)).toBe(false);
+  });
 });

@@ -1,0 +1,15 @@
+/** Remembers which clients and pools of the application a backend uses, so that the locks can close before them. */
+import type { BackendTraits, LockBackend } from './lock-backend.js';
+
+/** By traits, because a wrapper around a backend passes them on. */
+const byTraits = new WeakMap<BackendTraits, readonly unknown[]>();
+
+export function withSuppliedClients(backend: LockBackend, clients: readonly unknown[]): LockBackend {
+  byTraits.set(backend.traits, clients);
+  return backend;
+}
+
+/** Empty for a backend with its own connections, a custom backend, and one from another copy of this package. */
+export function suppliedClientsOf(traits: BackendTraits): readonly unknown[] {
+  return byTraits.get(traits) ?? [];
+}

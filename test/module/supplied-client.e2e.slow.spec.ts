@@ -1,0 +1,180 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { Inject, Injectable, type DynamicModule, type InjectionToken, type Provider } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Redis } from 'ioredis';
+import { LockModule, LockService, type LockModuleOptions } from 'nestjs-interlock';
+import { CounterService, LatchModule } from 'nestjs-interlock/latches';
+import { QueueModule, QueueService } from 'nestjs-interlock/queues';
+import { redis } from 'nestjs-interlock/redis';
+import { proxyingInstrument } from '../support/apps/instrument.js';
+import { times } from '../support/backends/batches.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { until } from '../support/until.js';
+
+let server: RedisServer;
+let observer: LockService;
+let client: Redis;
+let events: string[];
+const SETTINGS = { prefix: 'shop', callTimeout: '10s', shutdownTimeout: '30s' } as const;
+
+beforeAll(async () => {
+  server = await RedisServer.start();
+  observer = new LockService(redis(server.url), SETTINGS);
+});
+beforeEach(async () => {
+  client = new Redis(server.url);
+  await client.flushall();
+  events = [];
+});
+afterEach(() => {
+  if (!events.includes('client')) client.disconnect();
+});
+afterAll(async () => {
+  await observer.stop();
+  await server.stop();
+});
+
+function closeClient(): void {
+  events.push('client');
+  client.disconnect();
+}
+
+/** A module that exports its providers, and calls `hook` at shutdown. */
+function moduleOf(providers: Provider[], hook?: () => unknown): DynamicModule {
+  class FeatureModule {
+    readonly onApplicationShutdown = hook;
+  }
+  return { module: FeatureModule, providers, exports: providers };
+}
+
+const asGlobal = (module: DynamicModule): DynamicModule => ({ ...module, global: true });
+const clientModule = (): DynamicModule =>
+  moduleOf([{ provide: Redis, useFactory: () => client }], closeClient);
+const workerModule = (): DynamicModule => asGlobal(moduleOf([], () => events.push('worker')));
+const options = (): LockModuleOptions => ({ ...SETTINGS, backend: redis(client) });
+const lockModule = (imports: DynamicModule[], inject: InjectionToken[] = [Redis]): DynamicModule =>
+  LockModule.forRootAsync({ imports, inject, useFactory: options });
+
+class Database {
+  readonly source = { driver: { client } };
+
+  onApplicationShutdown(): void {
+    closeClient();
+  }
+}
+
+@Injectable()
+class OptionsFactory {
+  readonly #client: Redis;
+
+  constructor(@Inject(Redis) injected: Redis) {
+    this.#client = injected;
+  }
+
+  createLockOptions(): LockModuleOptions {
+    return { ...SETTINGS, backend: redis(this.#client) };
+  }
+}
+
+async function start(imports: DynamicModule[], isInstrumented = false) {
+  const root = { ...moduleOf([]), imports: [...imports, QueueModule.forRoot(), LatchModule.forRoot()] };
+  const app = await NestFactory.createApplicationContext(root, {
+    logger: false,
+    abortOnError: false,
+    ...(isInstrumented && { instrument: proxyingInstrument() }),
+  });
+  const { signal } = await app.get(LockService).acquire('held');
+  signal.addEventListener('abort', () => events.push('locks'));
+  return app;
+}
+
+const LAYOUTS: Record<string, () => DynamicModule[]> = {
+  'its module': () => [lockModule([clientModule()])],
+  'a global module before the locks': () => [asGlobal(clientModule()), lockModule([])],
+  'a global module after the locks': () => [lockModule([]), asGlobal(clientModule())],
+  'a global module after a worker': () => [workerModule(), asGlobal(clientModule()), lockModule([])],
+  'a provider that holds it': () => [lockModule([moduleOf([Database])], [Database])],
+  'a provider that hides it': () => {
+    const hiding = { provide: 'hiding', useValue: { onApplicationShutdown: closeClient } };
+    return [lockModule([moduleOf([hiding])], ['hiding'])];
+  },
+  'the source of the injected provider': () => {
+    const useFactory = ({ source }: Database): Redis => source.driver.client;
+    return [lockModule([moduleOf([Database, { provide: Redis, inject: [Database], useFactory }])])];
+  },
+  'a second injected provider': () => [
+    lockModule([moduleOf([Database, { provide: Redis, useFactory: () => client }])], [Redis, Database]),
+  ],
+  'its module, with useClass': () => [
+    LockModule.forRootAsync({ imports: [clientModule()], useClass: OptionsFactory }),
+  ],
+  'its module, with useExisting': () => {
+    const imports = [{ ...moduleOf([OptionsFactory]), imports: [clientModule()] }];
+    return [LockModule.forRootAsync({ imports, useExisting: OptionsFactory })];
+  },
+};
+
+describe.each([false, true])('instrumented: %s', (isInstrumented) => {
+  test.each(Object.entries(LAYOUTS))(
+    'work and requests finish before the client is closed by %s',
+    async (_, layout) => {
+      const app = await start(layout(), isInstrumented);
+      const locks = app.get(LockService);
+      const refusesWork = (): Promise<boolean> => locks.using('probe', () => false).catch(() => true);
+      let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
+      const work = locks.once('invoice', { within: '1h' }, async () => {
+        events.push('started');
+        await until(() => events.includes('closing'));
+        requests = Promise.allSettled([
+          app.get(QueueService).push('mail', 1),
+          app.get(CounterService).add('sold'),
+        ]);
+      });
+      await until(() => events.includes('started'));
+      const closing = app.close();
+      await until(refusesWork);
+      events.push('closing');
+      await Promise.all([closing, work]);
+
+      expect(events.filter((event) => event !== 'worker')).toEqual(['started', 'closing', 'locks', 'client']);
+      expect(await observer.inspect('held')).toBeNull();
+      expect(await requests).toMatchObject(times(2, () => ({ status: 'fulfilled' })));
+      expect(await observer.clearOnce('invoice')).toBe(true);
+    },
+  );
+
+  test('the hook of an injected provider without the client leaves the locks to workers', async () => {
+    const logger = { provide: 'logger', useValue: { onApplicationShutdown: () => events.push('logger') } };
+    const imports = [moduleOf([logger]), moduleOf([{ provide: Redis, useFactory: () => client }])];
+    const app = await start([workerModule(), lockModule(imports, ['logger', Redis])], isInstrumented);
+    await app.close();
+    expect(events.slice(2)).toEqual(['locks']);
+  });
+});
+
+test('with a URL, the locks outlast the hooks of injected providers', async () => {
+  const useFactory = (): LockModuleOptions => ({ ...SETTINGS, backend: redis(server.url) });
+  const locks = LockModule.forRootAsync({ imports: [clientModule()], inject: [Redis], useFactory });
+  await (await start([workerModule(), locks])).close();
+  expect(events.slice(2)).toEqual(['locks']);
+});
+
+test('a client that is not injected can be closed after the application', async () => {
+  await (await start([workerModule(), LockModule.forRoot(options())])).close();
+  closeClient();
+  expect(events).toEqual(['worker', 'locks', 'client']);
+  expect(await observer.inspect('held')).toBeNull();
+});
+
+test('the owner of the client can use locks in beforeApplicationShutdown, and gets its hook back', async () => {
+  const database = Object.assign(new Database(), {
+    beforeApplicationShutdown: (): Promise<unknown> =>
+      app.get(LockService).using('flush', () => events.push('flush')),
+  });
+  const app = await start([
+    lockModule([moduleOf([{ provide: Database, useFactory: () => database }])], [Database]),
+  ]);
+  await app.close();
+  expect(events).toEqual(['flush', 'locks', 'client']);
+  expect(Object.hasOwn(database, 'onApplicationShutdown')).toBe(false);
+});
