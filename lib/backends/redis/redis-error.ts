@@ -1,6 +1,6 @@
 /** Translates driver and server errors into `BackendError`s with a cause, a remedy and a certainty. */
 import { BackendError } from '../../spi/backend-error.js';
-import { addressOption, REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { REMEDIES, unreachableRemedy, type RemedyCode } from '../shared/connection/remedies.js';
 import { closedClient } from '../shared/connection/closed-client.js';
 import { certificateProblemOf } from '../shared/connection/tls-error.js';
 
@@ -182,7 +182,7 @@ export function cannotStart(address: string, cause: unknown, secure = false): Ba
       : '';
   const message = remedy
     ? `Redis at ${address} cannot be used: ${remedy} (${detail}).`
-    : `Redis at ${address} cannot be reached (${detail}${tlsHint}): start it, or correct ${addressOption('redis')}.`;
+    : `Redis at ${address} cannot be reached (${detail}${tlsHint}): ${unreachableRemedy('redis', detail)}.`;
   const isRetryable = remedy === undefined || isTransient(detail);
   return new BackendError(message, isRetryable ? 'unknown' : 'denied', {
     code,

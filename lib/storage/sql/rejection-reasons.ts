@@ -5,10 +5,13 @@ export const TRANSIENT_REFUSALS = {
   starting: 'it is starting up or shutting down',
 } as const;
 
+/** The backend of an older release begins its reason with the same words. */
+const BLOCKED = 'another transaction has locked';
+
 /** The reason for a statement that has reached its limit while waiting for a row or table. */
-export const BLOCKED_REFUSAL = 'another transaction has locked the row of the lock: end that transaction';
+export const BLOCKED_REFUSAL = `${BLOCKED} a required row or table: end that transaction, or let the backup or migration finish`;
 
 /** Whether a statement was refused for that reason, which says nothing about the schema or the privileges. */
 export function isBlocked({ message }: Error): boolean {
-  return message.includes(BLOCKED_REFUSAL);
+  return message.includes(BLOCKED);
 }

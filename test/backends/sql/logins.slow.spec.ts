@@ -90,5 +90,6 @@ describe.each([POSTGRES, MARIADB_DATABASE])('a login to $name', (database) => {
     await until(() => proxy.clients[0]!.readableEnded, 'the socket to close', 10_000);
     await clock.advance(LOGIN_TIMEOUT_MS);
     expect(await starting).toMatchObject({ certainty: 'unknown' });
+    expect(String(await starting)).toContain('check whether it is overloaded');
   });
 });

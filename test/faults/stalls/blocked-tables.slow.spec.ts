@@ -1,6 +1,7 @@
 /** Blocks the tables of one feature at a time, as a VACUUM FULL or an ALTER TABLE does, while that feature is in use. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { DynamicModule } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { JobService, LeaderService, LockModule, LockService, type LockBackend } from 'nestjs-interlock';
 import { CounterService, LatchModule } from 'nestjs-interlock/latches';
@@ -8,7 +9,13 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { checkTiming } from '../../../lib/testing/contract/overload-detector.js';
 import { times } from '../../support/backends/batches.js';
-import { POSTGRES, SQL_DATABASES, type SqlConnection } from '../../support/backends/sql-databases.js';
+import {
+  MARIADB_DATABASE,
+  POSTGRES,
+  SQL_DATABASES,
+  type SqlConnection,
+} from '../../support/backends/sql-databases.js';
+import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
@@ -176,3 +183,30 @@ describe.each(SETUPS)('on $database.name through $through', ({ database, isSuppl
     LIMIT_MS,
   );
 });
+
+it(
+  'a feature creates its tables once a backup has ended',
+  async () => {
+    await using server = await MariadbServer.start();
+    const compile = (...features: DynamicModule[]): Promise<TestingModule> => {
+      const backend = MARIADB_DATABASE.backend(server.url, POOL_SIZE);
+      const locks = LockModule.forRoot({ backend, startTimeout: '1m' });
+      return Test.createTestingModule({ imports: [locks, ...features] }).compile();
+    };
+    await (await (await compile()).init()).close();
+    const backup = await MARIADB_DATABASE.connect(server.url);
+    for (const stage of ['START', 'BLOCK_DDL']) await backup.rows(`BACKUP STAGE ${stage}`);
+    const attempts = new Set<unknown>();
+    const hasRetried = async (): Promise<boolean> => {
+      const blocked =
+        "SELECT query_id FROM information_schema.processlist WHERE info LIKE 'CREATE TABLE%cell_v1%'";
+      for (const row of await backup.rows(blocked)) attempts.add(row['query_id']);
+      return attempts.size > 1;
+    };
+    const app = await compile(LatchModule.forRoot());
+    await Promise.all([app.init(), until(hasRetried, 'a second attempt').finally(() => backup.end())]);
+    expect(Number(await app.get(CounterService).add('sold'))).toBe(1);
+    await app.close();
+  },
+  LIMIT_MS,
+);

@@ -1,6 +1,6 @@
 /** Turns driver and server errors into `BackendError`s with a remedy. */
 import { BackendError } from '../../../spi/backend-error.js';
-import { addressOption } from '../../shared/connection/remedies.js';
+import { unreachableRemedy } from '../../shared/connection/remedies.js';
 import {
   certificateProblemOf,
   UNTRUSTED_CERTIFICATE,
@@ -185,6 +185,6 @@ export function connectError(
     );
   const remedy = /closed|ECONNRESET|TLS|SSL/.test(serverMessage)
     ? 'check that `tls` and the client certificate match the settings of the server'
-    : `start it, or correct ${addressOption('mongodb')}`;
+    : unreachableRemedy('mongodb', serverMessage);
   return unreachable(`cannot be reached (${serverMessage}): ${remedy}`);
 }

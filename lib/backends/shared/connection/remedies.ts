@@ -21,3 +21,12 @@ export type RemedyCode = keyof typeof REMEDIES;
 export function addressOption(factory: string): string {
   return `the address given to ${factory}()`;
 }
+
+const TIMED_OUT = /no response within|timeout|timed ?out/i;
+
+/** A server that is slow to complete a login is running, and its address may well be correct. */
+export function unreachableRemedy(factory: string, failure: string): string {
+  return TIMED_OUT.test(failure)
+    ? `check whether it is overloaded or paused, or a firewall blocks ${addressOption(factory)}`
+    : `start it, or correct ${addressOption(factory)}`;
+}

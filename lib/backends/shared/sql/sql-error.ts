@@ -1,6 +1,6 @@
 /** Converts SQL driver errors into descriptive `BackendError`s. */
 import { BackendError } from '../../../spi/backend-error.js';
-import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies.js';
+import { REMEDIES, unreachableRemedy, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
 import type { SqlKind } from '../../../storage/sql/dialect.js';
 import { BLOCKED_REFUSAL, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
@@ -134,7 +134,7 @@ export function cannotStart(
     });
   const message =
     refusal === undefined
-      ? `${server} cannot be reached (${detail}): start it, or correct ${addressOption(call)}.`
+      ? `${server} cannot be reached (${detail}): ${unreachableRemedy(call, detail)}.`
       : `${server} cannot be used: ${refusal === 'other' ? detail : `${REFUSALS[refusal]} (${detail})`}.`;
   const certainty = refusal === undefined || PASSING.has(refusal) ? 'unknown' : 'denied';
   const code = refusal === undefined ? 'BACKEND_UNREACHABLE' : ERROR_CODES[refusal];

@@ -95,8 +95,8 @@ async function createIfMissing(link: SqlLink, { what, definition, probe }: Requi
       () => error,
       (reason: unknown) => reason,
     );
-    await probe().catch(() => {
-      throw failure;
-    });
+    await probe().catch((reason: unknown) =>
+      rethrowBlockedAsOutage(reason instanceof BackendError && isBlocked(reason) ? reason : failure),
+    );
   }
 }
