@@ -124,15 +124,15 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
       let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
       const work = locks.once('invoice', { within: '1h' }, async () => {
         events.push('started');
-        await until(() => events.includes('closing'));
+        await until(() => events.includes('closing'), 'the shutdown');
         requests = Promise.allSettled([
           app.get(QueueService).push('mail', 1),
           app.get(CounterService).add('sold'),
         ]);
       });
-      await until(() => events.includes('started'));
+      await until(() => events.includes('started'), 'the work to start');
       const closing = app.close();
-      await until(refusesWork);
+      await until(refusesWork, 'new work to be refused');
       events.push('closing');
       await Promise.all([closing, work]);
 
