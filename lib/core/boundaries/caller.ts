@@ -31,12 +31,16 @@ export class Caller {
   /** The boundaries in the async context whose locks the caller may share. */
   private readonly enclosing: readonly AnyBoundary[];
 
-  /** @param isStrict whether transactions retain leases */
+  /**
+   * @param isStrict whether transactions retain leases
+   * @param inferred the helpers' transactions at the start of the acquisition, if it has started earlier
+   */
   constructor(
     private readonly service: object,
     readonly options: ResolvedLockOptions,
     readonly call: LockCall,
     isStrict: boolean,
+    inferred?: InferredTransactions,
   ) {
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];
     // A listener, or work started with `detached()`, inherits the transactions of the code that started it.
@@ -44,7 +48,7 @@ export class Caller {
     const requests = enclosingRequestScopes();
     this.scopes = enclosingScopes().filter((scope) => scope.service === service);
     this.transactions = active.filter((one) => !inherited.includes(one));
-    this.inferred = new InferredTransactions(requests, this.context, isStrict);
+    this.inferred = inferred ?? new InferredTransactions(requests, this.context, isStrict);
     this.request = options.holdUntil === 'request' ? findRequestScope() : undefined;
 
     // With `strict`, a transaction has one boundary for each group of callers. Its own code shares the locks of `all`

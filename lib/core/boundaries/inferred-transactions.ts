@@ -18,6 +18,9 @@ import type { AnyBoundary } from './transaction-boundaries.js';
  * await tx.commit();
  */
 export class InferredTransactions {
+  /** For a caller whose request had no transaction when the call began. */
+  static readonly none = new InferredTransactions([], undefined, false);
+
   /** The transactions that began in the caller's own request, job or handler. */
   readonly candidates: readonly ManualTransaction[];
   /** For a listener or other detached work, the transactions of the request that started the work. */

@@ -51,6 +51,13 @@ export const MUTANTS: readonly Mutant[] = [
     ';',
   ),
   mutant(
+    'the first call of a request stays at the server when the request gets the key',
+    DEADLOCK,
+    'boundaries/lease-sharing',
+    'boundary.lonePass?.recall(this.service, key);',
+    ';',
+  ),
+  mutant(
     'a nested call waits for the owners around its parent',
     DEADLOCK,
     'boundaries/lock-owners',
