@@ -79,6 +79,21 @@ describe('ioredis', () => {
     expect(await run()).toEqual(['k', 'ü', protocol]);
   });
 
+  it('sends the keys of a ScriptCall unchanged if they are not ASCII', async () => {
+    const client = await connect();
+    const script = new RedisScript('return { KEYS[1], KEYS[2], KEYS[3], ARGV[1] }');
+    await script.load(client);
+    const keys = new ScriptKeys(['für', 'k', '座位🔒']);
+    const request = { verb: 'run', key: '', script, keys, args: ['a'], parse: (reply: unknown) => reply };
+    const call = new ScriptCall(
+      request,
+      async (_, error) => String(error),
+      () => false,
+    );
+    client.sendCommand(call as never);
+    expect(await call.promise).toEqual([...keys.names, 'a']);
+  });
+
   it('exposes the selected database', async () => {
     expect(databaseOf(await connect({ db: 2 }))).toBe(2);
   });

@@ -33,6 +33,7 @@ export async function measureCalls(meter: CostMeter, url: string): Promise<Recor
   try {
     return {
       '@Locked': await meter.measure(() => seats.buy(id++)),
+      'scoped @Locked': await meter.measure(() => locks.scope(() => seats.buy(id++))),
       using: await meter.measure(() => locks.using(`order:${id++}`, async () => id)),
       'first once': await meter.measure(() => locks.once(`event:${id++}`, { within: '1m' }, async () => id)),
     };
