@@ -1,11 +1,13 @@
 /** The lock decorators for Nest. Each locks a method by its first parameter, `id`. */
 import { createRequire } from 'node:module';
-import type { DynamicModule } from '@nestjs/common';
+import type { DynamicModule, Type } from '@nestjs/common';
 import { TTL_MS } from './library.js';
 
 interface LockDecorator {
   readonly imports: DynamicModule[];
   readonly decorator: MethodDecorator;
+  /** A provider that the controller injects. */
+  readonly injected?: Type;
 }
 
 /** The other libraries poll. They get a short interval, and enough attempts that no request fails. */
@@ -17,6 +19,7 @@ const requirePeer = createRequire(new URL('../nest-peers/', import.meta.url));
 export const DECORATORS = {
   interlock: (url: string) => interlock(url, false),
   'interlock, strict': (url: string) => interlock(url, true),
+  'interlock, strict, LockService': interlockWithService,
   murlock,
   'nest-redlock': nestRedlock,
   'no lock': async (): Promise<LockDecorator> => ({ imports: [], decorator: () => undefined }),
@@ -31,6 +34,12 @@ async function interlock(url: string, strict: boolean): Promise<LockDecorator> {
     imports: [LockModule.forRoot({ strict, prefix: `p${process.pid}`, backend: redis(url) })],
     decorator: Locked('seat:<id>'),
   };
+}
+
+/** The usual application: its controller can reach `LockService`, so its requests are tracked even with `strict`. */
+async function interlockWithService(url: string): Promise<LockDecorator> {
+  const { LockService } = await import('nestjs-interlock');
+  return { ...(await interlock(url, true)), injected: LockService };
 }
 
 async function murlock(url: string): Promise<LockDecorator> {

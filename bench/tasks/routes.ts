@@ -21,9 +21,9 @@ export async function serveRoutes(
 }
 
 async function listen(name: DecoratorName): Promise<string> {
-  const { Controller, Get, Injectable, Module } = await import('@nestjs/common');
+  const { Controller, Get, Inject, Injectable, Module } = await import('@nestjs/common');
   const { NestFactory } = await import('@nestjs/core');
-  const { imports, decorator: Lock } = await DECORATORS[name](serverUrl());
+  const { imports, decorator: Lock, injected } = await DECORATORS[name](serverUrl());
 
   @Injectable()
   class Seats {
@@ -56,6 +56,8 @@ async function listen(name: DecoratorName): Promise<string> {
       return {};
     }
   }
+
+  if (injected) Inject(injected)(Shop.prototype, 'injected');
 
   @Module({ imports, controllers: [Shop], providers: [Seats] })
   class App {}
