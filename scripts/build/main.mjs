@@ -52,6 +52,8 @@ const locks = {
 /** @type {import('rolldown').OutputOptions} */
 const code = {
   minify: false,
+  // Editors read the documentation comments from the declarations.
+  comments: { jsdoc: false },
   // Jest runs no import() in CommonJS.
   dynamicImportInCjs: false,
   esModule: true,
