@@ -33,7 +33,7 @@ export type { KeySource } from './locks/method-key.js';
 export { KeyParam } from './locks/key-param.decorator.js';
 export { currentLease } from './core/context/context.js';
 export { detached } from './core/context/scope-storage.js';
-export type { Lease } from './core/lease/lease.js';
+export type { Lease } from './core/lease/lease.interface.js';
 export type { Keys } from './common/key.js';
 export type { AdoptOptions, GuardOptions, LockOptions } from './core/input/options.js';
 

@@ -4,7 +4,8 @@
  */
 import type { Clock } from '../common/clock.js';
 import type { LockEvent } from '../core/telemetry/events.js';
-import type { HeldLease, Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';

@@ -17,7 +17,8 @@ import { CallRecord } from './holders/call-record.js';
 import type { ForceReleaseOptions, LockContention, LockInfo } from './holders/lock-info.js';
 import { LockSource, type EntryPoint } from './holders/lock-source.js';
 import type { Keys } from '../common/key.js';
-import { assertNeverLost, HeldLease, type Lease } from './lease/lease.js';
+import type { Lease } from './lease/lease.interface.js';
+import { assertNeverLost, HeldLease } from './lease/lease.js';
 import { RunningWork } from './lease/running-work.js';
 import { NodeHealthMonitor } from './health/node-health-monitor.js';
 import {

@@ -1,7 +1,8 @@
 import type { Clock, Timer } from '../common/clock.js';
 import { isInScopeOf } from '../core/context/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
-import type { HeldLease, Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
 import { finishedWithin } from '../common/timeouts.js';

@@ -1,6 +1,7 @@
 import type { AcquirePipeline } from '../core/acquire/acquire-pipeline.js';
 import type { GuardOptions, ResolvedLockOptions } from '../core/input/options.js';
-import type { HeldLease, Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
+import type { HeldLease } from '../core/lease/lease.js';
 
 /** The steps of `LockService.using`, for the features that decide something between them. */
 export interface LockSteps {

@@ -15,7 +15,7 @@ import type { EntryPoint } from '../core/holders/lock-source.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
 import type { LockSettings } from '../core/input/settings.js';
-import type { Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
 import { Locks } from '../core/locks.js';
 import type { OnceStatus } from '../core/server/once-markers.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';

@@ -1,4 +1,5 @@
-import type { HeldLease, Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { LastingLease, LockCall } from '../core/input/lock-call.js';

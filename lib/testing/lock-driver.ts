@@ -7,7 +7,7 @@ import type { NodeHealth } from '../spi/lock-backend.js';
 import { memory, MemoryServer } from '../backends/memory/index.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockError } from '../common/errors.js';
-import type { Lease } from '../core/lease/lease.js';
+import type { Lease } from '../core/lease/lease.interface.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { LockSettings } from '../core/input/settings.js';
 import { SteppedShutdown } from './stepped-shutdown.js';

@@ -8,7 +8,7 @@ import { filter, firstValueFrom } from 'rxjs';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { SystemClock, type Clock } from '../../lib/common/clock.js';
 import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import type { Keys } from '../../lib/common/key.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockOptions } from '../../lib/core/input/options.js';

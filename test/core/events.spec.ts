@@ -2,7 +2,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { filter, map } from 'rxjs';
 import { describe, expect, it } from '@jest/globals';
 import { LockEvents, type LockEvent, type LockMessage } from '../../lib/core/telemetry/events.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { count, setUp, type Watched } from '../support/apps/rig.js';
 
 const k = { key: 'k', mode: 'exclusive' };

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { changed, Rig, type RigOptions } from '../support/apps/rig.js';
 
 /** Delays each response by some microtasks, to create more interleavings. */

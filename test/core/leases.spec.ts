@@ -2,7 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import type { BackendContext, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { LockError, LockLostError } from '../../lib/common/errors.js';
-import type { HeldLease, Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
+import type { HeldLease } from '../../lib/core/lease/lease.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, got, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 

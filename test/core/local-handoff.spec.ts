@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { fenceGuard } from '../../lib/backends/postgres/index.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/input/options.js';
 import { FAULTS, type Fault } from '../../lib/testing/faulty-backend.js';
 import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';

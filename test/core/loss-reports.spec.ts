@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { setUp, type Replica } from '../support/apps/rig.js';
 
 const lossesOf = ({ events }: Replica) => events.filter((event) => event.type === 'lost');

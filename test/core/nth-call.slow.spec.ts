@@ -7,7 +7,7 @@ import {
   type PendingClaim,
 } from '../../lib/spi/lock-backend.js';
 import { LockError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/checkers/share.js';
 import { LeaseWitness } from '../support/apps/lease-witness.js';

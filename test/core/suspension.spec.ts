@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { memory } from '../../lib/backends/memory/index.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../lib/core/locks.js';
 import { Host } from '../faults/simulator/host.js';
 import { Random } from '../faults/simulator/random.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, setUp } from '../support/apps/rig.js';
 

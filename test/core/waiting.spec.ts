@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { isGrant, type Grant, type LockBackend, type PendingClaim } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockTimeoutError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/lease/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { withoutNotifications } from '../support/network/without-notifications.js';

@@ -2,7 +2,8 @@
 import type { Observable, Subject } from 'rxjs';
 import type { AsyncSlot } from '../../common/async-storage.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import type { HeldLease, Lease } from '../lease/lease.js';
+import type { Lease } from '../lease/lease.interface.js';
+import type { HeldLease } from '../lease/lease.js';
 import { scopeStorage } from './scope-storage.js';
 import { findRequestScope, type RequestScope } from '../boundaries/request-scope.js';
 

@@ -1,4 +1,4 @@
-import type { Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { TickSettings } from './tick-settings.js';
 

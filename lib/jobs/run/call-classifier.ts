@@ -1,5 +1,5 @@
 /** Decides, once for each decorator that a call passes, which kind of call it is. `run-pipeline.ts` has their table. */
-import type { Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { isRequest } from '../../nest/invocation/handler-requests.js';
 import type { JobDefinition } from '../definitions/job-definition.js';

@@ -1,4 +1,5 @@
-import { internalSignalOf, type Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
+import { internalSignalOf } from '../../core/lease/lease.js';
 import { refusedRequest } from '../../nest/invocation/handler-requests.js';
 import { skipCall, type Refusal } from '../../nest/invocation/job-tracker.js';
 import { withTimeLimit } from '../../runtime/at-most.js';

@@ -9,7 +9,7 @@ import {
   type LockUnavailableError,
 } from '../../common/errors.js';
 import type { CallRecord } from '../../core/holders/call-record.js';
-import type { Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
 import type { Keys } from '../../common/key.js';
 import {
   LOCK_OPTION_NAMES,

@@ -2,7 +2,8 @@
 import type { Observable } from 'rxjs';
 import { withAnySignal } from '../../common/abort.js';
 import type { LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
-import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
+import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runAsBoundary } from '../../nest/invocation/boundary.js';

@@ -1,7 +1,8 @@
 import { from, isObservable, Observable, Subject } from 'rxjs';
 import { LockError } from '../../common/errors.js';
 import { currentScope } from '../../core/context/context.js';
-import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
+import { HeldLease } from '../../core/lease/lease.js';
 import { runAsHandler } from '../../nest/requests/handler-call.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { outlastInnerTimeout } from './abandoned-work.js';

@@ -6,7 +6,8 @@ import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Timer } from '../../common/clock.js';
 import { LockError, quote } from '../../common/errors.js';
 import { detached } from '../../core/context/scope-storage.js';
-import { HeldLease, internalSignalOf, type Lease } from '../../core/lease/lease.js';
+import type { Lease } from '../../core/lease/lease.interface.js';
+import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import {
   abortWebStream,
   awaitsReader,

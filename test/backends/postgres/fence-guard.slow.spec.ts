@@ -4,7 +4,7 @@ import pg from 'pg';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkTiming } from '../../../lib/testing/contract/overload-detector.js';
 import { fenceGuard, postgres } from '../../../lib/backends/postgres/index.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { beforeExpiry } from '../../support/before-expiry.js';

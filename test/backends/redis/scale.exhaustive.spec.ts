@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 const SECOND_MS = 1_000;

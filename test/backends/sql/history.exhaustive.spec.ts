@@ -5,7 +5,7 @@ import pg from 'pg';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';

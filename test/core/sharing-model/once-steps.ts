@@ -1,7 +1,7 @@
 /** The steps for once-per-key calls and single flights. */
 import { LockError } from '../../../lib/common/errors.js';
 import { currentLease } from '../../../lib/core/context/context.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { LockService } from '../../../lib/locks/lock.service.js';
 import type { Position } from './oracle.js';
 import type { Draft, Step } from './steps.js';

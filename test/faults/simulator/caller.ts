@@ -4,7 +4,7 @@ import {
   LockTimeoutError,
   LockUnavailableError,
 } from '../../../lib/common/errors.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { GuardOptions } from '../../../lib/core/input/options.js';
 import { EXCLUSIVE, type Share } from '../checkers/share.js';
 import type { Host } from './host.js';

@@ -1,4 +1,4 @@
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { Share } from '../checkers/share.js';
 import type { Host } from './host.js';
 import type { Confirmation } from './network-link.js';

@@ -1,5 +1,5 @@
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Share } from '../checkers/share.js';
 import { LeaseRecord } from './lease-record.js';

@@ -1,4 +1,4 @@
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { fenceRegressions, overlapsOf, type PerceivedHold } from '../../faults/checkers/overlaps.js';
 import { EXCLUSIVE, type Share } from '../../faults/checkers/share.js';
 

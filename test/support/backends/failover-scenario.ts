@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { SystemClock } from '../../../lib/common/clock.js';
 import { LockLostError } from '../../../lib/common/errors.js';
-import type { Lease } from '../../../lib/core/lease/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import { fenceRegressions, overlapsOf, type PerceivedHold } from '../../faults/checkers/overlaps.js';
 import { EXCLUSIVE } from '../../faults/checkers/share.js';
