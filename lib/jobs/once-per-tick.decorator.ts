@@ -57,7 +57,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
     };
     injectLockService(target, locks);
     // The decorators below this one have been applied already.
-    const isLocked = guardsOf(target).some(
+    const exclusive = guardsOf(target).filter(
       (below) => below.kind === 'locked' && below.property === property && isExclusive(below.lock),
     );
     const guard: OncePerTickGuard = {
@@ -68,7 +68,12 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       locks,
       claimsRuns: true,
       atMostMs: settings.atMostMs,
-      policy: { ...settings.policy, overlap: settings.overlap, isLocked },
+      policy: {
+        ...settings.policy,
+        overlap: settings.overlap,
+        isLocked: exclusive.length > 0,
+        hasFixedKey: exclusive.some(({ hasKeyFunction }) => !hasKeyFunction),
+      },
     };
     recordGuard(target, guard);
     recordDeclaration(target, { property, options });

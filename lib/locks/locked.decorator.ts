@@ -87,6 +87,7 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       ...(subjectOf && { subjectOf }),
       locks,
       lock,
+      hasKeyFunction: typeof key === 'function',
       atMostMs,
     });
     recordDeclaration(target, { property, options, key, lock });

@@ -26,6 +26,8 @@ export interface JobPolicy {
   readonly overlap?: string | undefined;
   /** Whether its method also has an exclusive `@Locked`. */
   readonly isLocked?: boolean;
+  /** Whether that lock has the same key for every run. */
+  readonly hasFixedKey?: boolean;
 }
 
 export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
@@ -36,12 +38,13 @@ export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
 
 /** Whether a run of a once-per-tick job would wait for, or be skipped because of, one that is in progress. */
 export function excludesOwnRuns(job: JobDefinition): boolean {
-  return hasOverlapLock(job) || job.policy.isLocked === true;
+  return hasCommonLock(job) || job.policy.isLocked === true;
 }
 
-/** Whether all runs of a once-per-tick job acquire the lock of `overlap`. A `@Locked` may have a key for each run. */
-export function hasOverlapLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
-  return policy.overlap === undefined ? skipsWhileBusy : policy.overlap !== 'allow';
+/** Whether all runs of a once-per-tick job are known to acquire the same lock. */
+export function hasCommonLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
+  const { overlap = skipsWhileBusy ? 'skip' : 'allow', hasFixedKey = false } = policy;
+  return overlap !== 'allow' || hasFixedKey;
 }
 
 /** The shard group of a job. */

@@ -1,4 +1,4 @@
-import { excludesOwnRuns, hasOverlapLock, type JobDefinition } from '../../definitions/job-definition.js';
+import { excludesOwnRuns, hasCommonLock, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
 import type { RunRequest } from '../../definitions/run-request.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
@@ -64,7 +64,7 @@ export class PendingRuns {
     const hasTimeLimit = job.policy.atMostMs !== undefined;
     if (isRetry(order)) return !hasTimeLimit || (catchUps === 0 && !active.some(isRetry));
     if (active.length === 0) return true;
-    return catchUps === 0 && this.mayNeverBeIdle(job) && !(hasTimeLimit && hasOverlapLock(job));
+    return catchUps === 0 && this.mayNeverBeIdle(job) && !(hasTimeLimit && hasCommonLock(job));
   }
 
   /** Whether a regular run has succeeded without leaving the job idle. One catch-up must then start among the others. */
