@@ -125,6 +125,7 @@ describe('a waitForCompletion run in a deployment', () => {
     [5, '@LeaderOnly', () => []],
     [1, '@LeaderOnly', () => []],
     [1, '@LeaderOnly and @OncePerTick', () => [OncePerTick()]],
+    [5, "misfire: 'last'", () => [OncePerTick({ misfire: 'last' })]],
   ])('has each tick reported that it costs a %i s job with %s', async (seconds, _name, inner) => {
     const others = (one: Instance): Provider[] => [
       providerWith(
@@ -136,6 +137,7 @@ describe('a waitForCompletion run in a deployment', () => {
     await deploy(fixture, { others, work: (one) => sleep(one, 57_000) });
     await fixture.until('03:02:00.500');
     const ran = fixture.runsOf('Other.run');
+    expect(ran).toEqual(ran.toSorted());
     const due = (at('03:02:00') - at(ran[0]!)) / (seconds * 1_000) + 1;
     expect(fixture.alerts).toMatchObject([
       { job: 'Other.run', outcome: 'missed', missedTicks: due - ran.length },

@@ -1,7 +1,7 @@
 /** Detects missed ticks and applies the job's misfire policy. */
-import type { JobDefinition } from '../../definitions/job-definition.js';
+import type { JobDefinition, JobPolicy } from '../../definitions/job-definition.js';
 import { wallNowMs } from '../../wall-clock.js';
-import { RESERVED_MS } from '../../rules/handoff-rule.js';
+import { RESERVED_MS, TAKEOVER_MS } from '../../rules/handoff-rule.js';
 import { applyMisfire } from '../../rules/misfire-rule.js';
 import type { StoredRun, TimeRange } from '../state/job-data.js';
 import type { Entry } from '../state/job-entry.js';
@@ -97,7 +97,7 @@ export class TickAuditor {
     if (open.length > 0 && laterRuns < MAX_RUNS_WHILE_OPEN) return;
     this.gaps.delete(job);
     // if runs have left the history during the wait, their ticks only look missed
-    const misfire = open.length > 0 && laterRuns >= RETAINED_RUNS ? 'skip' : job.policy.misfire;
+    const misfire = open.length > 0 && laterRuns >= RETAINED_RUNS ? 'skip' : this.misfireOf(job, missed);
     const { lost: late, kept: runs } = applyMisfire(misfire, missed);
     const lost = [...late, ...open].sort((a, b) => a - b);
     const write = logs.add(job.name, {
@@ -110,6 +110,16 @@ export class TickAuditor {
     const lastMs = lost.at(-1);
     if (lastMs === undefined) await write;
     else await this.failures.reportAfter(write, job.name, { id: runId(job.name, lastMs), outcome: 'missed' });
+  }
+
+  /** A new leader runs the latest tick of a handoff itself, so `last` must not run an older one after it. */
+  private misfireOf(
+    { name, policy: { misfire } }: JobDefinition,
+    missed: readonly number[],
+  ): JobPolicy['misfire'] {
+    const { handoff, runs } = this.recorder.logs.job(name).data;
+    const isCaughtUp = handoff && latestTickOf(runs, handoff.atMs + TAKEOVER_MS) > Math.max(...missed);
+    return misfire === 'last' && isCaughtUp ? 'skip' : misfire;
   }
 
   private collectRecordedTicks(job: JobDefinition): void {
