@@ -36,7 +36,7 @@ import { ListenerNameChecker } from './records/listener-name-checker.js';
 import { Recording, type RecordingParts } from './records/recording.js';
 import { DuplicateRunDetector } from './run/duplicate-run-detector.js';
 import { LeaderHandoff } from './run/leader-handoff.js';
-import { RequestRunner } from './run/request-runner.js';
+import { HandlerCallRunner } from './run/handler-call-runner.js';
 import { RunExecutor } from './run/run-executor.js';
 import { RunPipeline } from './run/run-pipeline.js';
 import { TickAdmission } from './run/tick-admission.js';
@@ -84,7 +84,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   private readonly claimer: TickClaimer;
   private readonly handoff: LeaderHandoff;
   private readonly executor: RunExecutor;
-  private readonly requests: RequestRunner;
+  private readonly handlerCalls: HandlerCallRunner;
   private readonly runLog: RunLogger;
   private readonly pipeline: RunPipeline;
   readonly failures: FailureNotifier;
@@ -132,8 +132,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     );
     const claimer = new TickClaimer(context, leases, recording);
     const admission = new TickAdmission(context, registry, recording, claimer, executor);
-    this.requests = new RequestRunner(context, recording, executor);
-    const grants = new TickGrants(context, leases, claimer, executor, this.requests);
+    this.handlerCalls = new HandlerCallRunner(context, recording, executor);
+    const grants = new TickGrants(context, leases, claimer, executor, this.handlerCalls);
     this.handoff = new LeaderHandoff({ context, recording, scheduler }, registry);
     this.pipeline = new RunPipeline({
       context,
@@ -146,7 +146,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
       grants,
       recording,
       executor,
-      requests: this.requests,
+      handlerCalls: this.handlerCalls,
       log,
     });
 
@@ -211,7 +211,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   }
 
   serve(call: ScheduledCall, grant: CallGrant): Promise<unknown> {
-    return this.requests.serve(this.registry.jobOf(call), grant);
+    return this.handlerCalls.serve(this.registry.jobOf(call), grant);
   }
 
   claimedRun(): ClaimedRun | undefined {

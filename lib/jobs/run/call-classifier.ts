@@ -7,7 +7,7 @@ import type { JobRegistry } from '../definitions/job-registry.js';
 import type { TickCall } from '../definitions/tick-call.js';
 import { currentRunScope, type RunScope } from '../run-scope.js';
 import type { DueTick, JobScheduler } from '../schedule/job-scheduler.js';
-import { HandlerScope } from './request-runner.js';
+import { HandlerScope } from './handler-call-runner.js';
 import type { TickClaimer } from './tick-claimer.js';
 
 type Kind<Name, Fields = unknown> = Readonly<{ kind: Name; call: ScheduledCall } & Fields>;

@@ -6,7 +6,7 @@
  * | tick       | by `@OncePerTick`, or else by its record | yes              | yes                | with `retry` |
  * | direct     | only by `@OncePerTick`, as the last tick | yes              | yes                | with `retry` |
  * | requested  | by its record, then by `@OncePerTick`    | before admission | unless manual      | with `retry` |
- * | inner      | no                                       | as its run       | as its run         | as its run   |
+ * | inner      | no                                       | as its run       | before the method  | as its run   |
  * | reentrant  | no                                       | as its run       | no                 | as its run   |
  * | handler    | no; `@OncePerTick` locks a unique key    | no               | no                 | no           |
  * | claim-only | by `@OncePerTick`                        | no               | no                 | no           |
@@ -44,7 +44,7 @@ import type { ClaimOnly, Direct, Handler, Inner, Requested, Tick, Untracked } fr
 import { DirectCallWarner } from './direct-call-warner.js';
 import type { DuplicateRunDetector } from './duplicate-run-detector.js';
 import type { LeaderHandoff } from './leader-handoff.js';
-import type { RequestRunner } from './request-runner.js';
+import type { HandlerCallRunner } from './handler-call-runner.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import { StartCheck } from './start-check.js';
 import type { TickAdmission } from './tick-admission.js';
@@ -67,7 +67,7 @@ export interface PipelineParts {
   readonly grants: TickGrants;
   readonly recording: Recording;
   readonly executor: RunExecutor;
-  readonly requests: RequestRunner;
+  readonly handlerCalls: HandlerCallRunner;
   readonly log: RunLogger;
 }
 
@@ -87,11 +87,11 @@ export class RunPipeline {
    * instance may run it, and if so calls `enter`, which records and executes the run.
    */
   async run(call: ScheduledCall, admission: AdmissionPolicy): Promise<unknown> {
-    const { context, requests, handoff, executor } = this.parts;
+    const { context, handlerCalls, handoff, executor } = this.parts;
     const run = this.classifier.ofGuard(call);
     const admit = (steps: Partial<AdmissionSteps>): Promise<unknown> =>
       context.shutdown.track(() => admission.admit({ ...UNTRACKED, ...steps }));
-    if (run.kind === 'handler') return admit({ enter: (grant) => requests.serve(run.job, grant) });
+    if (run.kind === 'handler') return admit({ enter: (grant) => handlerCalls.serve(run.job, grant) });
     const skip = (refusal: Refusal): undefined => this.skip(call, admission.key(), refusal);
     let hasEntered = false;
     const enter = async (grant: RunGrant): Promise<unknown> => {
@@ -252,7 +252,7 @@ export class RunPipeline {
 
   /** Runs an admitted call: as a new run, as part of the enclosing one, or without any. */
   private execute(run: Executable, grant: RunGrant): Promise<RunOutcome> {
-    const { executor, requests } = this.parts;
+    const { executor, handlerCalls } = this.parts;
     switch (run.kind) {
       case 'tick':
       case 'direct':
@@ -263,7 +263,7 @@ export class RunPipeline {
         if (!run.scope.isOpen) return outcomeOf(grant.body);
         return outcomeOf(() => executor.continue(run.scope, { ...grant, call: run.call }));
       case 'handler':
-        return outcomeOf(() => requests.serve(run.job, grant));
+        return outcomeOf(() => handlerCalls.serve(run.job, grant));
       case 'claim-only':
         return this.isRemoved(run) ? Promise.resolve({ why: REMOVED.error }) : outcomeOf(grant.body);
       case 'untracked':

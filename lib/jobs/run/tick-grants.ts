@@ -9,7 +9,7 @@ import type { TickCall } from '../definitions/tick-call.js';
 import { overlapKey, tickKey } from '../definitions/tick-key.js';
 import { currentRunScope } from '../run-scope.js';
 import { OverlapGuard } from './overlap-guard.js';
-import type { RequestRunner } from './request-runner.js';
+import type { HandlerCallRunner } from './handler-call-runner.js';
 import type { RunExecutor, RunGrant } from './run-executor.js';
 import type { ClaimedTick, TickClaim, TickClaimer } from './tick-claimer.js';
 
@@ -22,7 +22,7 @@ export class TickGrants {
     private readonly leases: LeaseSource,
     private readonly claimer: TickClaimer,
     private readonly executor: RunExecutor,
-    private readonly requests: RequestRunner,
+    private readonly handlerCalls: HandlerCallRunner,
   ) {
     this.overlaps = new OverlapGuard(context, leases);
   }
@@ -87,7 +87,11 @@ export class TickGrants {
     if ('why' in lock && call.isRequest) throw refusedRequest(call.site, lock.why);
     if ('why' in lock) return this.skip(call, overlapKey(job), lock);
     try {
-      return await this.under(lock, call.isRequest ? () => this.requests.watchBlocking(body) : body, true);
+      return await this.under(
+        lock,
+        call.isRequest ? () => this.handlerCalls.watchBlocking(body) : body,
+        true,
+      );
     } finally {
       await lock[Symbol.asyncDispose]();
     }

@@ -30,7 +30,7 @@ export class HandlerScope extends RunScope {
   }
 }
 
-export class RequestRunner {
+export class HandlerCallRunner {
   constructor(
     private readonly context: RuntimeContext,
     private readonly recording: Recording,
