@@ -20,19 +20,21 @@ const OFFER_MS = 1_000;
 /**
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
  * subscriber inherits the lock, so checks made by the method still hold; reacquiring would let another holder in
- * between. A further or late subscriber gets the same Observable under a lock of its own, or without one if it is
- * connectable. The method may have started its work, as with `from(promise)`, so it is called again only if its lock
- * was lost before it returned, which makes its checks worthless.
+ * between. A further or late subscriber needs a lock of its own, unless the Observable is connectable.
+ *
+ * A synchronous method may have started its work, as with `from(promise)`, so that subscriber gets the same Observable.
+ * The method is called again for a retry after a failure, and if it is async, so that its checks run under the new lock.
  */
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
   call: GuardedCall,
-  { decorator, site }: Pick<Invocation, 'decorator' | 'site'>,
+  method: Pick<Invocation, 'decorator' | 'site'> & { readonly isObservable?: boolean | undefined },
   scheduled?: ScheduledCall,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
+    let hasFailed = false;
     const body = async (lease: Lease): Promise<unknown> => {
-      const result = refuseGenerator(decorator, await call.body(lease), site);
+      const result = refuseGenerator(method.decorator, await call.body(lease), method.site);
       const running = { context, lease, call };
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
@@ -40,8 +42,9 @@ export function runWithDeferredRelease(
         if (read) resolve(result);
         return read ?? result;
       }
-      const repeated = lease instanceof HeldLease && lease.loss ? call : { ...call, body: () => result };
-      const later = needsSubscriber(result) ? calls.observe(repeated) : result;
+      const repeat = (next: Lease): unknown =>
+        hasFailed || method.isObservable === false ? call.body(next) : result;
+      const later = needsSubscriber(result) ? calls.observe({ ...call, body: repeat }) : result;
       return new Promise((release) => {
         resolve(
           startIfRunning(result, offerLock(result, running, { release, ended, later }), running, OFFER_MS),
@@ -50,7 +53,10 @@ export function runWithDeferredRelease(
     };
     const guarded = { ...call, body };
     const ended = scheduled ? calls.runScheduled(guarded, scheduled) : calls.run(guarded);
-    ended.then(resolve, reject);
+    ended.then(resolve, (error: Error) => {
+      hasFailed = true;
+      reject(error);
+    });
   });
 }
 

@@ -111,11 +111,13 @@ describe.each([
 ] as [string, MethodDecorator[]][])('%s changes neither the values nor the work', (_guards, guards) => {
   const consumers = Object.entries({ ...CONSUMERS, ...(!guards.includes(once) && REPEATERS) });
 
-  test.each(Object.entries(FORMS))('of a method that returns %s', async (_form, form) => {
+  test.each(Object.entries(FORMS))('of a method that returns %s', async (name, form) => {
     let runs = 0;
     const plain = (): Result => form(async () => ++runs);
     const { call, pause } = await start(guards, plain);
     for (const [consumer, consume] of consumers) {
+      // A retry calls a locked method again, which has a test of its own below.
+      if (consumer === 'retry' && name === 'started work that fails') continue;
       const outcomeOf = async (method: () => Result) => {
         runs = 0;
         keys++;
@@ -131,4 +133,12 @@ test('the cold work of a late or further subscriber runs under a new lock', asyn
   const result = call();
   await lastValueFrom(pause);
   expect((await lastValueFrom(collect(concat(result, result)))).map(Number)).toEqual([2, 3]);
+});
+
+test('a retry repeats the checks of the method, because another holder may have come in between', async () => {
+  let [attempts, payments] = [0, 0];
+  const charge = defer(async () => (++attempts === 1 ? fail() : ++payments));
+  const { call } = await start([Locked('k')], () => (payments > 0 ? of('paid') : charge));
+  const pay = () => lastValueFrom(from(call()).pipe(retry(1)));
+  expect(await Promise.all([pay(), pay()])).toEqual(['paid', 1]);
 });
