@@ -250,7 +250,8 @@ function selectEditedTests(release, folder, globs) {
   const durations = existsSync(record) ? JSON.parse(readFileSync(record, 'utf8')) : {};
   const isSampled = Boolean(process.env['INTERLOCK_SAMPLE']);
   const listed = (release.changes ?? []).filter(({ titles }) => !titles).map(({ file }) => file);
-  const canRun = picomatch([...globs], { ignore: [...REPOSITORY_SPECS, ...listed] });
+  const tooSlow = isSampled ? (release.exhaustive ?? []) : [];
+  const canRun = picomatch([...globs], { ignore: [...REPOSITORY_SPECS, ...listed, ...tooSlow] });
   const candidates = [...released.keys()]
     .filter((file) => file.endsWith('.spec.ts') && canRun(relative('test', file)))
     .filter((file) => !isSampled || tierOf('nest-12', file) !== 'exhaustive')

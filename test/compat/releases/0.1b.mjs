@@ -1,5 +1,6 @@
 import { HOLDER_DETAILS } from './holder-details.mjs';
 import { ANY_DURATION, ZERO_COUNTERS } from './additions.mjs';
+import { HEALTH_MESSAGES } from './health-messages.mjs';
 import { wordingReplacements } from './wording.mjs';
 
 /** @type {import('./index.mjs').Release} */
@@ -78,6 +79,7 @@ export default {
     ...HOLDER_DETAILS,
     ANY_DURATION,
     ...ZERO_COUNTERS,
+    ...HEALTH_MESSAGES,
     ...wordingReplacements('0.1b'),
     // The release refused an interval, which now has ticks.
     {
@@ -109,7 +111,18 @@ export default {
   ],
   changes: [
     {
-      file: '{e2e/{health-in-trouble,outage-log},testing/{contract,manual-clock}}.spec.ts',
+      file: 'e2e/health-in-trouble.spec.ts',
+      titles: ['is tried with every backend there is'],
+      internal: 'the folders of the source tree',
+    },
+    {
+      file: 'e2e/outage-log.spec.ts',
+      titles: ['an outage is one line, its end another one'],
+      internal: 'the wording of the debug line about an entry that may remain on the server',
+    },
+    {
+      file: 'testing/{contract,manual-clock}.spec.ts',
+      titles: ['fails a test after which something is left on the server', 'ManualClock does not go back'],
       internal: 'the wording of messages',
     },
   ],

@@ -84,13 +84,53 @@ export default {
   ],
   changes: [
     {
-      file: '{e2e/internals,jobs/{clock-changes,next-tick,shards,tick}}.spec.ts',
-      internal: 'modules without a public name',
+      file: 'e2e/internals.spec.ts',
+      internal: 'the import of ANY_CRON',
     },
-    { file: 'e2e/health-in-trouble.spec.ts', internal: 'the folders of the source tree' },
     {
-      file: '{cli/command-line,e2e/{keys,module}}.spec.ts',
-      internal: 'the columns of tables, and the lists of options in messages',
+      file: 'jobs/{clock-changes,next-tick,tick}.spec.ts',
+      internal: 'the import of CronTicks',
+    },
+    {
+      file: 'jobs/shards.spec.ts',
+      internal: 'the import of quota()',
+    },
+    {
+      file: 'e2e/health-in-trouble.spec.ts',
+      titles: ['the health fault matrix covers every backend'],
+      internal: 'the folders of the source tree',
+    },
+    {
+      file: 'e2e/health{,-in-trouble}.spec.ts',
+      titles: ['under Sentinels is down while a server that the locks need is frozen'],
+      internal: 'a race: the health check must see the fault before the Sentinels fail over',
+    },
+    {
+      file: 'e2e/{keys,module}.spec.ts',
+      titles: [
+        'class definition fails for the key "a" with the options {"wiat":1}',
+        'forRoot rejects an unknown setting synchronously',
+      ],
+      internal: 'the list of valid options in a message',
+    },
+    {
+      file: 'cli/command-line.spec.ts',
+      titles: ['lists held locks as a table and as JSON'],
+      internal: 'the columns of the table that `ls` prints',
+    },
+    {
+      file: 'cli/command-line.spec.ts',
+      titles: ['inspects a held key and a free key'],
+      internal: 'the wording of messages',
+    },
+    {
+      file: 'cli/command-line.spec.ts',
+      titles: [
+        'prints its help and version',
+        'matches the output in the docs',
+        'matches the documented doctor output for each backend',
+      ],
+      internal: 'the package.json and the docs of its own release',
     },
     {
       file: '{e2e/once-per-tick,jobs/documents}.spec.ts',

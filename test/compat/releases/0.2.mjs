@@ -47,5 +47,11 @@ export default {
     // its own declarations refuse this value too
     { file: 'e2e/remedies.spec.ts', before: '{ link: undefined })', now: '{ link: undefined } as object)' },
   ],
-  changes: [{ file: 'e2e/outage-log.spec.ts', internal: 'the wording of messages' }],
+  changes: [
+    {
+      file: 'e2e/outage-log.spec.ts',
+      titles: ['names all simultaneously lost locks'],
+      internal: 'the reason code `silent` in a warning, which now describes the reason',
+    },
+  ],
 };

@@ -56,10 +56,24 @@ export default {
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
   ],
   changes: [
-    { file: 'jobs/handler-slots.spec.ts', internal: 'the wording of messages' },
+    {
+      file: 'jobs/record-faults.spec.ts',
+      titles: ['back off and are logged once if the server rejects them'],
+      internal: 'a method of MemoryJobLogStore, which it replaces',
+    },
+    {
+      file: 'jobs/handler-slots.spec.ts',
+      titles: ['is reported if no instance passes its guards'],
+      internal: 'the wording of messages',
+    },
+    // their fixture calls the method in place of its timer
     {
       file: 'jobs/{record-faults,registered}.spec.ts',
-      internal: 'a fixture that calls the method in place of its timer',
+      titles: [
+        'do not prevent runs, and are repeated after recovery',
+        'to null ends the override of a decorated job at once',
+      ],
+      note: 'A direct call of a `@OncePerTick` method logs a warning if its tick has already run',
     },
   ],
 };

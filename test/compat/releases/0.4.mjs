@@ -37,10 +37,28 @@ export default {
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: "'nestjs-interlock/package.json'" },
   ],
   changes: [
-    { file: 'e2e/stuck-locks.spec.ts', internal: 'modules without a public name' },
+    {
+      file: 'e2e/stuck-locks.spec.ts',
+      internal: 'the import of printedKey()',
+    },
     {
       file: 'jobs/leader-handoff.spec.ts',
+      titles: [
+        'leads until its own job ends, and its successor runs the ticks of that time under @LeaderOnly',
+        'passes on the ticks that it has not caught up itself',
+        'causes no overlap under waitForCompletion',
+        'leaves its successor the time to run the ticks of a job that must not overlap',
+        'causes no alert for the ticks that find the lock held by a caught-up run',
+        'an only instance that resigns runs the ticks between its terms',
+        'hands off the leadership with the ticks of',
+      ],
       note: 'If a new leader must run every tick of a handoff, not only the latest',
+    },
+    // a partitioned leader no longer runs a tick whose record it cannot write
+    {
+      file: 'jobs/leader-handoff.spec.ts',
+      titles: ['a leader that is partitioned hands off no tick'],
+      note: 'Use `@OncePerTick` for a tick that must outlast a long outage',
     },
   ],
 };

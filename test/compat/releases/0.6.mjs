@@ -21,6 +21,17 @@ export default {
     },
     {
       file: 'backends/sql/connection-gate.slow.spec.ts',
+      titles: ['tries one connection every 8 s while the server stalls logins'],
+      note: 'Stalled logins are retried a second apart, without backoff',
+    },
+    {
+      file: 'backends/sql/connection-gate.slow.spec.ts',
+      titles: ['tries one connection every 8 s while the server blocks everything'],
+      internal: 'the flag with which a session check enters ConnectionGate, and the backoff of those checks',
+    },
+    {
+      file: 'backends/sql/connection-gate.slow.spec.ts',
+      titles: ['leaves twice the pool size of sessions behind blocked writes'],
       internal: 'the flag with which a session check enters ConnectionGate',
     },
     {

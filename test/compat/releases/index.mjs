@@ -18,6 +18,7 @@ import v07 from './0.7.mjs';
  * @property {Readonly<Record<string, string>>} entries its entry points, and their sources in `lib`
  * @property {readonly { file: string, title: string, why: string }[]} excluded tests that rely on more than the public API
  * @property {readonly { file: string, before: string, now: string }[]} replacements edits to its tests, such as relaxed assertions on wording
+ * @property {readonly string[]} [exhaustive] specs that are too slow for a sampled run, although their names do not say so
  * @property {readonly Change[]} [changes] the reasons why some of its edited tests fail
  */
 
@@ -25,7 +26,7 @@ import v07 from './0.7.mjs';
  * Tests that fail on purpose. They are left out of the release that lists them, and of the earlier ones.
  * @typedef {object} Change
  * @property {string} file a glob of spec files
- * @property {readonly string[]} [titles] parts of the names that Jest prints; by default, every test
+ * @property {readonly string[]} [titles] parts of the names that Jest prints; omitted only for a file that cannot load
  * @property {string} [note] the words of the release's upgrade notes that describe the new behaviour
  * @property {string} [internal] instead of a note: the detail that the tests rely on, which the compatibility policy does not promise
  */
