@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { runInThisContext } from 'node:vm';
 import { EtcdFailure } from '../../../lib/backends/etcd/client/etcd-failure.js';
 import { etcd } from '../../../lib/backends/etcd/index.js';
-import type { Lease } from '../../../lib/backends/etcd/lease.interface.js';
+import { Lease } from '../../../lib/backends/etcd/lease.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
