@@ -23,7 +23,8 @@ const OFFER_MS = 1_000;
  * between. A further or late subscriber needs a lock of its own, unless the Observable is connectable.
  *
  * A synchronous method may have started its work, as with `from(promise)`, so that subscriber gets the same Observable.
- * The method is called again for a retry after a failure, and if it is async, so that its checks run under the new lock.
+ * After a failed attempt or a lost lock, and if the method is async, it is called again instead, so that its checks run
+ * under the new lock.
  */
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
@@ -32,19 +33,26 @@ export function runWithDeferredRelease(
   scheduled?: ScheduledCall,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    let hasFailed = false;
     const body = async (lease: Lease): Promise<unknown> => {
       const result = refuseGenerator(method.decorator, await call.body(lease), method.site);
-      const running = { context, lease, call };
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
-        const read = awaitStreamRead(result, running);
+        const read = awaitStreamRead(result, { context, lease, call });
         if (read) resolve(result);
         return read ?? result;
       }
-      const repeat = (next: Lease): unknown =>
-        hasFailed || method.isObservable === false ? call.body(next) : result;
-      const later = needsSubscriber(result) ? calls.observe({ ...call, body: repeat }) : result;
+      let hasFailed = false;
+      const mustRepeat = (): boolean =>
+        hasFailed ||
+        method.isObservable === false ||
+        (lease instanceof HeldLease && lease.loss !== undefined);
+      const again: GuardedCall = {
+        ...call,
+        body: (next) => (mustRepeat() ? call.body(next) : result),
+        onFailedAttempt: () => void (hasFailed = true),
+      };
+      const running = { context, lease, call: again };
+      const later = needsSubscriber(result) ? calls.observe(again) : result;
       return new Promise((release) => {
         resolve(
           startIfRunning(result, offerLock(result, running, { release, ended, later }), running, OFFER_MS),
@@ -53,10 +61,7 @@ export function runWithDeferredRelease(
     };
     const guarded = { ...call, body };
     const ended = scheduled ? calls.runScheduled(guarded, scheduled) : calls.run(guarded);
-    ended.then(resolve, (error: Error) => {
-      hasFailed = true;
-      reject(error);
-    });
+    ended.then(resolve, reject);
   });
 }
 

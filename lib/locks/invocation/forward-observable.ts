@@ -82,6 +82,7 @@ export function forwardObservable(
       if (abandoned?.request) abandoned.cut(() => ended.next());
       else ended.next();
       if (followed.isFinished) return markFinished(subscriber);
+      if (values === 0) running?.call.onFailedAttempt?.();
       if (hasLeftOnValue) observer?.onLeftOnValue?.();
       // The handler behind an interceptor may continue, so `trackHandler` judges it.
       if (!scope?.handler) observer?.onIncomplete();
@@ -112,7 +113,10 @@ export function forwardObservable(
         isOnValue = false;
         end();
       },
-      error: (error: Error) => afterWork(() => reject(error)),
+      error: (error: Error) => {
+        running?.call.onFailedAttempt?.();
+        afterWork(() => reject(error));
+      },
       complete: () =>
         afterWork(() => {
           if (running && !isCut) markFinished(subscriber);

@@ -77,6 +77,7 @@ class LateObservable {
    * Serves `from`, `switchMap` and the like, which also take a method's Promise of an Observable. The key comes from
    * RxJS, because it ignores a `Symbol.observable` that a polyfill defines after it has loaded.
    */
+  // oxlint-disable-next-line typescript/no-deprecated -- RxJS 7 has no other way to read its key
   [observable](this: Promise<unknown>): unknown {
     return observe(this, () => isOwnPromise(this));
   }

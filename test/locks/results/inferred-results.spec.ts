@@ -1,4 +1,5 @@
 /** Compares each result of a method without a declared type, for each consumer, with that of the undecorated method. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import {
@@ -12,12 +13,14 @@ import {
   isObservable,
   lastValueFrom,
   map,
+  NEVER,
   of,
   repeat,
   retry,
   shareReplay,
   switchMap,
   take,
+  timeout,
   toArray,
   type Observable,
   type ObservableInput,
@@ -27,6 +30,7 @@ import {
   LeaderOnly,
   Locked,
   LockModule,
+  LockService,
   memory,
   MemoryServer,
   OncePerKey,
@@ -86,7 +90,7 @@ async function start(guards: readonly MethodDecorator[], body: () => Result) {
   const app = closeLater(await Test.createTestingModule({ imports, providers: [Service] }).compile());
   await app.init();
   const pause = defer(() => clock.settle().then(() => clock.advance(2_000)));
-  return { call: () => app.get(Service).run(), pause };
+  return { call: () => app.get(Service).run(), pause, locks: app.get(LockService) };
 }
 
 /** Lists the values, with those of an inner Observable as a nested list, and then any error. */
@@ -135,10 +139,27 @@ test('the cold work of a late or further subscriber runs under a new lock', asyn
   expect((await lastValueFrom(collect(concat(result, result)))).map(Number)).toEqual([2, 3]);
 });
 
-test('a retry repeats the checks of the method, because another holder may have come in between', async () => {
-  let [attempts, payments] = [0, 0];
-  const charge = defer(async () => (++attempts === 1 ? fail() : ++payments));
-  const { call } = await start([Locked('k')], () => (payments > 0 ? of('paid') : charge));
-  const pay = () => lastValueFrom(from(call()).pipe(retry(1)));
-  expect(await Promise.all([pay(), pay()])).toEqual(['paid', 1]);
+describe('the checks of a method run again under the new lock', () => {
+  test.each<[string, Observable<never>, Consumer]>([
+    ['a failure', defer(fail), (call) => from(call()).pipe(retry(1))],
+    ['a late failure', defer(fail), (call, pause) => concat(pause, from(call()).pipe(retry(1)))],
+    ['a timeout', NEVER, (call) => from(call()).pipe(timeout(20), retry(50))],
+  ])('for a retry after %s', async (_name, first, consume) => {
+    let calls = 0;
+    const { call, pause } = await start([Locked('k')], () => (++calls === 1 ? first : of('already paid')));
+    expect(await lastValueFrom(consume(call, pause))).toBe('already paid');
+  });
+
+  test('after the first lock was lost', async () => {
+    let calls = 0;
+    const { call, locks } = await start([Locked('k')], (): Result =>
+      ++calls === 1
+        ? locks
+            .forceRelease('k')
+            .then(() => nextTurn())
+            .then(() => of('charged'))
+        : of('already paid'),
+    );
+    expect(await lastValueFrom(await (call() as Promise<Observable<string>>))).toBe('already paid');
+  });
 });
