@@ -92,6 +92,8 @@ describe('an instance that shuts down', () => {
           .filter((tick) => tick < '03:00:40')
           .at(-1),
       ).toBe('03:00:01');
+      expect(fixture.alerts.splice(0)).toMatchObject([{ outcome: 'missed', missedTicks: 38 }]);
+      expect(fixture.logged.splice(0)).toEqual([expect.stringContaining('was due but did not run')]);
       await expectEveryTick('03:00:40', '03:01:20');
     },
   );
@@ -113,14 +115,14 @@ describe('an instance that shuts down', () => {
   )(
     'has the earlier ticks skipped, and the next one wait for the late run, under %s',
     async (_kind, more) => {
-      const { jobs } = await handOff(() => [Cron('0,14,28,42 * * * * *'), LeaderOnly(), ...more()], 5_000);
+      const { jobs } = await handOff(() => [Cron('0,21,28,42 * * * * *'), LeaderOnly(), ...more()], 5_000);
       await fixture.until('03:00:44.900');
       expect(fixture.runsOf(JOB)).toEqual(['03:00:00', '03:00:28']);
       await fixture.until('03:00:59');
       const history = (await jobs.runs(JOB)).map(
         ({ tick, outcome, reason = outcome }) => `${timeOf(tick)} ${reason}`,
       );
-      expect(history).toEqual(['03:00:42 done', '03:00:28 done', '03:00:14 superseded', '03:00:00 done']);
+      expect(history).toEqual(['03:00:42 done', '03:00:28 done', '03:00:21 superseded', '03:00:00 done']);
       await fixture.until('03:01:30');
       expect([fixture.reported, fixture.logged]).toEqual([[], []]);
     },

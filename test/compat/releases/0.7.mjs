@@ -12,6 +12,11 @@ export default {
   replacements: previous.replacements,
   changes: [
     {
+      file: '**/*handoff.*',
+      titles: ['and its successor runs the latest tick', 'has the earlier ticks skipped'],
+      note: 'the ticks that a change of leader holds up for more than 20 s',
+    },
+    {
       file: '**/{deferred-release,observables}.*',
       titles: [
         'repeats the call under a new lock for each further subscription',
