@@ -58,7 +58,10 @@ export function forwardObservable(
           (value) => {
             if (last === work) last = value;
           },
-          () => observer?.onIncomplete(),
+          () => {
+            running?.call.onFailedAttempt?.();
+            observer?.onIncomplete();
+          },
         )
         .then(() => unsettled.delete(settled));
       unsettled.add(settled);
@@ -82,7 +85,7 @@ export function forwardObservable(
       if (abandoned?.request) abandoned.cut(() => ended.next());
       else ended.next();
       if (followed.isFinished) return markFinished(subscriber);
-      if (values === 0) running?.call.onFailedAttempt?.();
+      running?.call.onFailedAttempt?.();
       if (hasLeftOnValue) observer?.onLeftOnValue?.();
       // The handler behind an interceptor may continue, so `trackHandler` judges it.
       if (!scope?.handler) observer?.onIncomplete();

@@ -71,7 +71,7 @@ export interface GuardedCall {
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;
   readonly body: (lease: Lease) => unknown;
-  /** Called if the Observable of the body fails, or is unsubscribed before its first value. A retry may follow. */
+  /** Called if the Observable of the body fails, or is unsubscribed before its end. A retry may follow. */
   readonly onFailedAttempt?: () => void;
   /** Returns the call's result, or throws, when the key is busy. */
   readonly whenBusy: (error: LockTimeoutError) => unknown;

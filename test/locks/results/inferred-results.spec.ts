@@ -140,9 +140,27 @@ test('the cold work of a late or further subscriber runs under a new lock', asyn
 });
 
 describe('the checks of a method run again under the new lock', () => {
-  test.each<[string, Observable<never>, Consumer]>([
+  test.each<[string, Observable<unknown>, Consumer]>([
     ['a failure', defer(fail), (call) => from(call()).pipe(retry(1))],
     ['a late failure', defer(fail), (call, pause) => concat(pause, from(call()).pipe(retry(1)))],
+    [
+      'a rejected value',
+      of(503),
+      (call) =>
+        from(call()).pipe(
+          map((value) => (value === 503 ? fail() : value)),
+          retry(1),
+        ),
+    ],
+    [
+      'a rejected Promise',
+      defer(() => of(Promise.resolve().then(fail))),
+      (call) =>
+        from(call()).pipe(
+          concatMap(async (value) => value),
+          retry(1),
+        ),
+    ],
     ['a timeout', NEVER, (call) => from(call()).pipe(timeout(20), retry(50))],
   ])('for a retry after %s', async (_name, first, consume) => {
     let calls = 0;
