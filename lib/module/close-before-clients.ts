@@ -1,57 +1,89 @@
 /** Closes the locks just before the application closes the client or pool that it has supplied to them. */
-import type { OnApplicationShutdown } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
+import { fieldOf, fieldsOf } from '../common/reflection.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
+import { unwrapProvider } from '../nest/internals/instrumented-providers.js';
 import { suppliedClientsOf } from '../spi/supplied-clients.js';
-import { clientOwners } from './client-owners.js';
 
-const HOOK = 'onApplicationShutdown';
+/** The methods that close a client, across all supported drivers. */
+const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
 
 /**
- * Makes the shutdown hook of each client's owner close the locks first. The hooks keep their order. Returns a function
- * that restores them, because another application may reuse a provider.
+ * Makes each supplied client close its lock services before itself. Shutdown hooks and queue workers thus have locks
+ * for as long as they have the client. Returns functions that restore the clients, which may outlive the application.
  */
-export function closeLocksBeforeClients(modules: ModulesContainer): () => void {
-  const restorers = [...servicesByOwner(modules)].map(([owner, services]) =>
-    precedeHook(owner, async () => {
+export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
+  return [...servicesByClient(modules)].map(([client, services]) =>
+    precedeClose(client, async () => {
       // Running work may use several of the services.
-      await Promise.all([...services].map((service) => service.finishWork()));
-      await Promise.all([...services].map((service) => service.stop()));
+      await Promise.allSettled(services.map((service) => service.finishWork()));
+      await Promise.allSettled(services.map((service) => service.stop()));
     }),
   );
-  return () => {
-    while (restorers.length > 0) restorers.pop()?.();
-  };
 }
 
-function servicesByOwner(modules: ModulesContainer): Map<OnApplicationShutdown, Set<LockService>> {
-  const services = new Map<OnApplicationShutdown, Set<LockService>>();
-  for (const provider of [...modules.values()].flatMap(({ providers }) => [...providers.values()])) {
-    const { instance } = provider;
-    if (!(instance instanceof LockService)) continue;
-    const clients = suppliedClientsOf(runtimeOf(instance).context.traits);
-    for (const owner of clients.flatMap((client) => clientOwners(provider, client)).filter(hasHook))
-      services.set(owner, (services.get(owner) ?? new Set<LockService>()).add(instance));
-  }
+function servicesByClient(modules: ModulesContainer): Map<object, LockService[]> {
+  const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
+  const providers = wrappers.map(({ instance }): unknown => instance);
+  const services = new Map<object, LockService[]>();
+  for (const service of new Set(providers.filter((provider) => provider instanceof LockService)))
+    for (const client of suppliedClientsOf(runtimeOf(service).context.traits))
+      for (const closable of [client, ...dataSourcesOf(client, providers)])
+        services.set(closable, [...(services.get(closable) ?? []), service]);
   return services;
 }
 
-function hasHook(instance: unknown): instance is OnApplicationShutdown {
-  return typeof (instance as Partial<OnApplicationShutdown> | undefined)?.[HOOK] === 'function';
+/** TypeORM takes its connections from running transactions before it ends a `pg` pool, so its `destroy` must wait too. */
+function dataSourcesOf(pool: object, providers: readonly unknown[]): Set<object> {
+  const target = unwrapProvider(pool);
+  const candidates = providers.map(unwrapProvider).flatMap((provider) => [provider, ...fieldsOf(provider)]);
+  return new Set(
+    candidates.filter((one): one is object => fieldOf(fieldOf(one, 'driver'), 'master') === target),
+  );
 }
 
-/** Returns a function that undoes the change. A frozen provider is left as it is. */
-function precedeHook(owner: OnApplicationShutdown, step: () => Promise<void>): () => void {
-  const ownProperty = Reflect.getOwnPropertyDescriptor(owner, HOOK);
-  const hook = owner[HOOK];
-  const value = async (signal?: string): Promise<void> => {
-    await step();
-    await hook.call(owner, signal);
+/** Delays the client's close methods until `step` has run once. Returns a function that undoes the change. */
+function precedeClose(client: object, step: () => Promise<void>): () => Promise<void> {
+  let running: Promise<void> | undefined;
+  let hasEnded = false;
+  const delay = (close: () => unknown): Promise<unknown> => {
+    const isRepeat = running !== undefined;
+    running ??= step().then(() => void (hasEnded = true));
+    const closed = running.then(close);
+    // Nothing awaits a synchronous method, and a second caller could not see that the client was already closing.
+    const settled = closed.catch(() => undefined);
+    return isRepeat ? settled : closed;
   };
-  Reflect.defineProperty(owner, HOOK, { value, configurable: true, writable: true });
+  const restorers = CLOSE_METHODS.map((name) =>
+    interceptMethod(client, name, (close, args) => {
+      // ioredis reconnects through `disconnect(true)`.
+      const isReconnect = name === 'disconnect' && args[0] === true;
+      return hasEnded || isReconnect ? close() : delay(close);
+    }),
+  );
+  return async () => {
+    await running;
+    hasEnded = true;
+    for (const restore of restorers) restore?.();
+  };
+}
+
+/** Returns a function that restores the method, if there is one. A frozen object is left as it is. */
+function interceptMethod(
+  owner: object,
+  name: string,
+  intercept: (call: () => unknown, args: readonly unknown[]) => unknown,
+): (() => void) | undefined {
+  const method: unknown = Reflect.get(owner, name);
+  if (typeof method !== 'function') return undefined;
+  const ownProperty = Reflect.getOwnPropertyDescriptor(owner, name);
+  function value(this: unknown, ...args: unknown[]): unknown {
+    return intercept(() => Reflect.apply(method as () => unknown, this, args), args);
+  }
+  Reflect.defineProperty(owner, name, { value, configurable: true, writable: true });
   return () => {
-    if (ownProperty) Reflect.defineProperty(owner, HOOK, ownProperty);
-    else Reflect.deleteProperty(owner, HOOK);
+    if (ownProperty) Reflect.defineProperty(owner, name, ownProperty);
+    else Reflect.deleteProperty(owner, name);
   };
 }

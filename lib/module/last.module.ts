@@ -1,5 +1,11 @@
 /** The module that shuts down last, to keep locks available to other modules' shutdown hooks. */
-import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from '@nestjs/common';
+import {
+  Inject,
+  Module,
+  type BeforeApplicationShutdown,
+  type OnApplicationShutdown,
+  type OnModuleDestroy,
+} from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { LockService } from '../locks/lock.service.js';
@@ -13,23 +19,25 @@ import { postponeMongooseShutdown } from './mongoose-shutdown.js';
  * closes global modules in reverse import order. A service stops sooner if the application closes its client.
  */
 @Module({})
-export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
+export class LastModule implements OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown {
   private connectionClosers: (() => Promise<void>)[] | undefined;
-  private restoreHooks: (() => void) | undefined;
+  private clientRestorers: (() => Promise<void>)[] | undefined;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     setModuleDistance(Infinity, LastModule, modules);
   }
 
   onModuleDestroy(): void {
-    // This comes first, so that the locks are postponed together with the hooks of Mongoose.
-    this.restoreHooks ??= closeLocksBeforeClients(this.modules);
     for (const [instance, owner] of this.instances()) {
       if (!(instance instanceof LockService)) continue;
       const { shutdown, traits } = runtimeOf(instance).context;
       shutdown.isStopDeferred ||= this.isUsedAfter(owner);
       if (traits.name === 'mongodb') this.connectionClosers ??= postponeMongooseShutdown(this.modules);
     }
+  }
+
+  beforeApplicationShutdown(): void {
+    this.clientRestorers ??= closeLocksBeforeClients(this.modules);
   }
 
   /** Performs the shutdown that the services deferred, then closes the connections that they may use. */
@@ -40,8 +48,8 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
     try {
       await Promise.all(instances.map(async (instance) => instance.onApplicationShutdown()));
     } finally {
+      await Promise.all(this.clientRestorers?.splice(0).map((restore) => restore()) ?? []);
       await Promise.all(this.connectionClosers?.splice(0).map((close) => close()) ?? []);
-      this.restoreHooks?.();
     }
   }
 

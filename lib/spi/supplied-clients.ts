@@ -2,14 +2,14 @@
 import type { BackendTraits, LockBackend } from './lock-backend.js';
 
 /** By traits, because a wrapper around a backend passes them on. */
-const byTraits = new WeakMap<BackendTraits, readonly unknown[]>();
+const byTraits = new WeakMap<BackendTraits, readonly object[]>();
 
-export function withSuppliedClients(backend: LockBackend, clients: readonly unknown[]): LockBackend {
+export function withSuppliedClients(backend: LockBackend, clients: readonly object[]): LockBackend {
   byTraits.set(backend.traits, clients);
   return backend;
 }
 
 /** Empty for a backend with its own connections, a custom backend, and one from another copy of this package. */
-export function suppliedClientsOf(traits: BackendTraits): readonly unknown[] {
+export function suppliedClientsOf(traits: BackendTraits): readonly object[] {
   return byTraits.get(traits) ?? [];
 }

@@ -25,6 +25,11 @@ beforeEach(async () => {
   client = new Redis(server.url);
   await client.flushall();
   events = [];
+  const disconnect = client.disconnect.bind(client);
+  client.disconnect = (reconnect) => {
+    events.push(reconnect ? 'reconnect' : 'client');
+    disconnect(reconnect);
+  };
 });
 afterEach(() => {
   if (!events.includes('client')) client.disconnect();
@@ -35,7 +40,6 @@ afterAll(async () => {
 });
 
 function closeClient(): void {
-  events.push('client');
   client.disconnect();
 }
 
@@ -93,6 +97,7 @@ const LAYOUTS: Record<string, () => DynamicModule[]> = {
   'a global module before the locks': () => [asGlobal(clientModule()), lockModule([])],
   'a global module after the locks': () => [lockModule([]), asGlobal(clientModule())],
   'a global module after a worker': () => [workerModule(), asGlobal(clientModule()), lockModule([])],
+  'a module that the locks do not inject': () => [LockModule.forRoot(options()), clientModule()],
   'a provider that holds it': () => [lockModule([moduleOf([Database])], [Database])],
   'a provider that hides it': () => {
     const hiding = { provide: 'hiding', useValue: { onApplicationShutdown: closeClient } };
@@ -143,12 +148,24 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     },
   );
 
-  test('the hook of an injected provider without the client leaves the locks to workers', async () => {
-    const logger = { provide: 'logger', useValue: { onApplicationShutdown: () => events.push('logger') } };
-    const imports = [moduleOf([logger]), moduleOf([{ provide: Redis, useFactory: () => client }])];
-    const app = await start([workerModule(), lockModule(imports, ['logger', Redis])], isInstrumented);
+  test.each([
+    ['leaves the client open', () => undefined],
+    ['reconnects', () => client.disconnect(true)],
+  ])('a hook that %s leaves the locks to workers', async (_name, hook) => {
+    const owner = moduleOf([{ provide: Redis, useFactory: () => client }], hook);
+    await (await start([workerModule(), lockModule([owner])], isInstrumented)).close();
+    expect(events.filter((event) => event !== 'reconnect')).toEqual(['worker', 'locks']);
+  });
+
+  test('the hook that closes the client can use locks first, and the client gets its methods back', async () => {
+    const owner = moduleOf([{ provide: Redis, useFactory: () => client }], async () => {
+      await app.get(LockService).using('flush', () => events.push('flush'));
+      events.push(await client.quit());
+    });
+    const app = await start([lockModule([owner])], isInstrumented);
     await app.close();
-    expect(events.slice(2)).toEqual(['locks']);
+    expect(events).toEqual(['flush', 'locks', 'OK']);
+    expect(Object.hasOwn(client, 'quit')).toBe(false);
   });
 });
 
@@ -164,17 +181,4 @@ test('a client that is not injected can be closed after the application', async 
   closeClient();
   expect(events).toEqual(['worker', 'locks', 'client']);
   expect(await observer.inspect('held')).toBeNull();
-});
-
-test('the owner of the client can use locks in beforeApplicationShutdown, and gets its hook back', async () => {
-  const database = Object.assign(new Database(), {
-    beforeApplicationShutdown: (): Promise<unknown> =>
-      app.get(LockService).using('flush', () => events.push('flush')),
-  });
-  const app = await start([
-    lockModule([moduleOf([{ provide: Database, useFactory: () => database }])], [Database]),
-  ]);
-  await app.close();
-  expect(events).toEqual(['flush', 'locks', 'client']);
-  expect(Object.hasOwn(database, 'onApplicationShutdown')).toBe(false);
 });

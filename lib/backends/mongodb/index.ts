@@ -5,7 +5,12 @@
  */
 
 import type { LockBackend } from '../../spi/lock-backend.js';
-import type { MongodbClient, MongooseConnection, MongooseInstance } from './connection/supplied-client.js';
+import {
+  closablesOf,
+  type MongodbClient,
+  type MongooseConnection,
+  type MongooseInstance,
+} from './connection/supplied-client.js';
 import { MongodbBackend } from './mongodb-backend.js';
 import { settingsOf, type MongodbLockSettings, type MongodbOptions } from './mongodb-settings.js';
 import { withSuppliedClients } from '../../spi/supplied-clients.js';
@@ -39,7 +44,7 @@ export function mongodb(target: unknown, options?: MongodbLockSettings): LockBac
   const settings = settingsOf(target, options);
   const backend = withSuppliedClients(
     new MongodbBackend(settings),
-    settings.source.isSupplied ? [target] : [],
+    settings.source.isSupplied ? closablesOf(target) : [],
   );
   return withWrittenOptions(backend, { lockDelay: options?.lockDelay });
 }

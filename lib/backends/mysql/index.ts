@@ -77,7 +77,9 @@ export function mysql(
   if (strange !== undefined) refuseTarget('mysql', strange);
   if (isPool(target)) {
     const warnings = ignoredBesideClient('mysql', more, withoutLockSettings(more));
-    return withSuppliedClients(backendOf({ pool: toPromisePool(target), warnings }, more), [target]);
+    const pool = toPromisePool(target);
+    // The application can close the pool through any of its promise wrappers.
+    return withSuppliedClients(backendOf({ pool, warnings }, more), [coreOf(pool)]);
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);

@@ -155,7 +155,7 @@ describe('a user-supplied client closed', () => {
       await closeDuringRequest(name, 'onModuleDestroy');
       expect(warnings).toEqual([
         expect.stringMatching(
-          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Inject it into LockModule\.forRootAsync and close it in onApplicationShutdown .+\. The key is free within its ttl of \d+ ms at the latest\.$/,
+          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of \d+ ms at the latest\.$/,
         ),
       ]);
     },

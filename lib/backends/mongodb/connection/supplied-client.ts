@@ -24,8 +24,7 @@ export interface MongooseInstance {
 
 /** @throws LockConfigurationError for any other object */
 export function suppliedSource(target: unknown): ClientSource {
-  const given = target as Partial<MongooseInstance>;
-  const connection = (given.connection ?? given) as MongooseConnection;
+  const connection = connectionOf(target);
   if (typeof connection.getClient === 'function')
     return sourceOf(
       'mongoose',
@@ -48,10 +47,22 @@ export function suppliedSource(target: unknown): ClientSource {
       },
     );
   throw new LockConfigurationError(
-    'then' in given
+    'then' in client
       ? 'mongodb() received a promise; await it, for example in the factory of LockModule.forRootAsync().'
       : 'mongodb() received an object that is not a MongoClient or Mongoose connection; pass one of those, or a URL followed by options.',
   );
+}
+
+/** The objects through which the application can close what it has supplied. */
+export function closablesOf(target: unknown): object[] {
+  const connection: Partial<MongooseConnection> = connectionOf(target);
+  const client = connection.getClient?.();
+  return client ? [connection, client] : [connection];
+}
+
+function connectionOf(target: unknown): MongooseConnection {
+  const given = target as Partial<MongooseInstance>;
+  return (given.connection ?? given) as MongooseConnection;
 }
 
 function sourceOf(

@@ -7,6 +7,6 @@ import { BackendError } from '../../../spi/backend-error.js';
  * @param what the operation, such as "release lock:a"
  */
 export function closedClient(server: string, what: string, cause: unknown): BackendError {
-  const message = `${server} did not ${what}: the application has closed the client that the locks use. Inject it into LockModule.forRootAsync and close it in onApplicationShutdown of the module that provides it, or pass a URL instead.`;
+  const message = `${server} did not ${what}: the application has closed the client that the locks use. Close it in onApplicationShutdown, not before.`;
   return new BackendError(message, 'denied', { cause, code: 'BACKEND_CLIENT_CLOSED', isFinal: true });
 }
