@@ -72,7 +72,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
         ...settings.policy,
         overlap: settings.overlap,
         isLocked: exclusive.length > 0,
-        hasFixedKey: exclusive.some(({ hasKeyFunction }) => !hasKeyFunction),
+        hasFixedKey: () => exclusive.some(({ runKeys }) => !runKeys?.areDistinct),
       },
     };
     recordGuard(target, guard);

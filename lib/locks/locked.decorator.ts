@@ -7,6 +7,7 @@ import { injectLockService } from '../nest/tokens/service-property.js';
 import { splitOptions, type LockedOptions } from './invocation/guarded-call.js';
 import { DECORATOR, wrapLockedMethod } from './locked-method.js';
 import { keyOfClass, methodKeys, type KeySource } from './method-key.js';
+import { RunKeys } from './run-keys.js';
 
 /**
  * Causes a compile error if the parameters P of a method do not fit the parameters A of its key function.
@@ -79,6 +80,7 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
     const { options: lock, locks, atMostMs } = parsed;
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
+    const runKeys = new RunKeys();
     injectLockService(target, locks);
     recordGuard(target, {
       kind: 'locked',
@@ -87,14 +89,14 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       ...(subjectOf && { subjectOf }),
       locks,
       lock,
-      hasKeyFunction: typeof key === 'function',
+      runKeys,
       atMostMs,
     });
     recordDeclaration(target, { property, options, key, lock });
 
     // Replace the method with one that acquires the lock first.
     Object.assign(descriptor, {
-      value: wrapLockedMethod({ target, property, method, site, keysOf }, parsed),
+      value: wrapLockedMethod({ target, property, method, site, keysOf, runKeys }, parsed),
     });
   };
 }

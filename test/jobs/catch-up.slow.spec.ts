@@ -167,17 +167,23 @@ describe('a catch-up', () => {
     },
   );
 
-  it('does not use up the atMost of regular runs that queue for one key', async () => {
-    const work = (one: Instance): Promise<void> => {
-      fixture.note(one.jobs.current);
-      return sleep(one, one.jobs.current?.cause === 'cron' ? 50_000 : 70_000);
-    };
-    const guards = () => [OncePerTick({ misfire: 'all', atMost: '2m' }), Locked('job')];
-    await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
-    await fixture.until('03:21:00');
-    expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
-    expect(fixture.reported).toEqual([]);
-  });
+  it.each([
+    ['a template', Locked('job')],
+    ['a function', Locked(() => 'job')],
+  ] as [string, MethodDecorator][])(
+    'does not use up the atMost of regular runs that queue for one key from %s',
+    async (_name, locked) => {
+      const work = (one: Instance): Promise<void> => {
+        fixture.note(one.jobs.current);
+        return sleep(one, one.jobs.current?.cause === 'cron' ? 50_000 : 70_000);
+      };
+      const guards = () => [OncePerTick({ misfire: 'all', atMost: '2m' }), locked];
+      await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
+      await fixture.until('03:21:00');
+      expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
+      expect(fixture.reported).toEqual([]);
+    },
+  );
 
   it('holds up a job that depends on it, whose skipped ticks are reported', async () => {
     const first = (one: Instance) => sleep(one, one.jobs.current?.cause === 'misfire' ? 100_000 : 1_000);

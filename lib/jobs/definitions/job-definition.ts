@@ -26,8 +26,8 @@ export interface JobPolicy {
   readonly overlap?: string | undefined;
   /** Whether its method also has an exclusive `@Locked`. */
   readonly isLocked?: boolean;
-  /** Whether that lock has the same key for every run. */
-  readonly hasFixedKey?: boolean;
+  /** Whether that lock may have the same key for every run. */
+  readonly hasFixedKey?: () => boolean;
 }
 
 export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
@@ -41,10 +41,10 @@ export function excludesOwnRuns(job: JobDefinition): boolean {
   return hasCommonLock(job) || job.policy.isLocked === true;
 }
 
-/** Whether all runs of a once-per-tick job are known to acquire the same lock. */
+/** Whether all runs of a once-per-tick job may acquire the same lock. */
 export function hasCommonLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
-  const { overlap = skipsWhileBusy ? 'skip' : 'allow', hasFixedKey = false } = policy;
-  return overlap !== 'allow' || hasFixedKey;
+  const { overlap = skipsWhileBusy ? 'skip' : 'allow', hasFixedKey } = policy;
+  return overlap !== 'allow' || hasFixedKey?.() === true;
 }
 
 /** The shard group of a job. */

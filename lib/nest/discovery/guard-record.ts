@@ -36,8 +36,8 @@ export interface GuardRecord {
   readonly locks: string | undefined;
   /** The lock options, if the decorator acquires a lock. */
   readonly lock?: GuardOptions;
-  /** Whether a function computes the key, which can then differ between calls without arguments. */
-  readonly hasKeyFunction?: boolean;
+  /** Whether its scheduled runs are known to lock different keys. */
+  readonly runKeys?: { readonly areDistinct: boolean };
   /**
    * True if no other instance executes a run that passes this guard, so an inner lock must wait instead of skipping.
    */
