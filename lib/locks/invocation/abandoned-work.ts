@@ -1,8 +1,9 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
-import { finalize, Observable, Subject, takeUntil } from 'rxjs';
+import { concatWith, defer, EMPTY, finalize, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
+import { promiseSourceOf } from '../../nest/invocation/promise-source.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
@@ -109,7 +110,7 @@ export class AbandonedWork {
  * timeout's error, and not when the handler's work ends.
  *
  * @param attempts emits before each call of the handler. A retry shares the lock of the abandoned attempt, so that
- *   attempt is unsubscribed, or the two would run at once.
+ *   attempt is unsubscribed, or the two would run at once. That does not stop a Promise, so the lock still waits for it.
  */
 export function outlastInnerTimeout(
   source: Observable<unknown>,
@@ -120,14 +121,14 @@ export function outlastInnerTimeout(
     if (subscriber.closed) return;
     const work = new AbandonedWork(running);
     const stopped = new Subject<void>();
+    const retried = new Subject<void>();
+    let remainingWork: Observable<unknown> | undefined;
     let values = 0;
     let isOnValue = false;
     let hasEnded = false;
-    const stopIfAbandoned = (): void => {
-      if (subscriber.closed && !hasEnded) work.cut(() => stopped.next());
-    };
+    const isAbandoned = (): boolean => subscriber.closed && !hasEnded;
     const stopUnlessAwaited = (): void => {
-      if (!work.isAwaited(values)) stopIfAbandoned();
+      if (isAbandoned() && !work.isAwaited(values)) work.cut(() => stopped.next());
     };
     const end = (notify: () => void): void => {
       hasEnded = true;
@@ -138,9 +139,15 @@ export function outlastInnerTimeout(
       work.onUnsubscribe(values, false, stopUnlessAwaited);
       stopUnlessAwaited();
     });
-    const retries = attempts.subscribe(stopIfAbandoned);
+    const retries = attempts.subscribe(() => {
+      if (!isAbandoned()) return;
+      remainingWork = promiseSourceOf(source);
+      work.cut(() => retried.next());
+    });
     source
       .pipe(
+        takeUntil(retried),
+        concatWith(defer(() => remainingWork ?? EMPTY)),
         takeUntil(stopped),
         finalize(() => {
           retries.unsubscribe();

@@ -174,6 +174,39 @@ test.each([
   },
 );
 
+describe.each([
+  ['LockInterceptor', lockInterceptor],
+  ['OncePerKeyInterceptor', onceInterceptor],
+])('a retry inside %s responds, and the lock waits for the abandoned Promise', (_name, guard) => {
+  test.each(['resolves', 'rejects', 'outlasts the ttl'])('until that %s', async (ending) => {
+    const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
+    const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
+    let charges = 0;
+    const run = (): Observable<string> =>
+      from(remote.observed ? Promise.resolve('price') : firstValueFrom(remote)).pipe(
+        concatMap(async () => `charge ${++charges}`),
+      );
+    const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
+    const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
+      guard,
+      retrying,
+    ]);
+    const sent = client.send();
+    await until(() => remote.observed);
+    deadline.next();
+    expect([await sent, locks.gauges.held]).toEqual([true, 1]);
+    if (ending === 'resolves') remote.next('price');
+    else if (ending === 'rejects') remote.error(new Error('planned'));
+    else await clock.advance(TTL_MS);
+    await clock.settle();
+    expect([locks.gauges.held, charges, log.warn.length]).toEqual([
+      0,
+      1,
+      ending === 'outlasts the ttl' ? 1 : 0,
+    ]);
+  });
+});
+
 test.each([
   ['an interceptor keeps', true],
   ['the handler itself releases', false],
