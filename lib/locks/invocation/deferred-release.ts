@@ -9,10 +9,12 @@ import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall, RunningCall } from './guarded-call.js';
 import { forwardObservable } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
+import { ReusableResult } from './reusable-result.js';
 import { startIfRunning } from './started-observable.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
 import type { Invocation } from '../../nest/invocation/invoke.js';
+import { wrapperOf } from '../../nest/invocation/promise-source.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
@@ -21,10 +23,6 @@ const OFFER_MS = 1_000;
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
  * subscriber inherits the lock, so checks made by the method still hold; reacquiring would let another holder in
  * between. A further or late subscriber needs a lock of its own, unless the Observable is connectable.
- *
- * A synchronous method may have started its work, as with `from(promise)`, so that subscriber gets the same Observable.
- * After a failed attempt or a lost lock, and if the method is async, it is called again instead, so that its checks run
- * under the new lock.
  */
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
@@ -34,6 +32,8 @@ export function runWithDeferredRelease(
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
+      // Tracing has read the fencing token, but only the method's own reads count.
+      if (lease instanceof HeldLease) lease.wasValueRead = false;
       const result = refuseGenerator(method.decorator, await call.body(lease), method.site);
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
@@ -41,22 +41,17 @@ export function runWithDeferredRelease(
         if (read) resolve(result);
         return read ?? result;
       }
-      let hasFailed = false;
-      const mustRepeat = (): boolean =>
-        hasFailed ||
-        method.isObservable === false ||
-        (lease instanceof HeldLease && lease.loss !== undefined);
+      const reusable = new ReusableResult(result, lease, method.isObservable === false);
       const again: GuardedCall = {
         ...call,
-        body: (next) => (mustRepeat() ? call.body(next) : result),
-        onFailedAttempt: () => void (hasFailed = true),
+        body: (next) => reusable.reuse(next) ?? call.body(next),
+        onFailedAttempt: () => reusable.onFailedAttempt(),
       };
       const running = { context, lease, call: again };
       const later = needsSubscriber(result) ? calls.observe(again) : result;
       return new Promise((release) => {
-        resolve(
-          startIfRunning(result, offerLock(result, running, { release, ended, later }), running, OFFER_MS),
-        );
+        const offered = offerLock(result, running, { release, ended, later, reusable });
+        resolve(wrapperOf(result, startIfRunning(result, offered, running, OFFER_MS)));
       });
     };
     const guarded = { ...call, body };
@@ -72,6 +67,7 @@ interface Offer {
   readonly ended: Promise<unknown>;
   /** Serves the subscribers that come after the offer was taken or withdrawn. */
   readonly later: Observable<unknown>;
+  readonly reusable: ReusableResult;
 }
 
 /** Offers a source and its lock to one subscriber, until the offer times out or the lock is lost. */
@@ -89,6 +85,7 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   const withdraw = (): void => {
     if (lease instanceof HeldLease) lease.observer?.onIncomplete();
     close();
+    offer.reusable.onUnusedLock();
     offer.release();
   };
   // The signal also aborts for `atMost`, which leaves the lock held.

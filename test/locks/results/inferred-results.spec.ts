@@ -139,6 +139,50 @@ test('the cold work of a late or further subscriber runs under a new lock', asyn
   expect((await lastValueFrom(collect(concat(result, result)))).map(Number)).toEqual([2, 3]);
 });
 
+describe.each([
+  ['@Locked', [Locked('k')]],
+  ['the inner of two @Locked', [Locked('k'), Locked('outer')]],
+  ['the outer of two @Locked', [Locked('inner'), Locked('k')]],
+  ['@Locked with two keys', [Locked(['a', 'k'])]],
+])('a late subscriber, with %s,', (_name, guards) => {
+  test('does not act on a check that another holder has outdated', async () => {
+    let sales = 0;
+    const { call, pause, locks } = await start(guards, () =>
+      sales > 0 ? of('sold out') : defer(async () => ++sales),
+    );
+    const other = defer(() => locks.using('k', () => ++sales));
+    expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
+  });
+
+  test('does not repeat a started Promise after another holder', async () => {
+    const fences: unknown[] = [];
+    const book = async (): Promise<number> => fences.push(currentLease()?.fence);
+    const { call, pause, locks } = await start(guards, () => from(book()).pipe(map(String)));
+    const other = defer(() => locks.using('k', () => undefined));
+    expect([await lastValueFrom(concat(pause, other, call())), fences.length]).toEqual(['1', 1]);
+  });
+
+  test('reaches the new lock through a lease that the method has kept', async () => {
+    let calls = 0;
+    const { call, pause } = await start(guards, () => {
+      const lease = currentLease()!;
+      calls++;
+      return defer(async () => {
+        lease.assertHeld();
+        await lease.extend('1m');
+        return [lease.held, lease.signal === currentLease()?.signal, lease.fence === currentLease()?.fence];
+      });
+    });
+    expect([await lastValueFrom(concat(pause, call())), calls]).toEqual([[true, true, true], 1]);
+  });
+
+  test.each(['signal', 'fence'] as const)('does not work with the %s of the first lock', async (member) => {
+    const read = (): unknown => currentLease()![member];
+    const { call, pause } = await start(guards, () => of(read()).pipe(map((value) => value === read())));
+    expect(await lastValueFrom(concat(pause, call()))).toBe(true);
+  });
+});
+
 describe('the checks of a method run again under the new lock', () => {
   test.each<[string, Observable<unknown>, Consumer]>([
     ['a failure', defer(fail), (call) => from(call()).pipe(retry(1))],
