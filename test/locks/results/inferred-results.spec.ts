@@ -157,7 +157,7 @@ describe.each([
   test('does not repeat a started Promise after another holder', async () => {
     const fences: unknown[] = [];
     const book = async (): Promise<number> => fences.push(currentLease()?.fence);
-    const { call, pause, locks } = await start(guards, () => from(book()).pipe(map(String)));
+    const { call, pause, locks } = await start(guards, () => from(book()).pipe(map((count) => `${count}`)));
     const other = defer(() => locks.using('k', () => undefined));
     expect([await lastValueFrom(concat(pause, other, call())), fences.length]).toEqual(['1', 1]);
   });
