@@ -35,7 +35,6 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     isStopping: false,
     ask: refuse,
     limit: refuse,
-    includeInDrain: () => undefined,
     problems: new HealthProblems(),
   };
   const context: RuntimeContext = {

@@ -2,12 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { backoffMs } from '../common/backoff.js';
 import { retry } from '../common/retry.js';
-import { pause, setResponseTimer } from '../common/timeouts.js';
+import { finishedWithin, pause, setResponseTimer } from '../common/timeouts.js';
 import type { Clock, Timer } from '../common/clock.js';
-import { LockUnavailableError, quote } from '../common/errors.js';
+import { quote } from '../common/errors.js';
 import type { Route } from '../core/requests/request-lane.js';
-import type { ServerAccess } from '../core/server/server-access.js';
-import { BackendError } from '../spi/backend-error.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';
@@ -18,9 +16,6 @@ const ACK_POLLING = { initialMs: 20, maxMs: 100 };
 
 /** An unclaimed unicast is withdrawn at the timeout, so busy subscribers get more time. */
 const UNICAST_TIMEOUT_FACTOR = 3;
-
-/** A shutdown accepts only follow-ups, which need a lane. */
-const DRAINING_ACK_ROUTE: Route = { lane: 'signal acknowledgements', isFollowUp: true };
 
 export interface OutgoingSignal {
   readonly name: string;
@@ -49,10 +44,6 @@ class AckCollector {
     this.checkDone();
   }
 
-  stopWaiting(): void {
-    this.done?.();
-  }
-
   get reached(): number {
     let sum = 0;
     for (const reached of this.acks.values()) sum += Math.max(0, reached);
@@ -76,9 +67,9 @@ export class SignalPublisher {
   private readonly collectors = new Map<string, AckCollector>();
   private readonly nonce = randomBytes(12).toString('base64url');
   private ids = 0;
-  private pendingCalls = 0;
-  /** Set when the shutdown has stopped waiting for acknowledgements. */
-  private hasDrainExpired = false;
+  private readonly pendingCalls = new Set<Promise<unknown>>();
+  /** The store's lower limit, which is known after the first request. */
+  private minAckTimeoutMs = 0;
   /** One read serves all pending signals. */
   private readingAcks: Promise<void> | undefined;
 
@@ -87,7 +78,6 @@ export class SignalPublisher {
     private readonly callStore: StoreCaller,
     private readonly clock: Clock,
     private readonly ackTimeoutMs: number,
-    private readonly server: Pick<ServerAccess, 'isStopping' | 'includeInDrain'>,
   ) {}
 
   receive(ack: DeliveryAck): void {
@@ -96,39 +86,45 @@ export class SignalPublisher {
 
   /** Whether no signal is being sent, awaited or withdrawn. */
   get isIdle(): boolean {
-    return this.pendingCalls === 0;
+    return this.pendingCalls.size === 0;
   }
 
   /** @returns the number of subscribers that acknowledged in time */
   async broadcast(signal: OutgoingSignal): Promise<number> {
-    return (await this.track((route) => this.send(this.newId(), signal, false, route))).reached;
+    return (await this.track(this.send(this.newId(), signal, false))).reached;
   }
 
   /** @returns whether a subscriber received it */
   unicast(signal: OutgoingSignal): Promise<boolean> {
-    return this.track((route) => this.deliverOnce(signal, route));
+    return this.track(this.deliverOnce(signal));
   }
 
-  /** Lets a call that begins before the lock service stops complete during the shutdown. */
-  private track<T>(start: (route: Route) => Promise<T>): Promise<T> {
-    const isAdmitted = !this.server.isStopping;
-    this.pendingCalls++;
-    const call = start({ lane: 'signals', isFollowUp: isAdmitted }).finally(() => this.pendingCalls--);
-    if (isAdmitted) this.server.includeInDrain?.(call, this.onDrainExpired);
-    return call;
+  /** Waits for the pending calls until `endMs`, or until none has settled for as long as a broadcast waits. */
+  async drain(endMs: number): Promise<void> {
+    let calls = [...this.pendingCalls];
+    for (let before = Infinity; calls.length > 0 && calls.length < before;) {
+      const limitMs = Math.min(this.broadcastTimeoutMs, endMs - this.clock.now());
+      if (limitMs <= 0) return;
+      before = calls.length;
+      await finishedWithin(this.clock, limitMs, Promise.allSettled(calls));
+      calls = calls.filter((call) => this.pendingCalls.has(call));
+    }
   }
 
-  private readonly onDrainExpired = (): void => {
-    if (this.hasDrainExpired) return;
-    this.hasDrainExpired = true;
-    for (const collector of this.collectors.values()) collector.stopWaiting();
-  };
+  private get broadcastTimeoutMs(): number {
+    return Math.max(this.ackTimeoutMs, this.minAckTimeoutMs);
+  }
 
-  private async deliverOnce(signal: OutgoingSignal, route: Route): Promise<boolean> {
+  private track<T>(call: Promise<T>): Promise<T> {
+    this.pendingCalls.add(call);
+    return call.finally(() => this.pendingCalls.delete(call));
+  }
+
+  private async deliverOnce(signal: OutgoingSignal): Promise<boolean> {
     const endMs = this.clock.now() + this.ackTimeoutMs;
     for (;;) {
       const id = this.newId();
-      const collector = await this.send(id, signal, true, route);
+      const collector = await this.send(id, signal, true);
       if (collector.reached > 0) return true;
       if (!collector.wasReturned) return this.withdraw(id, signal.name);
       if (this.clock.now() >= endMs) return false;
@@ -141,7 +137,6 @@ export class SignalPublisher {
 
   /** Withdraws a unicast by claiming it. Returns true if a listener claimed it first. */
   private async withdraw(id: string, name: string): Promise<boolean> {
-    if (this.hasDrainExpired) throw unacknowledged(name);
     const sender = this.newId();
     return this.requestWithRetry(
       `withdraw the signal ${quote(name)}`,
@@ -156,7 +151,6 @@ export class SignalPublisher {
     id: string,
     { name, data, retainMs }: OutgoingSignal,
     isUnicast: boolean,
-    route: Route,
   ): Promise<AckCollector> {
     const { clock } = this;
     const collector = new AckCollector(isUnicast);
@@ -166,21 +160,24 @@ export class SignalPublisher {
     let ackTimeoutMs = 0;
     let isNotified = true;
     try {
-      const awaited = await this.requestWithRetry(`send the signal ${quote(name)}`, route, (store) => {
-        ackTimeoutMs =
-          Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
-        isNotified = store.pollAcks === undefined;
-        const envelope = encodeEnvelope({
-          id,
-          repeats: repeats++,
-          isUnicast,
-          sender: store.address,
-          name,
-          data,
-        });
-        return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
-      });
-      if (this.hasDrainExpired) return collector;
+      const awaited = await this.requestWithRetry(
+        `send the signal ${quote(name)}`,
+        { lane: 'signals' },
+        (store) => {
+          this.minAckTimeoutMs = store.minAckTimeoutMs ?? 0;
+          ackTimeoutMs = this.broadcastTimeoutMs * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
+          isNotified = store.pollAcks === undefined;
+          const envelope = encodeEnvelope({
+            id,
+            repeats: repeats++,
+            isUnicast,
+            sender: store.address,
+            name,
+            data,
+          });
+          return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
+        },
+      );
       const acknowledged = new Promise<void>((resolve) => {
         // starts after publishing, however long that took
         timer = setResponseTimer(clock, resolve, ackTimeoutMs);
@@ -208,8 +205,7 @@ export class SignalPublisher {
 
   private async readAcks(): Promise<void> {
     const read: StoreOperation<readonly string[]> = async (store) => (await store.pollAcks?.()) ?? [];
-    const route = this.server.isStopping ? DRAINING_ACK_ROUTE : 'unqueued';
-    const texts = await this.callStore('read signal acknowledgements', read, route).catch(() => []);
+    const texts = await this.callStore('read signal acknowledgements', read, 'unqueued').catch(() => []);
     this.readingAcks = undefined;
     for (const text of texts) {
       const ack = decodeAck(text);
@@ -222,9 +218,4 @@ export class SignalPublisher {
     const policy = { clock: this.clock, backoff: RETRY_BACKOFF, budgetMs: this.ackTimeoutMs };
     return retry(policy, () => this.callStore(what, operation, route));
   }
-}
-
-function unacknowledged(name: string): LockUnavailableError {
-  const message = `The signal ${quote(name)} was sent, but not acknowledged within shutdownTimeout. It may still be handled.`;
-  return new LockUnavailableError(message, { cause: new BackendError(message, 'unknown') });
 }

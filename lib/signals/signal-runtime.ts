@@ -37,7 +37,7 @@ export class SignalRuntime {
     const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
     const listener = randomBytes(12).toString('base64url');
     this.subscriptions = new SubscriptionManager(listener, this.subscribers, callStore, time, leaseMs);
-    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs, access);
+    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs);
   }
 
   /** @throws LockConfigurationError if the backend does not support signals */
@@ -66,6 +66,11 @@ export class SignalRuntime {
 
   unicast(signal: OutgoingSignal): Promise<boolean> {
     return this.publisher.unicast(signal).finally(() => this.closeStoreIfIdle());
+  }
+
+  /** Waits for the acknowledgements of the pending signals, until `endMs` at the latest. */
+  drain(endMs: number): Promise<void> {
+    return this.publisher.drain(endMs);
   }
 
   /** Ends all waits, and leaves nothing on the server. Signals can still be sent. */

@@ -6,6 +6,7 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
+import { onceAborted } from '../common/abort.js';
 import { checkSignal, readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -71,6 +72,7 @@ export class SignalService
     this.context = runtimeOf(locks).context;
     this.input = inputWarningsOf(this.context);
     this.runtime = new SignalRuntime(this.context.server);
+    if (this.context.traits.remote) onceAborted(this.context.shutdown.closing, () => this.drainBeforeStop());
   }
 
   /**
@@ -176,6 +178,17 @@ export class SignalService
   /** Cancels all waits and removes this process's subscriptions from the server. */
   stop(): Promise<void> {
     return this.runtime.close();
+  }
+
+  /**
+   * Keeps the connection open for pending acknowledgements. The limit counts from the start of the shutdown, because
+   * work that has outlasted it is repeated elsewhere, and a further wait would let it finish here too.
+   */
+  private drainBeforeStop(): void {
+    const { clock, server, shutdown } = this.context;
+    const endMs = clock.now() + server.settings.shutdownTimeoutMs;
+    let drained: Promise<void> | undefined;
+    shutdown.closers.add(() => (drained ??= shutdown.runStep(() => this.runtime.drain(endMs))));
   }
 
   private serialize(name: string, data: unknown): string {

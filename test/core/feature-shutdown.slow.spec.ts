@@ -14,6 +14,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
+import { ManualClock } from 'nestjs-interlock/testing';
 import { times } from '../support/backends/batches.js';
 import { MARIADB_DATABASE } from '../support/backends/sql-databases.js';
 import { failure } from '../support/failure.js';
@@ -132,10 +133,10 @@ describe.each(BACKENDS)('a sender that shuts down on $name', ({ start, connect }
   });
 });
 
-it('signals that are not acknowledged settle at the shutdown timeout', async () => {
+it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged', async () => {
   await using server = await MariadbServer.start();
   const open = async (): Promise<TestingModule> => {
-    const timeouts = { callTimeout: '1m', shutdownTimeout: 200, startTimeout: '1m' } as const;
+    const timeouts = { callTimeout: '3s', shutdownTimeout: '1m', startTimeout: '1m' } as const;
     const imports = [LockModule.forRoot({ backend: mysql(server.url), ...timeouts }), SignalModule.forRoot()];
     return (await Test.createTestingModule({ imports }).compile()).init();
   };
@@ -148,15 +149,37 @@ it('signals that are not acknowledged settle at the shutdown timeout', async () 
   // As after a crash, the subscription stays on the server.
   await receiver.get(LockService).stop();
   const signals = sender.get(SignalService);
-  let results: unknown;
-  void Promise.all([signals.broadcast('export'), failure(signals.unicast('export'))]).then(
-    (all) => (results = all),
-  );
-  await until(async () => (await countRows('mail')) === 3, 'both signals and the claim of the unicast');
-  await sender.close();
-  await Promise.all([receiver.close(), waiting, admin.end()]);
-  expect(results).toMatchObject([0, { name: 'LockUnavailableError', cause: { certainty: 'unknown' } }]);
+  const unicast = failure(signals.unicast('export'));
+  await until(async () => (await countRows('mail')) === 2, 'the unicast and its claim');
+  expect(await Promise.race([unicast, sender.close().then(() => 'closed')])).toBe('closed');
+  expect(await countRows('mail')).toBe(2);
+  await Promise.all([receiver.close(), waiting, admin.end(), unicast]);
 });
+
+it.each([
+  [0, 'signal settled'],
+  [5_000, 'locks closed'],
+])(
+  'a pending signal delays the locks only within shutdownTimeout: after %i ms, %s first',
+  async (elapsedMs, first) => {
+    await using server = await RedisServer.start();
+    const clock = new ManualClock();
+    const imports = [LockModule.forRoot({ backend: redis(server.url), clock }), SignalModule.forRoot()];
+    const sender = await (await Test.createTestingModule({ imports }).compile()).init();
+    const signals = sender.get(SignalService);
+    await signals.onModuleDestroy();
+    await clock.advance(elapsedMs);
+    const events: string[] = [];
+    const { signal } = await sender.get(LockService).acquire('work');
+    // The result takes a few more microtasks to reach its caller.
+    signal.addEventListener('abort', () => process.nextTick(() => events.push('locks closed')));
+    const record = (): number => events.push('signal settled');
+    void signals.broadcast('export').then(record, record);
+    await sender.get(LockService).stop();
+    await sender.close();
+    expect(events[0]).toBe(first);
+  },
+);
 
 it('a subscriber that shuts down returns the unicasts that it was claiming', async () => {
   await using server = await PostgresServer.start();

@@ -28,7 +28,6 @@ export type LaneName =
   | 'pushes'
   | 'queue admin'
   | 'receives'
-  | 'signal acknowledgements'
   | 'signal claims'
   | 'signal withdrawals'
   | 'signals'

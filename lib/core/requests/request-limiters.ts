@@ -28,8 +28,6 @@ export class RequestLimiters {
   private readonly byKey = new Map<string, KeyLimiter>();
   private readonly lanesByServer = new Map<unknown, ServerLanes>();
   private readonly probed = new Set<RequestLimiter>();
-  /** The calls that the drain waits for, each with the function that cuts it short. */
-  private readonly drainedCalls = new Map<Promise<unknown>, () => void>();
 
   /** @param onCongestion called each time a long queue doubles */
   constructor(
@@ -130,25 +128,16 @@ export class RequestLimiters {
     for (const limiter of this.byServer.values()) limiter.noteOutage(error);
   }
 
-  /** Makes the drain wait for a call even while it has no request in a lane. A backend without lanes has no drain. */
-  includeInDrain(call: Promise<unknown>, onTimeout: () => void): void {
-    if (this.capacity === Infinity) return;
-    const forget = (): boolean => this.drainedCalls.delete(settled);
-    const settled = call.then(forget, forget);
-    this.drainedCalls.set(settled, onTimeout);
-  }
-
   /** Lets the features' requests complete, until `endMs` at the latest. Undefined if there is nothing to wait for. */
   drainLanes(endMs: number): Promise<unknown> | undefined {
     const leftMs = endMs - this.clock.now();
-    if (leftMs <= 0 || this.lanesByServer.size + this.drainedCalls.size === 0) return undefined;
+    if (leftMs <= 0 || this.lanesByServer.size === 0) return undefined;
     return finishedWithin(this.clock, leftMs, this.flushLanes());
   }
 
   close(): void {
     const failure = notSent('the lock service is shutting down');
     for (const limiter of this.all) limiter.reject(failure);
-    for (const onTimeout of this.drainedCalls.values()) onTimeout();
   }
 
   private async flushLanes(): Promise<void> {
@@ -157,7 +146,7 @@ export class RequestLimiters {
       await nextTurn();
       await nextTurn();
       const lanes = [...this.lanesByServer.values()].flatMap((server) => [...server.lanes.values()]);
-      const pending = [...lanes.flatMap((lane) => lane.flush() ?? []), ...this.drainedCalls.keys()];
+      const pending = lanes.flatMap((lane) => lane.flush() ?? []);
       if (pending.length === 0) return;
       await Promise.all(pending);
     }

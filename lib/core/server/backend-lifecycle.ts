@@ -156,11 +156,6 @@ export class BackendLifecycle {
     return this.host.limiters.inLane(route.key ?? this.settings.prefix, route, send);
   }
 
-  /** @internal */
-  includeInDrain(call: Promise<unknown>, onTimeout: () => void): void {
-    this.host.limiters.includeInDrain(call, onTimeout);
-  }
-
   private async awaitArrival(waitMs: number): Promise<void> {
     if (waitMs > 0) await pause(this.settings.clock, waitMs, this.arrival.signal);
     if (this.stopping) throw shutdownError();

@@ -16,7 +16,7 @@ export class ServerAccess {
     private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'describeServers'>,
     private readonly lifecycle: Pick<
       BackendLifecycle,
-      'start' | 'boot' | 'isAbsent' | 'isStopping' | 'ask' | 'limit' | 'includeInDrain' | 'problems'
+      'start' | 'boot' | 'isAbsent' | 'isStopping' | 'ask' | 'limit' | 'problems'
     >,
     readonly settings: ResolvedSettings,
   ) {}
@@ -107,15 +107,6 @@ export class ServerAccess {
   /** Like {@link ask}, for a started feature that applies the timeout itself. Never rejects. */
   limit<T>(route: Route, send: Send<T>): Promise<Outcome<T>> {
     return this.lifecycle.limit(route, send);
-  }
-
-  /**
-   * @internal Keeps the connection open at shutdown until the call has settled. Absent in an older release.
-   *
-   * @param onTimeout called if `shutdownTimeout` expires first
-   */
-  includeInDrain?(call: Promise<unknown>, onTimeout: () => void): void {
-    this.lifecycle.includeInDrain(call, onTimeout);
   }
 }
 
