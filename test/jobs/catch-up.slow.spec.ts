@@ -144,6 +144,22 @@ describe('a catch-up', () => {
     expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
   });
 
+  it.each([{}, { atMost: '5m' } as const])(
+    'goes on among overlapping runs that fail, with %j',
+    async (limit) => {
+      const work = async (one: Instance): Promise<void> => {
+        fixture.note(one.jobs.current);
+        if (Date.now() < at('03:01:00')) return;
+        await sleep(one, 150_000);
+        if (one.jobs.current?.cause === 'cron') throw new Error('planned');
+      };
+      const guards = () => [OncePerTick({ misfire: 'all', ...limit }), Locked(() => randomUUID())];
+      await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
+      await fixture.until('03:15:00');
+      expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
+    },
+  );
+
   it.each([{}, { wait: 0, onBusy: 'skip' } as const])(
     'stays pending while one other run holds its @Locked with %j',
     async (options) => {

@@ -11,7 +11,7 @@ import {
 } from '@nestjs/common';
 import { ExternalContextCreator, NestFactory } from '@nestjs/core';
 import { EventPattern, MessagePattern } from '@nestjs/microservices';
-import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage } from '@nestjs/websockets';
 import {
@@ -179,6 +179,20 @@ describe('a scheduled method that is also a handler', () => {
     await start();
     await fixture.until('03:00:05');
     expect(fixture.ran).toEqual(['tick']);
+  });
+
+  it.each([
+    ['warns of a request that hangs', 'disabled', hang, 1],
+    ['warns of a request that hangs', 'stopped', hang, 1],
+    ['does not warn of a request that ends', 'disabled', () => 'ok', 0],
+  ])('%s where its timer is %s', async (_name, state, work, count) => {
+    const cron = Cron('0 * * * * *', { name: 'job', disabled: state === 'disabled' });
+    const Job = providerWith([Post(), cron, OncePerTick({ overlap: 'skip' })], work) as Job;
+    const { app } = await fixture.start(() => [Job]);
+    await app.get(SchedulerRegistry).getCronJob('job').stop();
+    void request(app, Job);
+    await fixture.pass(660_000);
+    expect(fixture.logged.filter((line) => line.includes("holds up the job's ticks"))).toHaveLength(count);
   });
 
   it('takes a later call from the async context of a finished request for a tick', async () => {

@@ -142,6 +142,31 @@ describe('an instance that shuts down', () => {
     expect(fixture.runsOf(JOB)).toContain('03:00:40');
   });
 
+  it("leaves the last tick of an earlier downtime to be caught up under misfire: 'last'", async () => {
+    const job: Decorators = () => [Cron('*/10 * * * * *'), LeaderOnly(), OncePerTick({ misfire: 'last' })];
+    const first = await start(job);
+    await fixture.until('03:00:08');
+    await fixture.cluster.stop(first);
+    await fixture.until('03:00:25');
+    const second = await start(job);
+    await start(job);
+    await fixture.until('03:00:31');
+    await fixture.cluster.stop(second);
+    await fixture.until('03:01:20');
+    expect(fixture.runsOf(JOB)).toContain('03:00:20');
+  });
+
+  it('does not count the ticks that waitForCompletion has skipped toward the length of the handoff', async () => {
+    const job: Decorators = () => [everySecond({ waitForCompletion: true }), LeaderOnly()];
+    const old = await start(job, undefined, 26_500);
+    await fixture.pass(3_000);
+    await fixture.cluster.stop(old);
+    await fixture.pass(4_000);
+    await start(job);
+    await fixture.pass(60_000);
+    expect(fixture.reported).toEqual([]);
+  });
+
   it('leaves the ticks of a longer downtime to be reported', async () => {
     const old = await start(leaderJob);
     await fixture.until('03:00:00.500');

@@ -3,8 +3,10 @@ import { randomBytes } from 'node:crypto';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { CallGrant } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
+import { HangDetector, LONG_WORK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
+import type { TickCall } from '../definitions/tick-call.js';
 import type { Recording } from '../records/recording.js';
 import { runId } from '../records/state/run-id.js';
 import { BLOCKED_BY_REQUEST, MIN_BLOCKED_MS } from '../rules/blocking-rule.js';
@@ -31,11 +33,15 @@ export class HandlerScope extends RunScope {
 }
 
 export class HandlerCallRunner {
+  private readonly hangs: HangDetector;
+
   constructor(
     private readonly context: RuntimeContext,
     private readonly recording: Recording,
     private readonly executor: RunExecutor,
-  ) {}
+  ) {
+    this.hangs = new HangDetector(context, LONG_WORK_MS, "This request holds up the job's ticks.");
+  }
 
   /**
    * Runs a request that a decorator has admitted. All decorators of the method share one scope, whose signal aborts
@@ -62,9 +68,11 @@ export class HandlerCallRunner {
    * Runs a request that holds the job's overlap lock. The history has no run to account for the ticks that it holds up,
    * so it is reported here, once. Like a run, it is healthy within its `atMost`.
    */
-  async watchBlocking(body: () => unknown): Promise<unknown> {
+  async watchBlocking({ site, settings }: TickCall, body: () => unknown): Promise<unknown> {
     const scope = currentRunScope();
-    if (!(scope instanceof HandlerScope)) return body();
+    // Without a running timer, this instance does not know which ticks are due on the others.
+    if (!(scope instanceof HandlerScope) || !scope.definition.isStarted())
+      return this.hangs.watch(site, body, () => settings.atMostMs !== undefined);
     const { clock, shutdown } = this.context;
     const { definition: job, order } = scope;
     const journal = this.recording.journalOf(job);

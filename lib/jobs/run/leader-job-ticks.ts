@@ -84,13 +84,16 @@ export class LeaderJobTicks {
   private async catchUp(recorder: RunRecorder, untilMs: number): Promise<void> {
     const { job, stopping } = this;
     let tickMs = this.tickAfter(recorder, this.afterMs);
-    const isShort = wallNowMs() - tickMs <= SHORT_HANDOFF_MS;
+    let isShort: boolean | undefined;
     this.isCatchingUp = true;
     while (tickMs <= wallNowMs() && !stopping.aborted && job.isStarted() && recorder.logs.nowMs < untilMs) {
       const isWanted = job.policy.misfire === 'all' || this.tickAfter(recorder, tickMs) > wallNowMs();
       this.caughtUpMs = tickMs;
-      if ((isWanted || isShort) && this.isOwed(recorder, tickMs))
-        await (isWanted ? this.fire(recorder, tickMs) : recorder.starter.skipSuperseded(job, tickMs));
+      if (this.isOwed(recorder, tickMs)) {
+        isShort ??= wallNowMs() - tickMs <= SHORT_HANDOFF_MS;
+        if (isWanted) await this.fire(recorder, tickMs);
+        else if (isShort) await recorder.starter.skipSuperseded(job, tickMs);
+      }
       tickMs = this.tickAfter(recorder, tickMs);
     }
     this.isCatchingUp = false;

@@ -89,7 +89,7 @@ export class TickGrants {
     try {
       return await this.under(
         lock,
-        call.isRequest ? () => this.handlerCalls.watchBlocking(body) : body,
+        call.isRequest ? () => this.handlerCalls.watchBlocking(call, body) : body,
         true,
       );
     } finally {

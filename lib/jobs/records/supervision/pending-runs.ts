@@ -64,11 +64,13 @@ export class PendingRuns {
     const hasTimeLimit = job.policy.atMostMs !== undefined;
     if (isRetry(order)) return !hasTimeLimit || (catchUps === 0 && !active.some(isRetry));
     if (active.length === 0) return true;
-    return catchUps === 0 && this.mayNeverBeIdle(job) && !(hasTimeLimit && hasCommonLock(job));
+    if (catchUps > 0 || (hasTimeLimit && hasCommonLock(job))) return false;
+    // One catch-up starts among regular runs that overlap or wait for each other, because the job may never be idle.
+    return active.length > 1 || this.hasStayedBusy(job);
   }
 
-  /** Whether a regular run has succeeded without leaving the job idle. One catch-up must then start among the others. */
-  private mayNeverBeIdle(job: JobDefinition): boolean {
+  /** Whether a regular run has succeeded without leaving the job idle. */
+  private hasStayedBusy(job: JobDefinition): boolean {
     const busySinceMs = Math.min(...this.openRuns(job).map(({ beganMs }) => beganMs));
     const { runs } = this.recorder.logs.job(job.name).data;
     return runs.some((run) => run.outcome === 'done' && !isCatchUp(run) && (run.endedMs ?? 0) > busySinceMs);

@@ -118,7 +118,9 @@ export class TickAuditor {
     missed: readonly number[],
   ): JobPolicy['misfire'] {
     const { handoff, runs } = this.recorder.logs.job(name).data;
-    const isCaughtUp = handoff && latestTickOf(runs, handoff.atMs + TAKEOVER_MS) > Math.max(...missed);
+    const lastMs = Math.max(...missed);
+    const isCaughtUp =
+      handoff && handoff.afterMs < lastMs && lastMs < latestTickOf(runs, handoff.atMs + TAKEOVER_MS);
     return misfire === 'last' && isCaughtUp ? 'skip' : misfire;
   }
 
