@@ -3,7 +3,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { fieldOf, fieldsOf } from '../common/reflection.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
-import { unwrapProvider } from '../nest/internals/instrumented-providers.js';
+import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
 import { suppliedClientsOf } from '../spi/supplied-clients.js';
 
 /** The methods that close a client, across all supported drivers. */
@@ -26,20 +26,21 @@ export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promi
 function servicesByClient(modules: ModulesContainer): Map<object, LockService[]> {
   const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
   const providers = wrappers.map(({ instance }): unknown => instance);
+  // Unwrapping calls a method, which any other proxy may take for a request.
+  const unwrap = isInstrumented(modules) ? unwrapProvider : (provider: unknown) => provider;
   const services = new Map<object, LockService[]>();
   for (const service of new Set(providers.filter((provider) => provider instanceof LockService)))
     for (const client of suppliedClientsOf(runtimeOf(service).context.traits))
-      for (const closable of [client, ...dataSourcesOf(client, providers)])
+      for (const closable of [client, ...dataSourcesOf(unwrap(client), providers.map(unwrap))])
         services.set(closable, [...(services.get(closable) ?? []), service]);
   return services;
 }
 
 /** TypeORM takes its connections from running transactions before it ends a `pg` pool, so its `destroy` must wait too. */
-function dataSourcesOf(pool: object, providers: readonly unknown[]): Set<object> {
-  const target = unwrapProvider(pool);
-  const candidates = providers.map(unwrapProvider).flatMap((provider) => [provider, ...fieldsOf(provider)]);
+function dataSourcesOf(pool: unknown, providers: readonly unknown[]): Set<object> {
+  const candidates = providers.flatMap((provider) => [provider, ...fieldsOf(provider)]);
   return new Set(
-    candidates.filter((one): one is object => fieldOf(fieldOf(one, 'driver'), 'master') === target),
+    candidates.filter((one): one is object => fieldOf(fieldOf(one, 'driver'), 'master') === pool),
   );
 }
 

@@ -169,6 +169,12 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
   });
 });
 
+test('the shutdown calls no method of a provider that is a proxy', async () => {
+  const useValue = new Proxy({ valueOf: () => events.push('remote call') }, {});
+  await (await start([moduleOf([{ provide: 'remote', useValue }]), lockModule([clientModule()])])).close();
+  expect(events).toEqual(['locks', 'client']);
+});
+
 test('with a URL, the locks outlast the hooks of injected providers', async () => {
   const useFactory = (): LockModuleOptions => ({ ...SETTINGS, backend: redis(server.url) });
   const locks = LockModule.forRootAsync({ imports: [clientModule()], inject: [Redis], useFactory });

@@ -1,7 +1,7 @@
 import type { Observable } from 'rxjs';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { HeldLease } from '../../core/lease/lease.js';
-import { promiseSourceOf } from '../../nest/invocation/promise-source.js';
+import { isFromPromise } from '../../nest/invocation/promise-source.js';
 
 /**
  * Decides whether a method's Observable can serve a subscriber under a later lock. Reusing it repeats none of the
@@ -41,7 +41,7 @@ export class ReusableResult {
     // One of the later leases is the subscriber's own.
     const hadOtherHolder = this.leaseCounts.splice(0).some((count) => count() > 1);
     // The work of `from(promise)` has started under the first lock, and another call would start it again.
-    this.isOutdated ||= (hadOtherHolder || this.hasReadLease) && !promiseSourceOf(result);
+    this.isOutdated ||= (hadOtherHolder || this.hasReadLease) && !isFromPromise(result);
     if (this.isOutdated || (lease instanceof HeldLease && lease.loss)) return undefined;
     if (lease instanceof HeldLease && !lease.held) lease.successor = next;
     return result;

@@ -7,7 +7,7 @@ const PROMISE_PRODUCER = producerOf(from(Promise.resolve()));
 /** The sources of this package's own wrappers. RxJS links only an operator to its `source`. */
 const wrapped = new WeakMap<object, Observable<unknown>>();
 
-/** Lets {@link promiseSourceOf} see through a wrapper, and returns the wrapper. */
+/** Lets the functions below see through a wrapper, and returns the wrapper. */
 export function wrapperOf(source: Observable<unknown>, wrapper: Observable<unknown>): Observable<unknown> {
   wrapped.set(wrapper, source);
   return wrapper;
@@ -18,6 +18,12 @@ export function promiseSourceOf(observable: Observable<unknown>): Observable<unk
   const source: unknown = wrapped.get(observable) ?? Reflect.get(observable, 'source');
   if (isObservable(source)) return promiseSourceOf(source);
   return PROMISE_PRODUCER && producerOf(observable) === PROMISE_PRODUCER ? observable : undefined;
+}
+
+/** Whether an Observable is `from(promise)` without operators, so that all of its work has started. */
+export function isFromPromise(observable: Observable<unknown>): boolean {
+  const source = wrapped.get(observable);
+  return source ? isFromPromise(source) : promiseSourceOf(observable) === observable;
 }
 
 function producerOf(observable: Observable<unknown>): string | undefined {

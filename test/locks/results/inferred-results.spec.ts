@@ -145,10 +145,13 @@ describe.each([
   ['the outer of two @Locked', [Locked('inner'), Locked('k')]],
   ['@Locked with two keys', [Locked(['a', 'k'])]],
 ])('a late subscriber, with %s,', (_name, guards) => {
-  test('does not act on a check that another holder has outdated', async () => {
+  test.each([
+    ['a value', of(1)],
+    ['a Promise', from(Promise.resolve(1))],
+  ])('does not act on %s after another holder has outdated its check', async (_source, price) => {
     let sales = 0;
     const { call, pause, locks } = await start(guards, () =>
-      sales > 0 ? of('sold out') : defer(async () => ++sales),
+      sales > 0 ? of('sold out') : price.pipe(map(() => ++sales)),
     );
     const other = defer(() => locks.using('k', () => ++sales));
     expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
@@ -157,9 +160,9 @@ describe.each([
   test('does not repeat a started Promise after another holder', async () => {
     const fences: unknown[] = [];
     const book = async (): Promise<number> => fences.push(currentLease()?.fence);
-    const { call, pause, locks } = await start(guards, () => from(book()).pipe(map((count) => `${count}`)));
+    const { call, pause, locks } = await start(guards, () => from(book()));
     const other = defer(() => locks.using('k', () => undefined));
-    expect([await lastValueFrom(concat(pause, other, call())), fences.length]).toEqual(['1', 1]);
+    expect([await lastValueFrom(concat(pause, other, call())), fences.length]).toEqual([1, 1]);
   });
 
   test('reaches the new lock through a lease that the method has kept', async () => {
