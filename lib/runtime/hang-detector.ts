@@ -28,16 +28,16 @@ export class HangDetector {
    * Calls `work` and passes its outcome through; it is never interrupted.
    *
    * @param name such as `Feed.poll`; from a bounded set
-   * @param hasTimeLimit whether the work has an `atMost`, which reports it instead
+   * @param isReported whether something else reports the work, such as its `atMost`
    */
-  async watch<T>(name: string, work: () => Promise<T> | T, hasTimeLimit?: () => boolean): Promise<T> {
+  async watch<T>(name: string, work: () => Promise<T> | T, isReported?: () => boolean): Promise<T> {
     const { clock, log, shutdown } = this.context;
     const site = this.sites.get(name) ?? { limitMs: this.limitMs, overdue: 0 };
     const { limitMs } = site;
     const startMs = clock.now();
     let isOverdue = false;
     const report = (): void => {
-      if (hasTimeLimit?.()) return;
+      if (isReported?.()) return;
       isOverdue = true;
       if (site.overdue++ === 0)
         log.warn(

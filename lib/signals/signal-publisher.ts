@@ -1,6 +1,7 @@
 /** Publishes signals and collects their acknowledgements. */
 import { randomBytes } from 'node:crypto';
 import { backoffMs } from '../common/backoff.js';
+import { realDelay } from '../common/native-scheduling.js';
 import { retry } from '../common/retry.js';
 import { finishedWithin, pause, setResponseTimer } from '../common/timeouts.js';
 import type { Clock, Timer } from '../common/clock.js';
@@ -106,7 +107,9 @@ export class SignalPublisher {
       const limitMs = Math.min(this.broadcastTimeoutMs, endMs - this.clock.now());
       if (limitMs <= 0) return;
       before = calls.length;
-      await finishedWithin(this.clock, limitMs, Promise.allSettled(calls));
+      // A test's clock may have stopped, so the limit applies in real time too.
+      const settled = Promise.race([Promise.allSettled(calls), realDelay(limitMs, { ref: false })]);
+      await finishedWithin(this.clock, limitMs, settled);
       calls = calls.filter((call) => this.pendingCalls.has(call));
     }
   }

@@ -133,14 +133,18 @@ describe.each(BACKENDS)('a sender that shuts down on $name', ({ start, connect }
   });
 });
 
-it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged', async () => {
+it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged, and ends although the clock has stopped', async () => {
   await using server = await MariadbServer.start();
-  const open = async (): Promise<TestingModule> => {
+  const clock = new ManualClock();
+  const open = async (options = {}): Promise<TestingModule> => {
     const timeouts = { callTimeout: '3s', shutdownTimeout: '1m', startTimeout: '1m' } as const;
-    const imports = [LockModule.forRoot({ backend: mysql(server.url), ...timeouts }), SignalModule.forRoot()];
+    const imports = [
+      LockModule.forRoot({ backend: mysql(server.url), ...timeouts, ...options }),
+      SignalModule.forRoot(),
+    ];
     return (await Test.createTestingModule({ imports }).compile()).init();
   };
-  const [receiver, sender] = [await open(), await open()];
+  const [receiver, sender] = [await open(), await open({ clock })];
   const admin = await MARIADB_DATABASE.connect(server.url);
   const countRows = async (table: string): Promise<number> =>
     (await admin.rows(`SELECT 1 FROM interlock_signal_${table}_v1`)).length;
@@ -153,7 +157,7 @@ it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged'
   await until(async () => (await countRows('mail')) === 2, 'the unicast and its claim');
   expect(await Promise.race([unicast, sender.close().then(() => 'closed')])).toBe('closed');
   expect(await countRows('mail')).toBe(2);
-  await Promise.all([receiver.close(), waiting, admin.end(), unicast]);
+  await Promise.all([receiver.close(), waiting, admin.end(), clock.advance(60_000), unicast]);
 });
 
 it.each([

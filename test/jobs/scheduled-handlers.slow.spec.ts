@@ -189,8 +189,9 @@ describe('a scheduled method that is also a handler', () => {
     const cron = Cron('0 * * * * *', { name: 'job', disabled: state === 'disabled' });
     const Job = providerWith([Post(), cron, OncePerTick({ overlap: 'skip' })], work) as Job;
     const { app } = await fixture.start(() => [Job]);
-    await app.get(SchedulerRegistry).getCronJob('job').stop();
     void request(app, Job);
+    await fixture.pass(1_000);
+    await app.get(SchedulerRegistry).getCronJob('job').stop();
     await fixture.pass(660_000);
     expect(fixture.logged.filter((line) => line.includes("holds up the job's ticks"))).toHaveLength(count);
   });

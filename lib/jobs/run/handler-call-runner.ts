@@ -70,9 +70,11 @@ export class HandlerCallRunner {
    */
   async watchBlocking({ site, settings }: TickCall, body: () => unknown): Promise<unknown> {
     const scope = currentRunScope();
-    // Without a running timer, this instance does not know which ticks are due on the others.
-    if (!(scope instanceof HandlerScope) || !scope.definition.isStarted())
-      return this.hangs.watch(site, body, () => settings.atMostMs !== undefined);
+    // Without a running timer, this instance does not know which ticks are due on the others, and only warns.
+    const isReported = (): boolean =>
+      settings.atMostMs !== undefined || (scope instanceof HandlerScope && scope.definition.isStarted());
+    const work = (): Promise<unknown> => this.hangs.watch(site, body, isReported);
+    if (!(scope instanceof HandlerScope)) return work();
     const { clock, shutdown } = this.context;
     const { definition: job, order } = scope;
     const journal = this.recording.journalOf(job);
@@ -89,7 +91,7 @@ export class HandlerCallRunner {
       true,
     );
     try {
-      return await body();
+      return await work();
     } finally {
       timer.clear();
     }
