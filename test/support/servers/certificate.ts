@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { chmod, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
 /** A self-signed certificate for localhost. */
@@ -22,11 +23,12 @@ export class Certificate {
     return certificate;
   }
 
-  /** Reissues the certificate with an expiry of yesterday. */
+  /** Reissues the certificate for the current second only, because newer versions of OpenSSL refuse a negative term. */
   async expire(): Promise<void> {
     const { file, keyFile } = this;
-    const signing = ['-in', file, '-signkey', keyFile, '-days', '-1', '-out', file];
+    const signing = ['-in', file, '-signkey', keyFile, '-days', '0', '-out', file];
     await promisify(execFile)('openssl', ['x509', ...signing]);
+    await sleep(1_000);
   }
 
   get file(): string {
