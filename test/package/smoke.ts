@@ -101,6 +101,8 @@ async function installBundlers(scratch: string): Promise<void> {
   const all = [
     'esbuild',
     '@nestjs/cli@12',
+    // The loaders accept any version as their peer, but the Nest CLI cannot use TypeScript 7.
+    'typescript@6',
     '@types/node@20',
     'fork-ts-checker-webpack-plugin',
     ...forWebpack,
