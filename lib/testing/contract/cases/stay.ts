@@ -54,6 +54,8 @@ async function keepsQueueEntries(mode: LockMode, t: ContractFixture): Promise<vo
   for (const key of keys) {
     assert.equal((await t.snapshot(key)).waiting, 1, 'the queue entry must be kept');
     await t.busy(t.rival(mode, { key, queue: true }));
+    // On a slow server, these requests together can outlast a queue entry.
+    await heartbeat(t, claims);
   }
   await Promise.all(holders.map((holder) => t.backend.release(holder)));
   for (const place of places) expectGrant(await place.retry());
