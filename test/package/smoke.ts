@@ -97,11 +97,11 @@ async function pack(scratch: string): Promise<string> {
 /** Installs into the parent folder, from which all projects resolve them. */
 async function installBundlers(scratch: string): Promise<void> {
   await writeJson(join(scratch, 'package.json'), { private: true });
-  const forWebpack = ['webpack', 'ts-loader', 'webpack-node-externals', 'tsconfig-paths-webpack-plugin'];
+  const forWebpack = ['webpack', 'ts-loader@9', 'webpack-node-externals', 'tsconfig-paths-webpack-plugin'];
   const all = [
     'esbuild',
     '@nestjs/cli@12',
-    // The loaders accept any version as their peer, but the Nest CLI cannot use TypeScript 7.
+    // The Nest CLI cannot use TypeScript 7, which ts-loader 10 requires.
     'typescript@6',
     '@types/node@20',
     'fork-ts-checker-webpack-plugin',
