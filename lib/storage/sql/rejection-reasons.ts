@@ -5,11 +5,11 @@ export const TRANSIENT_REFUSALS = {
   starting: 'it is starting up or shutting down',
 } as const;
 
-/** The backend of an older release begins its reason with the same words. */
-const BLOCKED = 'another transaction has locked';
+/** An older release in the same process recognizes the refusal by these words, so they must stay. */
+const BLOCKED = 'another transaction has locked the row of the lock: end that transaction';
 
 /** The reason for a statement that has reached its limit while waiting for a row or table. */
-export const BLOCKED_REFUSAL = `${BLOCKED} a required row or table: end that transaction, or let the backup or migration finish`;
+export const BLOCKED_REFUSAL = `a required table is blocked, as by a backup or migration that must finish first, or ${BLOCKED}`;
 
 /** Whether a statement was refused for that reason, which says nothing about the schema or the privileges. */
 export function isBlocked({ message }: Error): boolean {

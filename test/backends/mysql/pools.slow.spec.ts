@@ -377,7 +377,9 @@ describe('MariaDB pools', () => {
     await connection.query(`SELECT 1 FROM interlock_lock WHERE \`key\` = 'trial:key' FOR UPDATE`);
     const { message, certainty } = await failureOf(backend.claim(trial.claim({ queue: true })));
     expect(certainty).toBe('denied');
-    expect(message).toContain('another transaction has locked a required row or table: end that transaction');
+    expect(message).toMatch(
+      /a required table is blocked.* another transaction has locked the row of the lock: end that transaction/,
+    );
     expect(await backend.renew([grant, other])).toEqual(['unknown', 'renewed']);
     await connection.query('ROLLBACK');
     connection.release();

@@ -136,7 +136,9 @@ describe('PostgreSQL pools', () => {
     expect(await backend.renew([grant, other])).toEqual(['unknown', 'renewed']);
     const { message, certainty } = await failureOf(backend.claim(trial.claim({ queue: true })));
     expect(certainty).toBe('denied');
-    expect(message).toContain('another transaction has locked a required row or table: end that transaction');
+    expect(message).toMatch(
+      /a required table is blocked.* another transaction has locked the row of the lock: end that transaction/,
+    );
     await client.query('ROLLBACK');
     client.release();
     expect(await backend.renew([grant])).toEqual(['renewed']);

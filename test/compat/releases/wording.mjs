@@ -29,8 +29,6 @@ export function renameTerms(source) {
 const REWORDED = {
   'in unit tests use provideLocks()': 'in unit tests use LockTestingModule or provideLocks()',
   'is lost unless it is sent again': 'is retried only if its broker or sender delivers it again',
-  'has locked the row of the lock: end that transaction':
-    'has locked a required row or table: end that transaction, or let the backup or migration finish',
 };
 
 /**
