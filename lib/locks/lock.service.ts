@@ -225,6 +225,11 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return this[RUNTIME].context.shutdown.runStep(() => this.work.finish(closingMs, shutdownTimeoutMs));
   }
 
+  /** @internal Makes new work wait for its refusal until a bounded shutdown step has ended. */
+  delayRefusals(step: Promise<void>): void {
+    this.work.delayRefusals(step);
+  }
+
   /**
    * @internal Closes the features, and then stops the service. The features go first, because they need the connection
    *   to return their unprocessed messages to the server.

@@ -1,9 +1,12 @@
 /** Closes the locks just before the application closes the client or pool that it has supplied to them. */
 import type { ModulesContainer } from '@nestjs/core';
+import { asError } from '../common/errors.js';
+import { nextTurn } from '../common/native-scheduling.js';
 import { fieldOf, fieldsOf } from '../common/reflection.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
+import { nestLogSink } from '../nest/logging/log-sink.js';
 import { suppliedClientsOf } from '../spi/supplied-clients.js';
 
 /** The methods that close a client, across all supported drivers. */
@@ -16,11 +19,20 @@ const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
 export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
   return [...servicesByClient(modules)].map(([client, services]) =>
     precedeClose(client, async () => {
-      // Running work may use several of the services.
-      await Promise.allSettled(services.map((service) => service.finishWork()));
-      await Promise.allSettled(services.map((service) => service.stop()));
+      const stopped = stopAll(services);
+      // The service of an older release lacks this method.
+      for (const service of services) if ('delayRefusals' in service) service.delayRefusals(stopped);
+      await stopped;
+      // A consumer that is refused now may need the client to return its message.
+      await nextTurn();
     }),
   );
+}
+
+async function stopAll(services: readonly LockService[]): Promise<void> {
+  // Running work may use several of the services.
+  await Promise.allSettled(services.map((service) => service.finishWork()));
+  await Promise.allSettled(services.map((service) => service.stop()));
 }
 
 function servicesByClient(modules: ModulesContainer): Map<object, LockService[]> {
@@ -53,7 +65,10 @@ function precedeClose(client: object, step: () => Promise<void>): () => Promise<
     running ??= step().then(() => void (hasEnded = true));
     const closed = running.then(close);
     // Nothing awaits a synchronous method, and a second caller could not see that the client was already closing.
-    const settled = closed.catch(() => undefined);
+    const settled = closed.catch((error: unknown) => {
+      if (!isRepeat)
+        nestLogSink('LockService').warn(`The supplied client failed to close: ${asError(error).message}`);
+    });
     return isRepeat ? settled : closed;
   };
   const restorers = CLOSE_METHODS.map((name) =>

@@ -108,8 +108,10 @@ export class SignalPublisher {
       if (limitMs <= 0) return;
       before = calls.length;
       // A test's clock may have stopped, so the limit applies in real time too.
-      const settled = Promise.race([Promise.allSettled(calls), realDelay(limitMs, { ref: false })]);
+      const ended = new AbortController();
+      const settled = Promise.race([Promise.allSettled(calls), realDelay(limitMs, { signal: ended.signal })]);
       await finishedWithin(this.clock, limitMs, settled);
+      ended.abort();
       calls = calls.filter((call) => this.pendingCalls.has(call));
     }
   }

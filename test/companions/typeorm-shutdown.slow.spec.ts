@@ -6,15 +6,16 @@ import { LockModule, LockService } from 'nestjs-interlock';
 import { postgres } from 'nestjs-interlock/postgres';
 import { Gate } from '../support/gate.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { until } from '../support/until.js';
 import { useServer } from './roll-out.js';
 
 const server = useServer(() => PostgresServer.start(), postgres);
 
 test('a locked transaction commits before TypeORM closes the pool that it shares with the locks', async () => {
   const database = await new DataSource({ type: 'postgres', url: server.url }).initialize();
+  const destroying = new Gate();
   class AppModule {
     onApplicationShutdown(): Promise<void> {
+      destroying.open();
       return database.destroy();
     }
   }
@@ -36,7 +37,8 @@ test('a locked transaction commits before TypeORM closes the pool that it shares
   );
   await started.opened;
   const closing = app.close();
-  await until(() => locks.using('probe', () => false).catch(() => true), 'new work to be refused');
+  await destroying.opened;
+  await server.it.query('SELECT 1');
   resumed.open();
   await Promise.all([work, closing]);
   expect(await server.it.query('SELECT balance FROM account')).toEqual([{ balance: 1 }]);

@@ -155,7 +155,14 @@ it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged,
   const signals = sender.get(SignalService);
   const unicast = failure(signals.unicast('export'));
   await until(async () => (await countRows('mail')) === 2, 'the unicast and its claim');
-  expect(await Promise.race([unicast, sender.close().then(() => 'closed')])).toBe('closed');
+  const locks = sender.get(LockService);
+  const { signal } = await locks.acquire('held');
+  const closing = sender.close().then(() => 'closed');
+  await until(() => locks.using('message', () => false).catch(() => true), 'new work to be refused');
+  // A consumer's next message is refused only when the wait is over.
+  await failure(locks.acquire('message'));
+  expect(signal.aborted).toBe(true);
+  expect(await Promise.race([unicast, closing])).toBe('closed');
   expect(await countRows('mail')).toBe(2);
   await Promise.all([receiver.close(), waiting, admin.end(), clock.advance(60_000), unicast]);
 });

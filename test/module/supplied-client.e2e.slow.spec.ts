@@ -1,4 +1,5 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Inject, Injectable, type DynamicModule, type InjectionToken, type Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis } from 'ioredis';
@@ -7,10 +8,13 @@ import { CounterService, LatchModule } from 'nestjs-interlock/latches';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { proxyingInstrument } from '../support/apps/instrument.js';
+import { recordLog } from '../support/apps/log-recorder.js';
 import { times } from '../support/backends/batches.js';
+import { Gate } from '../support/gate.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
+const log = recordLog();
 let server: RedisServer;
 let observer: LockService;
 let client: Redis;
@@ -125,7 +129,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     async (_, layout) => {
       const app = await start(layout(), isInstrumented);
       const locks = app.get(LockService);
-      const refusesWork = (): Promise<boolean> => locks.using('probe', () => false).catch(() => true);
+      const finishWork = jest.spyOn(LockService.prototype, 'finishWork');
       let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
       const work = locks.once('invoice', { within: '1h' }, async () => {
         events.push('started');
@@ -137,7 +141,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
       });
       await until(() => events.includes('started'), 'the work to start');
       const closing = app.close();
-      await until(refusesWork, 'new work to be refused');
+      await until(() => finishWork.mock.calls.length > 0, 'the wait for running work');
       events.push('closing');
       await Promise.all([closing, work]);
 
@@ -167,6 +171,43 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     expect(events).toEqual(['flush', 'locks', 'OK']);
     expect(Object.hasOwn(client, 'quit')).toBe(false);
   });
+});
+
+test('a consumer that stops with the client is refused once, and can still return its message', async () => {
+  const [closing, resumed] = [new Gate(), new Gate()];
+  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => {
+    closing.open();
+    return client.quit();
+  });
+  const app = await start([lockModule([owner])]);
+  const locks = app.get(LockService);
+  const work = locks.using('report', () => (events.push('started'), resumed.opened));
+  await until(() => events.includes('started'), 'the work to start');
+  await client.rpush('inbox', 1, 2, 3);
+  const closed = app.close();
+  await closing.opened;
+  const returned: unknown[] = [];
+  const consumer = (async () => {
+    for (;;) {
+      const message = String(await client.lpop('inbox'));
+      await locks
+        .using(message, () => undefined)
+        .catch(async () => returned.push(await client.lpush('inbox', message)));
+    }
+  })().catch(String);
+  // This gives the consumer the time for several messages.
+  for (let count = 0; count < 50; count++) await client.ping();
+  resumed.open();
+  await Promise.all([work, closed]);
+  expect([await consumer, returned]).toEqual(['Error: Connection is closed.', [3]]);
+});
+
+test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {
+  if (errors > 0) client.quit = () => Promise.reject(new Error('planned'));
+  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => void client.quit());
+  await (await start([lockModule([owner])])).close();
+  await nextTurn();
+  expect(log.warn.filter((line) => line.includes('failed to close'))).toHaveLength(errors);
 });
 
 test('the shutdown calls no method of a provider that is a proxy', async () => {

@@ -15,6 +15,8 @@ const STANDSTILL_MS = 2_000;
  * call, or were acquired in a request or transaction that is still open.
  */
 export class RunningWork {
+  /** See {@link delayRefusals}. */
+  refusalDelay: Promise<void> | undefined;
   /** Set at shutdown: the requests and transactions that may still acquire locks. */
   private finishing: ReadonlySet<WorkUnit | undefined> | undefined;
 
@@ -28,9 +30,24 @@ export class RunningWork {
   /** Records the caller of a new lease. Returns false for new work at shutdown, which would be cut short. */
   admit(lease: HeldLease, isGuarded: boolean): boolean {
     const unit = currentUnit();
-    if (this.finishing && !currentScope() && !(unit && this.finishing.has(unit))) return false;
+    if (this.finishing && this.refusesCaller()) return false;
     lease.assignTo(unit, isGuarded);
     return true;
+  }
+
+  /** Whether the shutdown has begun, and the caller is not part of the work that it waits for. */
+  refusesCaller(): boolean {
+    const unit = currentUnit();
+    return this.finishing !== undefined && !currentScope() && !(unit && this.finishing.has(unit));
+  }
+
+  /**
+   * Makes new work wait for its refusal until a bounded shutdown step has ended. The step delays the hook that stops
+   * the application's consumers, which would otherwise fetch and fail one message after another.
+   */
+  delayRefusals(step: Promise<void>): void {
+    const end = (): void => void (this.refusalDelay = undefined);
+    this.refusalDelay ??= step.then(end, end);
   }
 
   /**
