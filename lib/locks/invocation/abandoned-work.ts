@@ -1,5 +1,5 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
-import { concatWith, defer, EMPTY, finalize, Observable, Subject, takeUntil } from 'rxjs';
+import { concatWith, defer, EMPTY, finalize, Observable, onErrorResumeNext, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
@@ -9,6 +9,7 @@ import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-c
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
+import { detachUncancellableWork } from './uncancellable-work.js';
 
 /**
  * Keeps a guarded Observable subscribed, and so locked, after its request has timed out or its client has left.
@@ -78,6 +79,22 @@ export class AbandonedWork {
     );
   }
 
+  /**
+   * Unsubscribes from the source because its handler is called again. A guard inside the source waits for its own work,
+   * as it does for any retry outside its lock.
+   */
+  cutForRetry(unsubscribe: () => void, hasUnknownOutcome: boolean): void {
+    const { call, context } = this.running;
+    const awaited = this.scopes.find(({ handler }) => handler)?.handler?.running ?? [];
+    const awaitedBefore = new Set(awaited);
+    abandon({ call: this.request }, unsubscribe);
+    const isGuarded = [...awaited].some((work) => !awaitedBefore.has(work));
+    if (!hasUnknownOutcome || isGuarded) return;
+    context.log.warn(
+      `A retry has unsubscribed from a pending call of ${call.site}. Its outcome is unknown, and remote work may continue after the lock is released. To keep the lock until the call has ended, wrap the call in from(lastValueFrom()).`,
+    );
+  }
+
   onEnd(): void {
     this.timer?.clear();
     this.releaseEnclosingLocks?.();
@@ -122,7 +139,7 @@ export function outlastInnerTimeout(
     const work = new AbandonedWork(running);
     const stopped = new Subject<void>();
     const retried = new Subject<void>();
-    let remainingWork: Observable<unknown> | undefined;
+    const remainingWork: Observable<unknown>[] = [];
     let values = 0;
     let isOnValue = false;
     let hasEnded = false;
@@ -141,13 +158,16 @@ export function outlastInnerTimeout(
     });
     const retries = attempts.subscribe(() => {
       if (!isAbandoned()) return;
-      remainingWork = promiseSourceOf(source);
-      work.cut(() => retried.next());
+      retries.unsubscribe();
+      const { ends, hasUnknownOutcome } = detachUncancellableWork(attempt);
+      // An operator such as `share` or `finalize` hides a Promise from the subscription, but not from the pipe.
+      remainingWork.push(...ends, promiseSourceOf(source) ?? EMPTY);
+      work.cutForRetry(() => retried.next(), hasUnknownOutcome);
     });
-    source
+    const attempt = source
       .pipe(
         takeUntil(retried),
-        concatWith(defer(() => remainingWork ?? EMPTY)),
+        concatWith(defer(() => onErrorResumeNext(remainingWork))),
         takeUntil(stopped),
         finalize(() => {
           retries.unsubscribe();

@@ -4,7 +4,14 @@ import { UseInterceptors } from '@nestjs/common';
 import {
   BehaviorSubject,
   concatMap,
+  defer,
+  finalize,
   first,
+  forkJoin,
+  lastValueFrom,
+  mergeMap,
+  of,
+  share,
   firstValueFrom,
   from,
   retry,
@@ -146,7 +153,6 @@ test.each([
   ['LockInterceptor', [lockInterceptor], 'free'],
   ['OncePerKeyInterceptor', [onceInterceptor], 'done'],
   ['both interceptors', [onceInterceptor, lockInterceptor], 'done'],
-  ['LockInterceptor, around @Locked,', [Locked('inner'), lockInterceptor], 'free'],
 ])(
   'a retry inside %s unsubscribes the abandoned attempt before it starts',
   async (_name, guards, outcome) => {
@@ -174,37 +180,96 @@ test.each([
   },
 );
 
+/** Times out a first attempt that waits for `remote`, and retries it. Each attempt charges once it has its price. */
+async function retryAfterTimeout(
+  guards: MethodDecorator[],
+  getPrice: (remote: Observable<string>) => Observable<unknown>,
+) {
+  const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
+  const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
+  const counts = { attempts: 0, charges: 0 };
+  const run = (): Observable<string> =>
+    getPrice(++counts.attempts === 1 ? remote : of('price')).pipe(
+      concatMap(async () => `charge ${++counts.charges}`),
+    );
+  const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
+  const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
+    ...guards,
+    retrying,
+  ]);
+  const sent = client.send();
+  await until(() => remote.observed);
+  deadline.next();
+  return { remote, sent, locks, clock, counts };
+}
+
+/** Like `client.send()`, whose teardown only stops listening. */
+const send = (remote: Observable<string>): Observable<string> =>
+  new Observable((subscriber) => {
+    const reply = remote.subscribe({
+      next: (value) => subscriber.next(value),
+      complete: () => subscriber.complete(),
+    });
+    return () => reply.unsubscribe();
+  });
+
 describe.each([
   ['LockInterceptor', lockInterceptor],
   ['OncePerKeyInterceptor', onceInterceptor],
 ])('a retry inside %s responds, and the lock waits for the abandoned Promise', (_name, guard) => {
   test.each(['resolves', 'rejects', 'outlasts the ttl'])('until that %s', async (ending) => {
-    const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
-    const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
-    let charges = 0;
-    const run = (): Observable<string> =>
-      from(remote.observed ? Promise.resolve('price') : firstValueFrom(remote)).pipe(
-        concatMap(async () => `charge ${++charges}`),
-      );
-    const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
-    const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
-      guard,
-      retrying,
-    ]);
-    const sent = client.send();
-    await until(() => remote.observed);
-    deadline.next();
+    const { remote, sent, locks, clock, counts } = await retryAfterTimeout([guard], (price) =>
+      defer(() => firstValueFrom(price)),
+    );
     expect([await sent, locks.gauges.held]).toEqual([true, 1]);
     if (ending === 'resolves') remote.next('price');
     else if (ending === 'rejects') remote.error(new Error('planned'));
     else await clock.advance(TTL_MS);
     await clock.settle();
-    expect([locks.gauges.held, charges, log.warn.length]).toEqual([
+    expect([locks.gauges.held, counts.charges, log.warn.length]).toEqual([
       0,
       1,
       ending === 'outlasts the ttl' ? 1 : 0,
     ]);
   });
+
+  test.each<[string, (price: Observable<string>) => Observable<unknown>]>([
+    ['of a remote call', (price) => from(lastValueFrom(send(price)))],
+    [
+      'in mergeMap',
+      (price) =>
+        from(Promise.resolve()).pipe(
+          mergeMap(() => lastValueFrom(price)),
+          finalize(() => undefined),
+        ),
+    ],
+    ['in forkJoin', (price) => forkJoin([Promise.resolve(), lastValueFrom(price)])],
+    ['behind share', (price) => from(lastValueFrom(price)).pipe(share())],
+  ])('%s', async (_form, getPrice) => {
+    const { remote, sent, locks, clock, counts } = await retryAfterTimeout([guard], getPrice);
+    expect([await sent, locks.gauges.held]).toEqual([true, 1]);
+    remote.next('price');
+    remote.complete();
+    await clock.settle();
+    expect([locks.gauges.held, counts.charges, log.warn]).toEqual([0, 1, []]);
+  });
+});
+
+test('a retry inside LockInterceptor waits for an attempt that has a lock of its own', async () => {
+  const { remote, sent, locks, clock, counts } = await retryAfterTimeout(
+    [Locked('inner'), lockInterceptor],
+    send,
+  );
+  await clock.settle();
+  expect([remote.observed, counts.attempts, locks.gauges.held]).toEqual([true, 1, 2]);
+  remote.complete();
+  expect([await sent, counts.attempts, log.warn]).toEqual([true, 2, []]);
+});
+
+test('a retry inside LockInterceptor warns if it unsubscribes from a call whose outcome is unknown', async () => {
+  const { remote, sent } = await retryAfterTimeout([lockInterceptor], send);
+  expect([await sent, remote.observed]).toEqual([true, false]);
+  expect(log.warn).toEqual([expect.stringContaining('unsubscribed from a pending call of Host.run')]);
 });
 
 test.each([
