@@ -14,7 +14,6 @@ import type { Granted } from '../acquire/verdict.js';
 import { CleanupQueue } from './cleanup-queue.js';
 import { packHandle } from './handle.js';
 import { HeldLock, subjectOf } from './held-lock.js';
-import { LeaseCounter } from './lease-counter.js';
 import { LeaseRenewer } from './lease-renewer.js';
 import { HeldLease, type LeaseHost } from './lease.js';
 import { Releaser } from './releaser.js';
@@ -25,8 +24,6 @@ import { inputWarningsOf } from '../input/input-warnings.js';
 /** Owns the locks that one service holds, and coordinates their renewal, reentrant sharing, release and cleanup. */
 export class HeldLockRegistry implements LeaseHost {
   readonly cleanups: CleanupQueue;
-  /** @internal */
-  readonly leaseCounter = new LeaseCounter();
   private readonly renewer: LeaseRenewer;
   private readonly releaser: Releaser;
   private readonly handoff: LocalHandoff;
@@ -142,7 +139,6 @@ export class HeldLockRegistry implements LeaseHost {
   ): HeldLease {
     // A reentered lock was acquired without this call's minHold.
     if (minHoldMs > 0) for (const hold of holds) if (hold.shares > 1) hold.lingerAtLeast(minHoldMs);
-    if (this.leaseCounter.isActive) this.leaseCounter.onLease(holds);
     return new HeldLease(this, holds, holdUntil === 'return');
   }
 

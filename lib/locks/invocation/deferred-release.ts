@@ -9,12 +9,11 @@ import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall, RunningCall } from './guarded-call.js';
 import { forwardObservable } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
-import { ReusableResult } from './reusable-result.js';
 import { startIfRunning } from './started-observable.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
 import type { Invocation } from '../../nest/invocation/invoke.js';
-import { wrapperOf } from '../../nest/invocation/promise-source.js';
+import { onlyEmitsResults, promiseSourceOf, wrapperOf } from '../../nest/invocation/promise-source.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
@@ -32,8 +31,6 @@ export function runWithDeferredRelease(
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
-      // Tracing has read the fencing token, but only the method's own reads count.
-      if (lease instanceof HeldLease) lease.wasValueRead = false;
       const result = refuseGenerator(method.decorator, await call.body(lease), method.site);
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
@@ -41,16 +38,11 @@ export function runWithDeferredRelease(
         if (read) resolve(result);
         return read ?? result;
       }
-      const reusable = new ReusableResult(result, lease, method.isObservable === false);
-      const again: GuardedCall = {
-        ...call,
-        body: (next) => reusable.reuse(next) ?? call.body(next),
-        onFailedAttempt: () => reusable.onFailedAttempt(),
-      };
+      const again = method.isObservable === false ? call : laterCall(call, lease, result);
       const running = { context, lease, call: again };
       const later = needsSubscriber(result) ? calls.observe(again) : result;
       return new Promise((release) => {
-        const offered = offerLock(result, running, { release, ended, later, reusable });
+        const offered = offerLock(result, running, { release, ended, later });
         resolve(wrapperOf(result, startIfRunning(result, offered, running, OFFER_MS)));
       });
     };
@@ -60,6 +52,19 @@ export function runWithDeferredRelease(
   });
 }
 
+/**
+ * The call for a late or further subscriber. The method's checks held only under the first lock, so the method is called
+ * again, unless its Observable has no work left that could rely on them. A retry always calls it again.
+ */
+function laterCall(call: GuardedCall, lease: Lease, result: Observable<unknown>): GuardedCall {
+  let hasFailed = false;
+  const body = (next: Lease): unknown => {
+    const isLost = lease instanceof HeldLease && lease.loss !== undefined;
+    return !hasFailed && !isLost && onlyEmitsResults(result) ? result : call.body(next);
+  };
+  return { ...call, body, onFailedAttempt: () => void (hasFailed = true) };
+}
+
 interface Offer {
   /** Releases the lock, once the given work has settled. */
   readonly release: (work?: Promise<void>) => void;
@@ -67,7 +72,6 @@ interface Offer {
   readonly ended: Promise<unknown>;
   /** Serves the subscribers that come after the offer was taken or withdrawn. */
   readonly later: Observable<unknown>;
-  readonly reusable: ReusableResult;
 }
 
 /** Offers a source and its lock to one subscriber, until the offer times out or the lock is lost. */
@@ -77,6 +81,7 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   /** The async context of the lock, which differs from the subscriber's. */
   const inScope = new AsyncResource('nestjs-interlock.handover');
   let isOffered = true;
+  let subscribers = 0;
   const close = (): void => {
     isOffered = false;
     timer.clear();
@@ -85,7 +90,6 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   const withdraw = (): void => {
     if (lease instanceof HeldLease) lease.observer?.onIncomplete();
     close();
-    offer.reusable.onUnusedLock();
     offer.release();
   };
   // The signal also aborts for `atMost`, which leaves the lock held.
@@ -97,6 +101,7 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   return new Observable((subscriber) => {
     // the lock was lost before the offer, or the abort listener has not run yet
     withdrawIfLost();
+    if (++subscribers === 1 && !isOffered) warnOfRepeatedWork(source, running);
     if (!isOffered) return offer.later.subscribe(subscriber);
     close();
     offer.ended.then(
@@ -110,4 +115,11 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
       forwardObservable(source, subscriber, unsubscribed.signal, { ...running, ended: offer.ended });
     return offer.release(inScope.runInAsyncScope(forward));
   });
+}
+
+function warnOfRepeatedWork(source: Observable<unknown>, { context, call }: RunningCall): void {
+  if (!promiseSourceOf(source) || onlyEmitsResults(source)) return;
+  context.log.warn(
+    `${call.site} is called again for a subscriber that came after its lock had ended, so the work of its Promise runs twice. Declare its return type as Observable, or start that work inside defer().`,
+  );
 }

@@ -1,8 +1,9 @@
 /** Recognizes `from(promise)`, whose work neither waits for a subscriber nor stops when that leaves. */
-import { from, isObservable, type Observable } from 'rxjs';
+import { EMPTY, from, isObservable, of, type Observable } from 'rxjs';
 
 /** RxJS 7 gives such an Observable no mark, but creates each from the same function. */
 const PROMISE_PRODUCER = producerOf(from(Promise.resolve()));
+const RESULT_PRODUCERS = [PROMISE_PRODUCER, producerOf(of(0)), producerOf(EMPTY)].filter(Boolean);
 
 /** The sources of this package's own wrappers. RxJS links only an operator to its `source`. */
 const wrapped = new WeakMap<object, Observable<unknown>>();
@@ -20,10 +21,10 @@ export function promiseSourceOf(observable: Observable<unknown>): Observable<unk
   return PROMISE_PRODUCER && producerOf(observable) === PROMISE_PRODUCER ? observable : undefined;
 }
 
-/** Whether an Observable is `from(promise)` without operators, so that all of its work has started. */
-export function isFromPromise(observable: Observable<unknown>): boolean {
+/** Whether subscribing starts no work, because the Observable is `from(promise)`, `of()` or `EMPTY` without operators. */
+export function onlyEmitsResults(observable: Observable<unknown>): boolean {
   const source = wrapped.get(observable);
-  return source ? isFromPromise(source) : promiseSourceOf(observable) === observable;
+  return source ? onlyEmitsResults(source) : RESULT_PRODUCERS.includes(producerOf(observable));
 }
 
 function producerOf(observable: Observable<unknown>): string | undefined {

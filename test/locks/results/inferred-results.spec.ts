@@ -37,6 +37,9 @@ import {
 } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { closeLater } from '../../support/apps/http-app.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
+
+const log = recordLog();
 
 type Result = ObservableInput<unknown>;
 type Form = (work: () => Promise<number>) => Result;
@@ -76,6 +79,13 @@ const REPEATERS: Record<string, Consumer> = {
   'a late repeat': (call, pause) => from(call()).pipe(repeat({ count: 2, delay: () => pause })),
 };
 
+/** These results could act on outdated checks, so their method is called again. The tests after the table cover that. */
+const CALLED_AGAIN: Record<string, string[]> = {
+  'a shared Observable': ['repeat', 'a late repeat'],
+  'several values': ['a late concat', 'repeat', 'a late repeat'],
+  'started work that fails': ['a late concat', 'retry'],
+};
+
 async function start(guards: readonly MethodDecorator[], body: () => Result) {
   class Service {
     run() {
@@ -86,11 +96,12 @@ async function start(guards: readonly MethodDecorator[], body: () => Result) {
   for (const guard of guards) guard(Service.prototype, 'run', descriptor);
   Object.defineProperty(Service.prototype, 'run', descriptor);
   const clock = new ManualClock();
-  const imports = [LockModule.forRoot({ backend: memory({ server: new MemoryServer({ clock }) }), clock })];
+  const server = new MemoryServer({ clock });
+  const imports = [LockModule.forRoot({ backend: memory({ server }), clock })];
   const app = closeLater(await Test.createTestingModule({ imports, providers: [Service] }).compile());
   await app.init();
   const pause = defer(() => clock.settle().then(() => clock.advance(2_000)));
-  return { call: () => app.get(Service).run(), pause, locks: app.get(LockService) };
+  return { call: () => app.get(Service).run(), pause, locks: app.get(LockService), server, clock };
 }
 
 /** Lists the values, with those of an inner Observable as a nested list, and then any error. */
@@ -120,8 +131,7 @@ describe.each([
     const plain = (): Result => form(async () => ++runs);
     const { call, pause } = await start(guards, plain);
     for (const [consumer, consume] of consumers) {
-      // A retry calls a locked method again, which has a test of its own below.
-      if (consumer === 'retry' && name === 'started work that fails') continue;
+      if (CALLED_AGAIN[name]?.includes(consumer)) continue;
       const outcomeOf = async (method: () => Result) => {
         runs = 0;
         keys++;
@@ -157,6 +167,19 @@ describe.each([
     expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
   });
 
+  test.each<[string, (read: Promise<number>) => Observable<unknown>]>([
+    ['from', from],
+    ['forkJoin', (read) => forkJoin([read])],
+  ])('does not act on a check in %s that another instance has outdated', async (_source, check) => {
+    let sales = 0;
+    const { call, pause, server, clock } = await start(guards, () =>
+      check(Promise.resolve(sales)).pipe(map((sold) => (Number(sold) > 0 ? 'sold out' : ++sales))),
+    );
+    const rival = new LockService(memory({ server }), { clock });
+    const other = defer(() => rival.using('k', () => ++sales).finally(() => rival.stop()));
+    expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
+  });
+
   test('does not repeat a started Promise after another holder', async () => {
     const fences: unknown[] = [];
     const book = async (): Promise<number> => fences.push(currentLease()?.fence);
@@ -166,17 +189,15 @@ describe.each([
   });
 
   test('reaches the new lock through a lease that the method has kept', async () => {
-    let calls = 0;
     const { call, pause } = await start(guards, () => {
       const lease = currentLease()!;
-      calls++;
       return defer(async () => {
         lease.assertHeld();
         await lease.extend('1m');
         return [lease.held, lease.signal === currentLease()?.signal, lease.fence === currentLease()?.fence];
       });
     });
-    expect([await lastValueFrom(concat(pause, call())), calls]).toEqual([[true, true, true], 1]);
+    expect(await lastValueFrom(concat(pause, call()))).toEqual([true, true, true]);
   });
 
   test.each(['signal', 'fence'] as const)('does not work with the %s of the first lock', async (member) => {
@@ -184,6 +205,18 @@ describe.each([
     const { call, pause } = await start(guards, () => of(read()).pipe(map((value) => value === read())));
     expect(await lastValueFrom(concat(pause, call()))).toBe(true);
   });
+});
+
+test.each<[string, number, Form]>([
+  ['a Promise with operators', 1, (work) => from(work()).pipe(map((runs) => -runs))],
+  ['a Promise alone', 0, (work) => from(work())],
+  ['a deferred Promise', 0, (work) => defer(work).pipe(map((runs) => -runs))],
+])('a late subscriber to %s causes %i repeats, and as many warnings', async (_name, repeats, form) => {
+  let runs = 0;
+  const { call, pause } = await start([Locked('k')], () => form(async () => ++runs));
+  await lastValueFrom(concat(pause, call()));
+  expect(runs).toBe(1 + repeats);
+  expect(log.warn.filter((line) => line.includes('Service.run is called again'))).toHaveLength(repeats);
 });
 
 describe('the checks of a method run again under the new lock', () => {
