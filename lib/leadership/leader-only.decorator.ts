@@ -90,14 +90,12 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);
       // A scheduled method can also be a handler. On a follower, its ticks are skipped but its requests fail.
       const isRequest = isHandler && !(schedule && isTickOf(property));
-      let returned: unknown;
-      const onReturn = (value: unknown): void => void (returned = value);
       const call: LeaderCall = {
         site,
         group,
         onFollower: onFollower ?? (isRequest ? 'throw' : 'skip'),
         hasTimeLimit: timeLimitTest(self, property),
-        body: () => invoke({ decorator: DECORATOR, site, lazy, onReturn }, method, self, args),
+        body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
       if (observable) return observe(self, locks, { ...call, body: () => flattened(call.body()) });
       const body = async (): Promise<unknown> => {
@@ -109,7 +107,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
       const result = run(self, locks, { ...call, body }, scheduled);
       // If the return type is unknown, the caller may await the result or subscribe to it, so it supports both.
-      return observable === undefined ? lateObservable(result, () => returned) : result;
+      return observable === undefined ? lateObservable(result) : result;
     });
     Object.assign(descriptor, { value: wrapper });
   };

@@ -27,9 +27,6 @@ export function callGuarded(
   const { isObservable, runtimeOf } = method;
   // Unless it gets a Promise, `@GrpcStreamMethod` delivers its messages at once, before the method has its lock.
   if (isObservable && !isRequestStream(args[0])) return defer(() => runtimeOf(self).calls.observe(call));
-  let returned: unknown;
-  const guarded: GuardedCall =
-    isObservable === false ? call : { ...call, body: (lease) => (returned = call.body(lease)) };
-  const result = rejecting(() => runWithDeferredRelease(runtimeOf(self), guarded, method, scheduled));
-  return isObservable === false ? result : lateObservable(result, () => returned);
+  const result = rejecting(() => runWithDeferredRelease(runtimeOf(self), call, method, scheduled));
+  return isObservable === false ? result : lateObservable(result);
 }

@@ -1,15 +1,14 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
-import { concatWith, defer, EMPTY, finalize, Observable, onErrorResumeNext, Subject, takeUntil } from 'rxjs';
+import { finalize, identity, map, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
-import { promiseSourceOf } from '../../nest/invocation/promise-source.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
+import { afterPendingCalls } from './pending-calls.js';
 import { ttlOf } from './returned-stream.js';
-import { detachUncancellableWork } from './uncancellable-work.js';
 
 /**
  * Keeps a guarded Observable subscribed, and so locked, after its request has timed out or its client has left.
@@ -79,22 +78,6 @@ export class AbandonedWork {
     );
   }
 
-  /**
-   * Unsubscribes from the source because its handler is called again. A guard inside the source waits for its own work,
-   * as it does for any retry outside its lock.
-   */
-  cutForRetry(unsubscribe: () => void, hasUnknownOutcome: boolean): void {
-    const { call, context } = this.running;
-    const awaited = this.scopes.find(({ handler }) => handler)?.handler?.running ?? [];
-    const awaitedBefore = new Set(awaited);
-    abandon({ call: this.request }, unsubscribe);
-    const isGuarded = [...awaited].some((work) => !awaitedBefore.has(work));
-    if (!hasUnknownOutcome || isGuarded) return;
-    context.log.warn(
-      `A retry has unsubscribed from a pending call of ${call.site}. Its outcome is unknown, and remote work may continue after the lock is released. To keep the lock until the call has ended, wrap the call in from(lastValueFrom()).`,
-    );
-  }
-
   onEnd(): void {
     this.timer?.clear();
     this.releaseEnclosingLocks?.();
@@ -127,7 +110,7 @@ export class AbandonedWork {
  * timeout's error, and not when the handler's work ends.
  *
  * @param attempts emits before each call of the handler. A retry shares the lock of the abandoned attempt, so that
- *   attempt is unsubscribed, or the two would run at once. That does not stop a Promise, so the lock still waits for it.
+ *   attempt is unsubscribed before its next step, or both would complete.
  */
 export function outlastInnerTimeout(
   source: Observable<unknown>,
@@ -138,8 +121,6 @@ export function outlastInnerTimeout(
     if (subscriber.closed) return;
     const work = new AbandonedWork(running);
     const stopped = new Subject<void>();
-    const retried = new Subject<void>();
-    const remainingWork: Observable<unknown>[] = [];
     let values = 0;
     let isOnValue = false;
     let hasEnded = false;
@@ -156,23 +137,21 @@ export function outlastInnerTimeout(
       work.onUnsubscribe(values, false, stopUnlessAwaited);
       stopUnlessAwaited();
     });
-    const retries = attempts.subscribe(() => {
-      if (!isAbandoned()) return;
-      retries.unsubscribe();
-      const { ends, hasUnknownOutcome } = detachUncancellableWork(attempt);
-      // An operator such as `share` or `finalize` hides a Promise from the subscription, but not from the pipe.
-      remainingWork.push(...ends, promiseSourceOf(source) ?? EMPTY);
-      work.cutForRetry(() => retried.next(), hasUnknownOutcome);
+    const untilRetried = new Observable((attempt) => {
+      const retries = attempts.subscribe(() => {
+        if (!isAbandoned()) return;
+        retries.unsubscribe();
+        afterPendingCalls(attempt, () => stopped.next());
+      });
+      source.subscribe(attempt);
+      return () => retries.unsubscribe();
     });
-    const attempt = source
+    untilRetried
       .pipe(
-        takeUntil(retried),
-        concatWith(defer(() => onErrorResumeNext(remainingWork))),
+        // This gives the attempt a subscription of its own, in which `stopped` is no pending call.
+        map(identity),
         takeUntil(stopped),
-        finalize(() => {
-          retries.unsubscribe();
-          work.onEnd();
-        }),
+        finalize(() => work.onEnd()),
       )
       .subscribe({
         next: (value) => {

@@ -9,11 +9,11 @@ import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall, RunningCall } from './guarded-call.js';
 import { forwardObservable } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
+import { isReusable, reusableWrappers } from './reusable-result.js';
 import { startIfRunning } from './started-observable.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
 import type { Invocation } from '../../nest/invocation/invoke.js';
-import { onlyEmitsResults, promiseSourceOf, wrapperOf } from '../../nest/invocation/promise-source.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
@@ -21,48 +21,38 @@ const OFFER_MS = 1_000;
 /**
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
  * subscriber inherits the lock, so checks made by the method still hold; reacquiring would let another holder in
- * between. A further or late subscriber needs a lock of its own, unless the Observable is connectable.
+ * between. Further or late subscriptions repeat the whole call under their own lock, unless the Observable is
+ * connectable, because subscribing to that repeats no work. A late first subscriber may also {@link isReusable reuse} it.
  */
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
   call: GuardedCall,
-  method: Pick<Invocation, 'decorator' | 'site'> & { readonly isObservable?: boolean | undefined },
+  { decorator, site }: Pick<Invocation, 'decorator' | 'site'>,
   scheduled?: ScheduledCall,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
-      const result = refuseGenerator(method.decorator, await call.body(lease), method.site);
+      const returned = call.body(lease);
+      const result = refuseGenerator(decorator, await returned, site);
+      const running = { context, lease, call };
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
-        const read = awaitStreamRead(result, { context, lease, call });
+        const read = awaitStreamRead(result, running);
         if (read) resolve(result);
         return read ?? result;
       }
-      const again = method.isObservable === false ? call : laterCall(call, lease, result);
-      const running = { context, lease, call: again };
-      const later = needsSubscriber(result) ? calls.observe(again) : result;
+      const later = needsSubscriber(result) ? calls.observe(call) : result;
+      const late = isReusable(result, returned) ? calls.observe({ ...call, body: () => result }) : undefined;
       return new Promise((release) => {
-        const offered = offerLock(result, running, { release, ended, later });
-        resolve(wrapperOf(result, startIfRunning(result, offered, running, OFFER_MS)));
+        const offered = offerLock(result, running, { release, ended, later, late });
+        if (late) reusableWrappers.add(offered);
+        resolve(startIfRunning(result, offered, running, OFFER_MS));
       });
     };
     const guarded = { ...call, body };
     const ended = scheduled ? calls.runScheduled(guarded, scheduled) : calls.run(guarded);
     ended.then(resolve, reject);
   });
-}
-
-/**
- * The call for a late or further subscriber. The method's checks held only under the first lock, so the method is called
- * again, unless its Observable has no work left that could rely on them. A retry always calls it again.
- */
-function laterCall(call: GuardedCall, lease: Lease, result: Observable<unknown>): GuardedCall {
-  let hasFailed = false;
-  const body = (next: Lease): unknown => {
-    const isLost = lease instanceof HeldLease && lease.loss !== undefined;
-    return !hasFailed && !isLost && onlyEmitsResults(result) ? result : call.body(next);
-  };
-  return { ...call, body, onFailedAttempt: () => void (hasFailed = true) };
 }
 
 interface Offer {
@@ -72,6 +62,8 @@ interface Offer {
   readonly ended: Promise<unknown>;
   /** Serves the subscribers that come after the offer was taken or withdrawn. */
   readonly later: Observable<unknown>;
+  /** Replaces `later` for the first subscriber, unless the lock was lost. */
+  readonly late: Observable<unknown> | undefined;
 }
 
 /** Offers a source and its lock to one subscriber, until the offer times out or the lock is lost. */
@@ -81,7 +73,7 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   /** The async context of the lock, which differs from the subscriber's. */
   const inScope = new AsyncResource('nestjs-interlock.handover');
   let isOffered = true;
-  let subscribers = 0;
+  let { late } = offer;
   const close = (): void => {
     isOffered = false;
     timer.clear();
@@ -94,15 +86,18 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
   };
   // The signal also aborts for `atMost`, which leaves the lock held.
   const withdrawIfLost = (): void => {
-    if (isOffered && (lease instanceof HeldLease ? lease.loss : signal.aborted)) withdraw();
+    if (!isOffered || !(lease instanceof HeldLease ? lease.loss : signal.aborted)) return;
+    late = undefined;
+    withdraw();
   };
   const timer = context.clock.setTimer(withdraw, OFFER_MS, true);
   onceAborted(signal, withdrawIfLost);
   return new Observable((subscriber) => {
     // the lock was lost before the offer, or the abort listener has not run yet
     withdrawIfLost();
-    if (++subscribers === 1 && !isOffered) warnOfRepeatedWork(source, running);
-    if (!isOffered) return offer.later.subscribe(subscriber);
+    const underNewLock = late ?? offer.later;
+    late = undefined;
+    if (!isOffered) return underNewLock.subscribe(subscriber);
     close();
     offer.ended.then(
       () => subscriber.complete(),
@@ -115,11 +110,4 @@ function offerLock(source: Observable<unknown>, running: RunningCall, offer: Off
       forwardObservable(source, subscriber, unsubscribed.signal, { ...running, ended: offer.ended });
     return offer.release(inScope.runInAsyncScope(forward));
   });
-}
-
-function warnOfRepeatedWork(source: Observable<unknown>, { context, call }: RunningCall): void {
-  if (!promiseSourceOf(source) || onlyEmitsResults(source)) return;
-  context.log.warn(
-    `${call.site} is called again for a subscriber that came after its lock had ended, so the work of its Promise runs twice. Declare its return type as Observable, or start that work inside defer().`,
-  );
 }

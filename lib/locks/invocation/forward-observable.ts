@@ -58,10 +58,7 @@ export function forwardObservable(
           (value) => {
             if (last === work) last = value;
           },
-          () => {
-            running?.call.onFailedAttempt?.();
-            observer?.onIncomplete();
-          },
+          () => observer?.onIncomplete(),
         )
         .then(() => unsettled.delete(settled));
       unsettled.add(settled);
@@ -85,7 +82,6 @@ export function forwardObservable(
       if (abandoned?.request) abandoned.cut(() => ended.next());
       else ended.next();
       if (followed.isFinished) return markFinished(subscriber);
-      running?.call.onFailedAttempt?.();
       if (hasLeftOnValue) observer?.onLeftOnValue?.();
       // The handler behind an interceptor may continue, so `trackHandler` judges it.
       if (!scope?.handler) observer?.onIncomplete();
@@ -116,10 +112,7 @@ export function forwardObservable(
         isOnValue = false;
         end();
       },
-      error: (error: Error) => {
-        running?.call.onFailedAttempt?.();
-        afterWork(() => reject(error));
-      },
+      error: (error: Error) => afterWork(() => reject(error)),
       complete: () =>
         afterWork(() => {
           if (running && !isCut) markFinished(subscriber);

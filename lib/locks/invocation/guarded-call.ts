@@ -71,8 +71,6 @@ export interface GuardedCall {
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;
   readonly body: (lease: Lease) => unknown;
-  /** Called if the Observable of the body fails, or is unsubscribed before its end. A retry may follow. */
-  readonly onFailedAttempt?: () => void;
   /** Returns the call's result, or throws, when the key is busy. */
   readonly whenBusy: (error: LockTimeoutError) => unknown;
   /** Whether a busy key skips the call, which only an event reports. */

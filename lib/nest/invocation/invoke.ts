@@ -20,8 +20,6 @@ export interface Invocation {
   readonly lazy: 'hold' | 'observe' | 'reject' | 'consume';
   /** Unsubscribes from a consumed Observable. That has then not succeeded, so the call rejects with the reason. */
   readonly until?: AbortSignal | undefined;
-  /** Receives the method's return value before it is awaited. Not called with `hold`, which returns that value. */
-  readonly onReturn?: (returned: unknown) => void;
 }
 
 const warned = new WarnOnce<Method>();
@@ -37,13 +35,11 @@ export function invoke(how: Invocation, method: Method, self: object, args: read
 }
 
 async function settle(
-  { decorator, site, lazy, until, onReturn }: Invocation,
+  { decorator, site, lazy, until }: Invocation,
   method: Method,
   call: () => unknown,
 ): Promise<unknown> {
-  const returned = call();
-  onReturn?.(returned);
-  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await returned, site);
+  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
       until?.throwIfAborted();

@@ -1,5 +1,4 @@
 /** Supports methods that return an Observable without declaring it in their metadata. */
-import { isPromise } from 'node:util/types';
 import { concatAll, defer, isObservable, Observable, observable, of } from 'rxjs';
 
 /**
@@ -19,46 +18,30 @@ export function returnsObservable(
 
 type Callbacks = Parameters<Promise<unknown>['then']>;
 
-/** One call of a method whose return type is unknown. */
-interface Call {
-  /** The Promise that its guard has returned. */
-  readonly result: Promise<unknown>;
-  /** Reads the method's own return value, before it was awaited; undefined if the method has not run. */
-  readonly returned: () => unknown;
-}
-
-/** Maps the Promise of a call, and each one that `then` has derived from it, to that call. */
-const calls = new WeakMap<object, Call>();
+/** Maps a Promise that `then` has derived to the Promise of the call. */
+const origins = new WeakMap<object, Promise<unknown>>();
 
 function plainThen(promise: Promise<unknown>, ...callbacks: Callbacks): Promise<unknown> {
   return Promise.prototype.then.apply(promise, callbacks);
 }
 
-/** Whether a result would be a Promise without its guards too. That of another copy's guard has `subscribe`. */
-function isOwnPromise(result: unknown): boolean {
-  if (!isPromise(result)) return false;
-  const call = calls.get(result);
-  return call ? isOwnPromise(call.returned()) : !('subscribe' in result);
-}
-
 /**
  * Emits the values of the Observable that the method has returned, and any other result as one value. An Observable that
  * the caller's own `then` returns is such a value, as it is for any Promise.
- *
- * @param isValue tells, after the call, whether the caller expects the method's Observable as a value too
  */
-function observe(promise: Promise<unknown>, isValue?: () => boolean): Observable<unknown> {
+function observe(promise: Promise<unknown>): Observable<unknown> {
   // The error belongs to the subscriber, which may subscribe later.
   promise.catch(() => undefined);
-  const origin = calls.get(promise)?.result ?? promise;
+  const origin = origins.get(promise);
   const toSource = (result: unknown): unknown => {
-    if (!isObservable(result) || isValue?.()) return of(result);
-    if (origin === promise) return result;
-    return plainThen(
-      origin,
-      (first) => (isObservable(first) ? result : of(result)),
-      () => of(result),
-    );
+    if (!isObservable(result)) return of(result);
+    return origin
+      ? plainThen(
+          origin,
+          (first) => (isObservable(first) ? result : of(result)),
+          () => of(result),
+        )
+      : result;
   };
   return defer(() => plainThen(promise, toSource) as Promise<Observable<unknown>>).pipe(concatAll());
 }
@@ -73,18 +56,17 @@ class LateObservable {
     return observe(this).pipe(...operators);
   }
 
-  /**
-   * Serves `from`, `switchMap` and the like, which also take a method's Promise of an Observable. The key comes from
-   * RxJS, because it ignores a `Symbol.observable` that a polyfill defines after it has loaded.
-   */
+  /** The interop key comes from RxJS, because it ignores a `Symbol.observable` that a polyfill defines after it has loaded. */
   // oxlint-disable-next-line typescript/no-deprecated -- RxJS 7 has no other way to read its key
   [observable](this: Promise<unknown>): unknown {
-    return observe(this, () => isOwnPromise(this));
+    return observe(this);
   }
 
   /** A tracing wrapper gives its caller `result.then(…)`, so that Promise needs these members too. */
   then(this: Promise<unknown>, ...callbacks: Callbacks): Promise<unknown> {
-    return extend(plainThen(this, ...callbacks), calls.get(this));
+    const derived = plainThen(this, ...callbacks);
+    origins.set(derived, origins.get(this) ?? this);
+    return lateObservable(derived);
   }
 }
 
@@ -92,12 +74,7 @@ class LateObservable {
 Reflect.deleteProperty(LateObservable.prototype, 'constructor');
 Object.setPrototypeOf(LateObservable.prototype, Promise.prototype);
 
-function extend(promise: Promise<unknown>, call: Call | undefined): Promise<unknown> {
-  if (call) calls.set(promise, call);
-  return Object.setPrototypeOf(promise, LateObservable.prototype) as Promise<unknown>;
-}
-
 /** Lets callers use the Promise of a call as an Observable too. */
-export function lateObservable(result: Promise<unknown>, returned: Call['returned']): Promise<unknown> {
-  return extend(result, { result, returned });
+export function lateObservable(result: Promise<unknown>): Promise<unknown> {
+  return Object.setPrototypeOf(result, LateObservable.prototype) as Promise<unknown>;
 }

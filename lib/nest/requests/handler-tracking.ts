@@ -4,7 +4,6 @@ import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { FollowedSource } from '../invocation/followed-source.js';
-import { wrapperOf } from '../invocation/promise-source.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -53,7 +52,7 @@ function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserve
   const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
   return result.then((value) => {
     if (!needsSubscriber(value)) succeed();
-    return isObservable(value) ? wrapperOf(value, reportEnd(value, succeed, fail)) : value;
+    return isObservable(value) ? reportEnd(value, succeed, fail) : value;
   });
 }
 

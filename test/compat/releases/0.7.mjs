@@ -17,18 +17,9 @@ export default {
       note: 'the ticks that a change of leader holds up for more than 20 s',
     },
     {
-      file: '**/{deferred-release,observables}.*',
-      titles: [
-        'repeats the call under a new lock for each further subscription',
-        'and repeats the call for a late one',
-        'each subscription to a method compiled without metadata acquires the lock',
-      ],
+      file: '**/deferred-release.*',
+      titles: ['and repeats the call for a late one'],
       note: 'no longer calls the method again',
-    },
-    {
-      file: 'locks/handlers/timeouts.slow.spec.ts',
-      titles: ['the lock lasts until both attempts have ended'],
-      note: 'unsubscribes the abandoned attempt',
     },
     {
       file: 'jobs/catch-up.slow.spec.ts',

@@ -9,6 +9,7 @@ import {
   first,
   forkJoin,
   lastValueFrom,
+  map,
   mergeMap,
   of,
   share,
@@ -18,6 +19,7 @@ import {
   Subject,
   takeUntil,
   timeout,
+  timer,
   type MonoTypeOperatorFunction,
   Observable,
 } from 'rxjs';
@@ -149,37 +151,6 @@ test.each(SETUPS.filter(({ isOnce }) => !isOnce))(
   },
 );
 
-test.each([
-  ['LockInterceptor', [lockInterceptor], 'free'],
-  ['OncePerKeyInterceptor', [onceInterceptor], 'done'],
-  ['both interceptors', [onceInterceptor, lockInterceptor], 'done'],
-])(
-  'a retry inside %s unsubscribes the abandoned attempt before it starts',
-  async (_name, guards, outcome) => {
-    const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
-    const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
-    const overlaps: boolean[] = [];
-    const run = (): Observable<string> => {
-      overlaps.push(remote.observed);
-      return remote;
-    };
-    const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
-    const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
-      ...guards,
-      retrying,
-    ]);
-    const sent = client.send();
-    await until(() => remote.observed);
-    deadline.next();
-    await until(() => overlaps.length === 2 && remote.observed);
-    remote.next('paid');
-    remote.complete();
-    expect([await sent, overlaps]).toEqual([true, [false, false]]);
-    await clock.settle();
-    expect([locks.gauges.held, await outcomeOf(locks), log.warn]).toEqual([0, outcome, []]);
-  },
-);
-
 /** Times out a first attempt that waits for `remote`, and retries it. Each attempt charges once it has its price. */
 async function retryAfterTimeout(
   guards: MethodDecorator[],
@@ -216,7 +187,7 @@ const send = (remote: Observable<string>): Observable<string> =>
 describe.each([
   ['LockInterceptor', lockInterceptor],
   ['OncePerKeyInterceptor', onceInterceptor],
-])('a retry inside %s responds, and the lock waits for the abandoned Promise', (_name, guard) => {
+])('a retry inside %s charges once, and the lock waits for the abandoned call', (_name, guard) => {
   test.each(['resolves', 'rejects', 'outlasts the ttl'])('until that %s', async (ending) => {
     const { remote, sent, locks, clock, counts } = await retryAfterTimeout([guard], (price) =>
       defer(() => firstValueFrom(price)),
@@ -234,7 +205,8 @@ describe.each([
   });
 
   test.each<[string, (price: Observable<string>) => Observable<unknown>]>([
-    ['of a remote call', (price) => from(lastValueFrom(send(price)))],
+    ['of a client', send],
+    ['of a Subject', (price) => price],
     [
       'in mergeMap',
       (price) =>
@@ -243,7 +215,7 @@ describe.each([
           finalize(() => undefined),
         ),
     ],
-    ['in forkJoin', (price) => forkJoin([Promise.resolve(), lastValueFrom(price)])],
+    ['in forkJoin', (price) => forkJoin([send(price), lastValueFrom(price)])],
     ['behind share', (price) => from(lastValueFrom(price)).pipe(share())],
   ])('%s', async (_form, getPrice) => {
     const { remote, sent, locks, clock, counts } = await retryAfterTimeout([guard], getPrice);
@@ -266,10 +238,43 @@ test('a retry inside LockInterceptor waits for an attempt that has a lock of its
   expect([await sent, counts.attempts, log.warn]).toEqual([true, 2, []]);
 });
 
-test('a retry inside LockInterceptor warns if it unsubscribes from a call whose outcome is unknown', async () => {
-  const { remote, sent } = await retryAfterTimeout([lockInterceptor], send);
-  expect([await sent, remote.observed]).toEqual([true, false]);
-  expect(log.warn).toEqual([expect.stringContaining('unsubscribed from a pending call of Host.run')]);
+test('a retry inside LockInterceptor unsubscribes at once from an attempt that only waits for a timer', async () => {
+  const [deadline, events] = [new Subject<void>(), [] as string[]];
+  const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
+  const run = (): Observable<string> =>
+    timer(events.push('start') === 1 ? TTL_MS : 0).pipe(
+      map(() => 'paid'),
+      finalize(() => events.push('end')),
+    );
+  const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
+  const { client } = await serveHandler(EXPRESS, { isObservable: true, run }, [lockInterceptor, retrying]);
+  const sent = client.send();
+  await until(() => events.length > 0);
+  deadline.next();
+  expect([await sent, events]).toEqual([true, ['start', 'end', 'start', 'end']]);
+});
+
+test('after a retry, the lock ends with the timeout of the abandoned call, and not with its progress', async () => {
+  const ownTimeout = new Subject<void>();
+  const { remote, sent, locks, clock } = await retryAfterTimeout([lockInterceptor], (price) =>
+    price.pipe(takeUntil(ownTimeout)),
+  );
+  await sent;
+  remote.next('progress');
+  await clock.settle();
+  expect(locks.gauges.held).toBe(1);
+  ownTimeout.next();
+  await clock.settle();
+  expect([locks.gauges.held, log.warn]).toEqual([0, []]);
+});
+
+test('after a retry, the lock waits for a call that a timer limits', async () => {
+  const { remote, sent, locks } = await retryAfterTimeout([lockInterceptor], (price) =>
+    send(price).pipe(takeUntil(timer(TTL_MS))),
+  );
+  expect([await sent, locks.gauges.held]).toEqual([true, 1]);
+  remote.complete();
+  await until(() => locks.gauges.held === 0);
 });
 
 test.each([

@@ -143,13 +143,13 @@ describe('an undeclared Observable', () => {
     expect(await isFree()).toBe(true);
   });
 
-  it('serves a further subscription without calling the method again', async () => {
+  it('repeats the call under a new lock for each further subscription', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const stream = await made(shop.watch());
     expect(await lastValueFrom(stream)).toBe('sold');
     expect(await lastValueFrom(stream)).toBe('sold');
-    expect(shop.calls).toEqual(['k']);
+    expect(shop.calls).toEqual(['k', 'k']);
   });
 
   it('releases the lock after a second without subscribers, and still serves a late one', async () => {

@@ -37,9 +37,6 @@ import {
 } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { closeLater } from '../../support/apps/http-app.js';
-import { recordLog } from '../../support/apps/log-recorder.js';
-
-const log = recordLog();
 
 type Result = ObservableInput<unknown>;
 type Form = (work: () => Promise<number>) => Result;
@@ -61,7 +58,6 @@ const FORMS: Record<string, Form> = {
   'an Observable of Observables': (work) => of(from(work())),
   'a Promise': (work) => work(),
   'a Promise of an array': (work) => work().then((count) => [count, count]),
-  'a Promise of an Observable': (work) => work().then((count) => of(count, count)),
 };
 
 const CONSUMERS: Record<string, Consumer> = {
@@ -73,16 +69,9 @@ const CONSUMERS: Record<string, Consumer> = {
   retry: (call) => from(call()).pipe(retry(1)),
 };
 
-/** Not for `@OncePerKey`, to which a subscription after a success is a duplicate. */
-const REPEATERS: Record<string, Consumer> = {
-  repeat: (call) => from(call()).pipe(repeat(2)),
-  'a late repeat': (call, pause) => from(call()).pipe(repeat({ count: 2, delay: () => pause })),
-};
-
 /** These results could act on outdated checks, so their method is called again. The tests after the table cover that. */
 const CALLED_AGAIN: Record<string, string[]> = {
-  'a shared Observable': ['repeat', 'a late repeat'],
-  'several values': ['a late concat', 'repeat', 'a late repeat'],
+  'several values': ['a late concat'],
   'started work that fails': ['a late concat', 'retry'],
 };
 
@@ -124,13 +113,11 @@ describe.each([
   ['@LeaderOnly', [LeaderOnly()]],
   ['@LeaderOnly above @Locked', [Locked('k'), LeaderOnly()]],
 ] as [string, MethodDecorator[]][])('%s changes neither the values nor the work', (_guards, guards) => {
-  const consumers = Object.entries({ ...CONSUMERS, ...(!guards.includes(once) && REPEATERS) });
-
   test.each(Object.entries(FORMS))('of a method that returns %s', async (name, form) => {
     let runs = 0;
     const plain = (): Result => form(async () => ++runs);
     const { call, pause } = await start(guards, plain);
-    for (const [consumer, consume] of consumers) {
+    for (const [consumer, consume] of Object.entries(CONSUMERS)) {
       if (CALLED_AGAIN[name]?.includes(consumer)) continue;
       const outcomeOf = async (method: () => Result) => {
         runs = 0;
@@ -140,6 +127,11 @@ describe.each([
       expect(await outcomeOf(call)).toEqual(await outcomeOf(plain));
     }
   });
+});
+
+test('switchMap runs the Observable that a method returns in a Promise', async () => {
+  const { call } = await start([Locked('k')], () => Promise.resolve(defer(() => of(currentLease()?.key))));
+  expect(await lastValueFrom(of(0).pipe(switchMap(call)))).toBe('k');
 });
 
 test('the cold work of a late or further subscriber runs under a new lock', async () => {
@@ -207,18 +199,6 @@ describe.each([
   });
 });
 
-test.each<[string, number, Form]>([
-  ['a Promise with operators', 1, (work) => from(work()).pipe(map((runs) => -runs))],
-  ['a Promise alone', 0, (work) => from(work())],
-  ['a deferred Promise', 0, (work) => defer(work).pipe(map((runs) => -runs))],
-])('a late subscriber to %s causes %i repeats, and as many warnings', async (_name, repeats, form) => {
-  let runs = 0;
-  const { call, pause } = await start([Locked('k')], () => form(async () => ++runs));
-  await lastValueFrom(concat(pause, call()));
-  expect(runs).toBe(1 + repeats);
-  expect(log.warn.filter((line) => line.includes('Service.run is called again'))).toHaveLength(repeats);
-});
-
 describe('the checks of a method run again under the new lock', () => {
   test.each<[string, Observable<unknown>, Consumer]>([
     ['a failure', defer(fail), (call) => from(call()).pipe(retry(1))],
@@ -248,16 +228,25 @@ describe('the checks of a method run again under the new lock', () => {
     expect(await lastValueFrom(consume(call, pause))).toBe('already paid');
   });
 
+  test('for each further subscription, also after a late one', async () => {
+    let calls = 0;
+    const { call, pause } = await start([Locked('k')], () => of(++calls));
+    const polling = from(call()).pipe(repeat(3), toArray());
+    expect(await lastValueFrom(concat(pause, polling))).toEqual([1, 2, 3]);
+  });
+
+  test('for a late subscriber, if they are asynchronous', async () => {
+    let calls = 0;
+    const { call, pause } = await start([Locked('k')], () => Promise.resolve(of(++calls)));
+    expect(await lastValueFrom(concat(pause, await (call() as Promise<Observable<number>>)))).toBe(2);
+  });
+
   test('after the first lock was lost', async () => {
     let calls = 0;
-    const { call, locks } = await start([Locked('k')], (): Result =>
-      ++calls === 1
-        ? locks
-            .forceRelease('k')
-            .then(() => nextTurn())
-            .then(() => of('charged'))
-        : of('already paid'),
-    );
-    expect(await lastValueFrom(await (call() as Promise<Observable<string>>))).toBe('already paid');
+    const { call, locks } = await start([Locked('k')], () => of(++calls));
+    const result = await (call() as Promise<Observable<number>>);
+    await locks.forceRelease('k');
+    await nextTurn();
+    expect(await lastValueFrom(result)).toBe(2);
   });
 });

@@ -7,6 +7,6 @@ test('switchMap subscribes to a guarded result if Symbol.observable is defined a
   Object.assign(Symbol, { observable: Symbol('observable') });
   const { lateObservable } = await import('../../../lib/nest/invocation/late-observable.js');
   const charge = of('charged');
-  const result = lateObservable(Promise.resolve(charge), () => charge);
+  const result = lateObservable(Promise.resolve(charge));
   expect(await lastValueFrom(of(0).pipe(switchMap(() => result)))).toBe('charged');
 });

@@ -113,7 +113,7 @@ test('each subscription to a method compiled without metadata acquires the lock'
   const numbers = untyped.numbers().pipe(map(() => held()));
   expect(await lastValueFrom(numbers)).toBe(1);
   expect(await lastValueFrom(numbers)).toBe(1);
-  expect(untyped.calls).toBe(1);
+  expect(untyped.calls).toBe(2);
   await until(() => held() === 0);
 });
 
