@@ -108,7 +108,6 @@ export class Locks {
       (waitMs) => (this.life.isAbsent ? this.life.start(waitMs) : this.start()),
       new LeaseSharing(this, this.settings, this.acquirer, this.usageWarnings),
       this.input,
-      this.work,
     );
     this.nodes = new NodeHealthMonitor(this.events, new RootClock(this.settings.clock), () =>
       this.healthChecks.checkServers({ maxAge: 0 }),

@@ -220,14 +220,16 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
 
   /** @internal Refuses new work, and waits for the work that holds locks. */
   finishWork(): Promise<void> {
-    const { clock, shutdownTimeoutMs } = this.settings;
-    const closingMs = (this.closingSinceMs ??= clock.now());
-    return this[RUNTIME].context.shutdown.runStep(() => this.work.finish(closingMs, shutdownTimeoutMs));
+    return this.afterDrains((closingMs, limitMs) => this.work.finish(closingMs, limitMs));
   }
 
-  /** @internal Makes new work wait for its refusal until a bounded shutdown step has ended. */
-  delayRefusals(step: Promise<void>): void {
-    this.work.delayRefusals(step);
+  /** @internal Waits for the work that holds locks, but admits new work. Returns false if that keeps the service busy. */
+  async awaitIdle(): Promise<boolean> {
+    let isIdle = false;
+    await this.afterDrains(async (closingMs, limitMs) => {
+      isIdle = await this.work.awaitIdle(closingMs, limitMs);
+    });
+    return isIdle;
   }
 
   /**
@@ -243,6 +245,16 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   /** For subclasses: acquires all keys or none. Throws for invalid arguments, never for a busy key. */
   protected obtain(keys: Keys, options: ResolvedLockOptions): Promise<AcquireResult> {
     return this.pipeline.acquire(keys, options, {});
+  }
+
+  private afterDrains(wait: (closingMs: number, limitMs: number) => Promise<void>): Promise<void> {
+    const { clock, shutdownTimeoutMs } = this.settings;
+    const { shutdown } = this[RUNTIME].context;
+    const closingMs = (this.closingSinceMs ??= clock.now());
+    return shutdown.runStep(async () => {
+      for (const drain of shutdown.drains ?? []) await drain();
+      await wait(closingMs, shutdownTimeoutMs);
+    });
   }
 }
 

@@ -1,7 +1,6 @@
 /** Closes the locks just before the application closes the client or pool that it has supplied to them. */
 import type { ModulesContainer } from '@nestjs/core';
 import { asError } from '../common/errors.js';
-import { nextTurn } from '../common/native-scheduling.js';
 import { fieldOf, fieldsOf } from '../common/reflection.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
@@ -18,19 +17,18 @@ const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
  */
 export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
   return [...servicesByClient(modules)].map(([client, services]) =>
-    precedeClose(client, async () => {
-      const stopped = stopAll(services);
-      // The service of an older release lacks this method.
-      for (const service of services) if ('delayRefusals' in service) service.delayRefusals(stopped);
-      await stopped;
-      // A consumer that is refused now may need the client to return its message.
-      await nextTurn();
-    }),
+    precedeClose(client, () => stopWhenIdle(services)),
   );
 }
 
-async function stopAll(services: readonly LockService[]): Promise<void> {
+/**
+ * A consumer may go on until the client has closed. If its locks were refused during this wait, it would fetch and fail
+ * one message after another. If it never pauses, the services stay open, and their own hooks wait for its last messages.
+ */
+async function stopWhenIdle(services: readonly LockService[]): Promise<void> {
   // Running work may use several of the services.
+  const idle = await Promise.allSettled(services.map(async (service) => service.awaitIdle()));
+  if (!idle.every((result) => result.status === 'fulfilled' && result.value)) return;
   await Promise.allSettled(services.map((service) => service.finishWork()));
   await Promise.allSettled(services.map((service) => service.stop()));
 }

@@ -26,7 +26,9 @@ export class SignalRuntime {
   private readonly subscribers = new SubscriberRegistry();
   private readonly subscriptions: SubscriptionManager;
   private readonly publisher: SignalPublisher;
-  private readonly store = new Lazy(() => this.connect());
+  private readonly store = new Lazy(() =>
+    this.connect().catch((error: unknown) => this.rethrowOpenFailure(error)),
+  );
   private closing: Promise<void> | undefined;
   private isClosed = false;
 
@@ -124,6 +126,12 @@ export class SignalRuntime {
     if (link.kind !== 'memory') return SqlSignalStore.open(link, prefix, this.access.settings, listener);
     const store = new MemorySignalStore(link, prefix, listener);
     return link.intercept?.(store) ?? store;
+  }
+
+  /** A signal that is sent during the shutdown reopens the store, and the connection may close meanwhile. */
+  private rethrowOpenFailure(cause: unknown): never {
+    if (!this.access.isStopping || cause instanceof LockUnavailableError) throw cause;
+    throw new LockUnavailableError('Cannot use signals: the application is shutting down.', { cause });
   }
 }
 

@@ -188,12 +188,7 @@ export class SignalService
     const { clock, server, shutdown } = this.context;
     const endMs = clock.now() + server.settings.shutdownTimeoutMs;
     let drained: Promise<void> | undefined;
-    shutdown.closers.add(() => {
-      drained ??= shutdown.runStep(() => this.runtime.drain(endMs));
-      // The lock service of an older release lacks this method.
-      if ('delayRefusals' in this.locks) this.locks.delayRefusals(drained);
-      return drained;
-    });
+    shutdown.drains?.add(() => (drained ??= this.runtime.drain(endMs)));
   }
 
   private serialize(name: string, data: unknown): string {

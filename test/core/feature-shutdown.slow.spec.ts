@@ -155,13 +155,9 @@ it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged,
   const signals = sender.get(SignalService);
   const unicast = failure(signals.unicast('export'));
   await until(async () => (await countRows('mail')) === 2, 'the unicast and its claim');
-  const locks = sender.get(LockService);
-  const { signal } = await locks.acquire('held');
   const closing = sender.close().then(() => 'closed');
-  await until(() => locks.using('message', () => false).catch(() => true), 'new work to be refused');
-  // A consumer's next message is refused only when the wait is over.
-  await failure(locks.acquire('message'));
-  expect(signal.aborted).toBe(true);
+  // The application's consumers may still be running during that wait.
+  expect(await sender.get(LockService).using('message', () => 'handled')).toBe('handled');
   expect(await Promise.race([unicast, closing])).toBe('closed');
   expect(await countRows('mail')).toBe(2);
   await Promise.all([receiver.close(), waiting, admin.end(), clock.advance(60_000), unicast]);
@@ -186,7 +182,7 @@ it.each([
     signal.addEventListener('abort', () => process.nextTick(() => events.push('locks closed')));
     const record = (): number => events.push('signal settled');
     void signals.broadcast('export').then(record, record);
-    await sender.get(LockService).stop();
+    await sender.get(LockService).onApplicationShutdown();
     await sender.close();
     expect(events[0]).toBe(first);
   },

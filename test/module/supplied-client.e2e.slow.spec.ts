@@ -7,6 +7,8 @@ import { LockModule, LockService, type LockModuleOptions } from 'nestjs-interloc
 import { CounterService, LatchModule } from 'nestjs-interlock/latches';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
+import { ManualClock } from 'nestjs-interlock/testing';
+import { RunningWork } from '../../lib/core/lease/running-work.js';
 import { proxyingInstrument } from '../support/apps/instrument.js';
 import { recordLog } from '../support/apps/log-recorder.js';
 import { times } from '../support/backends/batches.js';
@@ -129,7 +131,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     async (_, layout) => {
       const app = await start(layout(), isInstrumented);
       const locks = app.get(LockService);
-      const finishWork = jest.spyOn(LockService.prototype, 'finishWork');
+      const awaitIdle = jest.spyOn(RunningWork.prototype, 'awaitIdle');
       let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
       const work = locks.once('invoice', { within: '1h' }, async () => {
         events.push('started');
@@ -141,7 +143,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
       });
       await until(() => events.includes('started'), 'the work to start');
       const closing = app.close();
-      await until(() => finishWork.mock.calls.length > 0, 'the wait for running work');
+      await until(() => awaitIdle.mock.calls.length > 0, 'the wait for running work');
       events.push('closing');
       await Promise.all([closing, work]);
 
@@ -173,33 +175,44 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
   });
 });
 
-test('a consumer that stops with the client is refused once, and can still return its message', async () => {
-  const [closing, resumed] = [new Gate(), new Gate()];
-  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => {
-    closing.open();
-    return client.quit();
+describe('while the close of the client waits for running work', () => {
+  async function closeDuringWork() {
+    const [clock, closing, resumed] = [new ManualClock(), new Gate(), new Gate()];
+    const owner = moduleOf([], () => {
+      closing.open();
+      // During the shutdown, this returns a Promise.
+      return client.disconnect();
+    });
+    const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 500 } as const;
+    const app = await start([LockModule.forRoot(settings), owner]);
+    const locks = app.get(LockService);
+    const work = locks.using('report', () => (events.push('started'), resumed.opened));
+    await until(() => events.includes('started'), 'the work to start');
+    const closed = Promise.all([work, app.close()]);
+    await closing.opened;
+    return { locks, clock, resumed, closed };
+  }
+
+  test('a consumer still gets its locks', async () => {
+    const { locks, resumed, closed } = await closeDuringWork();
+    await locks.using('message', () => events.push('handled')).finally(() => resumed.open());
+    await closed;
+    expect(events).toEqual(['started', 'handled', 'locks', 'client']);
   });
-  const app = await start([lockModule([owner])]);
-  const locks = app.get(LockService);
-  const work = locks.using('report', () => (events.push('started'), resumed.opened));
-  await until(() => events.includes('started'), 'the work to start');
-  await client.rpush('inbox', 1, 2, 3);
-  const closed = app.close();
-  await closing.opened;
-  const returned: unknown[] = [];
-  const consumer = (async () => {
-    for (;;) {
-      const message = String(await client.lpop('inbox'));
-      await locks
-        .using(message, () => undefined)
-        .catch(async () => returned.push(await client.lpush('inbox', message)));
-    }
-  })().catch(String);
-  // This gives the consumer the time for several messages.
-  for (let count = 0; count < 50; count++) await client.ping();
-  resumed.open();
-  await Promise.all([work, closed]);
-  expect([await consumer, returned]).toEqual(['Error: Connection is closed.', [3]]);
+
+  test('a message that arrives just before the timeout keeps its lock', async () => {
+    const { locks, clock, resumed, closed } = await closeDuringWork();
+    await clock.advance(400);
+    const message = locks.using('message', async ({ signal }) => {
+      await clock.advance(100);
+      await until(() => events.includes('client'), 'the client to close');
+      return signal.aborted;
+    });
+    const wasAborted = await message.finally(() => resumed.open());
+    await clock.advance(60_000);
+    await closed;
+    expect(wasAborted).toBe(false);
+  });
 });
 
 test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {

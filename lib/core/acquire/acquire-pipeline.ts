@@ -6,7 +6,6 @@ import { unlessAborted, withAnySignal } from '../../common/abort.js';
 import { limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease, internalSignalOf } from '../lease/lease.js';
-import type { RunningWork } from '../lease/running-work.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { AcquireResult } from './acquire-failure.js';
@@ -48,7 +47,6 @@ export class AcquirePipeline {
     private readonly start: (waitMs: number) => Promise<void>,
     private readonly sharing: LeaseSharing,
     private readonly input: InputWarnings,
-    private readonly work: RunningWork,
   ) {
     this.keyResolver = new KeyResolver(settings.prefix);
   }
@@ -58,12 +56,6 @@ export class AcquirePipeline {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
     assertSupported(this.backend, options);
-    const { refusalDelay } = this.work;
-    // Only the application's own calls have a record.
-    if (refusalDelay && call.record && this.work.refusesCaller()) {
-      const delay = options.signal ? unlessAborted(options.signal, refusalDelay) : refusalDelay;
-      return delay.then(() => this.applyLimits(wanted, options, call));
-    }
     // `hasContext` says whether the call may be inside a lock, request, job or transaction. Other calls can skip
     // `applyLimits` and `LeaseSharing`, so it must be true for every call that either of them could affect.
     const hasContext =

@@ -15,8 +15,6 @@ const STANDSTILL_MS = 2_000;
  * call, or were acquired in a request or transaction that is still open.
  */
 export class RunningWork {
-  /** See {@link delayRefusals}. */
-  refusalDelay: Promise<void> | undefined;
   /** Set at shutdown: the requests and transactions that may still acquire locks. */
   private finishing: ReadonlySet<WorkUnit | undefined> | undefined;
 
@@ -30,48 +28,45 @@ export class RunningWork {
   /** Records the caller of a new lease. Returns false for new work at shutdown, which would be cut short. */
   admit(lease: HeldLease, isGuarded: boolean): boolean {
     const unit = currentUnit();
-    if (this.finishing && this.refusesCaller()) return false;
+    if (this.finishing && !currentScope() && !(unit && this.finishing.has(unit))) return false;
     lease.assignTo(unit, isGuarded);
     return true;
   }
 
-  /** Whether the shutdown has begun, and the caller is not part of the work that it waits for. */
-  refusesCaller(): boolean {
-    const unit = currentUnit();
-    return this.finishing !== undefined && !currentScope() && !(unit && this.finishing.has(unit));
-  }
-
-  /**
-   * Makes new work wait for its refusal until a bounded shutdown step has ended. The step delays the hook that stops
-   * the application's consumers, which would otherwise fetch and fail one message after another.
-   */
-  delayRefusals(step: Promise<void>): void {
-    const end = (): void => void (this.refusalDelay = undefined);
-    this.refusalDelay ??= step.then(end, end);
+  /** Refuses new work from now on, and waits like {@link awaitIdle}. */
+  async finish(closingMs: number, limitMs: number): Promise<void> {
+    this.finishing ??= new Set(this.runningLocks()().map(({ unit }) => unit));
+    await this.awaitIdle(closingMs, limitMs);
   }
 
   /**
    * Resolves when the running work has released its locks, or has had `limitMs` since `closingMs` or since its
    * acquisition, whichever is later. Takes at most `limitMs`.
+   *
+   * @returns false if work that has started meanwhile is still running, and so has not had its time
    */
-  async finish(closingMs: number, limitMs: number): Promise<void> {
+  async awaitIdle(closingMs: number, limitMs: number): Promise<boolean> {
     const startMs = this.clock.now();
-    // Work that closes the application cannot end first.
-    const own = new Set(enclosingScopes().flatMap(({ lease }) => [...lease.holdsByKey.values()]));
-    const ownUnit = currentUnit();
-    const running = (): HeldLock[] =>
-      this.held.all.filter(
-        (hold) => isInUse(hold) && !own.has(hold) && (!ownUnit?.isOpen || hold.unit !== ownUnit),
-      );
-    this.finishing ??= new Set(running().map(({ unit }) => unit));
+    const running = this.runningLocks();
     for (let holds = running(); holds.length > 0; holds = running()) {
       const latestMs = holds.reduce((ms, { sinceMs }) => Math.max(ms, sinceMs), closingMs);
       const nowMs = this.clock.now();
       const leftMs = Math.min(latestMs, startMs) + limitMs - nowMs;
-      if (leftMs <= 0) return;
+      if (leftMs <= 0) return latestMs <= startMs;
       const isCheck = await this.endOf(holds, leftMs);
-      if (isCheck && this.clock.now() === nowMs) return;
+      if (isCheck && this.clock.now() === nowMs) break;
     }
+    return true;
+  }
+
+  /** Returns a function that lists the locks in use, except the caller's: work that closes the application cannot end first. */
+  private runningLocks(): () => HeldLock[] {
+    const own = new Set(enclosingScopes().flatMap(({ lease }) => [...lease.holdsByKey.values()]));
+    const ownUnit = currentUnit();
+    return () =>
+      this.held.all.filter(
+        (hold) => isInUse(hold) && !own.has(hold) && (!ownUnit?.isOpen || hold.unit !== ownUnit),
+      );
   }
 
   /** Resolves early, with true, when it is time to check for a standstill. */
