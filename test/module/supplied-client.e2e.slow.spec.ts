@@ -131,7 +131,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     async (_, layout) => {
       const app = await start(layout(), isInstrumented);
       const locks = app.get(LockService);
-      const awaitIdle = jest.spyOn(RunningWork.prototype, 'awaitIdle');
+      const waits = (['awaitIdle', 'finish'] as const).map((name) => jest.spyOn(RunningWork.prototype, name));
       let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
       const work = locks.once('invoice', { within: '1h' }, async () => {
         events.push('started');
@@ -143,7 +143,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
       });
       await until(() => events.includes('started'), 'the work to start');
       const closing = app.close();
-      await until(() => awaitIdle.mock.calls.length > 0, 'the wait for running work');
+      await until(() => waits.some(({ mock }) => mock.calls.length > 0), 'the wait for running work');
       events.push('closing');
       await Promise.all([closing, work]);
 
@@ -176,7 +176,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
 });
 
 describe('while the close of the client waits for running work', () => {
-  async function closeDuringWork() {
+  async function closeDuringWork(elapsedMs = 0) {
     const [clock, closing, resumed] = [new ManualClock(), new Gate(), new Gate()];
     const owner = moduleOf([], () => {
       closing.open();
@@ -188,6 +188,8 @@ describe('while the close of the client waits for running work', () => {
     const locks = app.get(LockService);
     const work = locks.using('report', () => (events.push('started'), resumed.opened));
     await until(() => events.includes('started'), 'the work to start');
+    await locks.onModuleDestroy();
+    await clock.advance(elapsedMs);
     const closed = Promise.all([work, app.close()]);
     await closing.opened;
     return { locks, clock, resumed, closed };
@@ -200,18 +202,34 @@ describe('while the close of the client waits for running work', () => {
     expect(events).toEqual(['started', 'handled', 'locks', 'client']);
   });
 
-  test('a message that arrives just before the timeout keeps its lock', async () => {
-    const { locks, clock, resumed, closed } = await closeDuringWork();
-    await clock.advance(400);
+  test('the pause between two messages does not close the locks', async () => {
+    const { locks, resumed, closed } = await closeDuringWork();
+    resumed.open();
+    for (let count = 0; count < 3; count++)
+      await locks.using(await client.ping(), () => events.push('handled'));
+    await closed;
+    expect(events).toEqual(['started', 'handled', 'handled', 'handled', 'locks', 'client']);
+  });
+
+  test('a message that arrives just before the timeout keeps its lock, but does not prolong the wait', async () => {
+    const { locks, clock, resumed, closed } = await closeDuringWork(400);
     const message = locks.using('message', async ({ signal }) => {
       await clock.advance(100);
       await until(() => events.includes('client'), 'the client to close');
+      resumed.open();
       return signal.aborted;
     });
-    const wasAborted = await message.finally(() => resumed.open());
-    await clock.advance(60_000);
-    await closed;
-    expect(wasAborted).toBe(false);
+    await Promise.race([resumed.opened, message]);
+    // Without the client, the releases end only at their timeouts.
+    await until(
+      () =>
+        Promise.race([
+          Promise.all([closed, message]).then(() => true),
+          clock.advance(10_000).then(() => false),
+        ]),
+      'the shutdown',
+    );
+    expect(await message).toBe(false);
   });
 });
 

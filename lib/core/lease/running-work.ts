@@ -1,6 +1,7 @@
 /** Lets running work finish under its locks at shutdown. Nest waits for HTTP requests only, not for message handlers. */
 import type { Observable } from 'rxjs';
 import { systemClock, type Clock } from '../../common/clock.js';
+import { realDelay } from '../../common/native-scheduling.js';
 import { currentScope, enclosingScopes } from '../context/context.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
 import { callerContext } from '../boundaries/caller-context.js';
@@ -10,6 +11,9 @@ import type { HeldLease } from './lease.js';
 /** A test's manual clock that stands still for this long in real time will not reach the limit. */
 const STANDSTILL_MS = 2_000;
 
+/** A shorter pause may be a consumer that is fetching its next message. */
+const MIN_PAUSE_MS = 50;
+
 /**
  * Tells the locks that running work will release from leases that may be kept forever: the former belong to a guarded
  * call, or were acquired in a request or transaction that is still open.
@@ -17,6 +21,7 @@ const STANDSTILL_MS = 2_000;
 export class RunningWork {
   /** Set at shutdown: the requests and transactions that may still acquire locks. */
   private finishing: ReadonlySet<WorkUnit | undefined> | undefined;
+  private admissions = 0;
 
   /** @param events emits at least whenever a lock has ended */
   constructor(
@@ -29,37 +34,41 @@ export class RunningWork {
   admit(lease: HeldLease, isGuarded: boolean): boolean {
     const unit = currentUnit();
     if (this.finishing && !currentScope() && !(unit && this.finishing.has(unit))) return false;
+    this.admissions++;
     lease.assignTo(unit, isGuarded);
     return true;
   }
 
-  /** Refuses new work from now on, and waits like {@link awaitIdle}. */
+  /**
+   * Refuses new work. Resolves when the running work has released its locks, or has had `limitMs` since `closingMs` or
+   * since its acquisition, whichever is later. Takes at most `limitMs`.
+   */
   async finish(closingMs: number, limitMs: number): Promise<void> {
-    this.finishing ??= new Set(this.runningLocks()().map(({ unit }) => unit));
-    await this.awaitIdle(closingMs, limitMs);
+    const running = this.runningLocks();
+    this.finishing ??= new Set(running().map(({ unit }) => unit));
+    await this.awaitRelease(running, closingMs, this.clock.now(), limitMs);
   }
 
   /**
-   * Resolves when the running work has released its locks, or has had `limitMs` since `closingMs` or since its
-   * acquisition, whichever is later. Takes at most `limitMs`.
+   * Waits for a pause in the work without refusing any, until `limitMs` after `closingMs`. Job runs that have outlasted
+   * that time are repeated elsewhere, and a further wait would let them finish here too.
    *
-   * @returns false if work that has started meanwhile is still running, and so has not had its time
+   * @returns false if work that has not had its time is still running or arriving
    */
   async awaitIdle(closingMs: number, limitMs: number): Promise<boolean> {
-    const startMs = this.clock.now();
     const running = this.runningLocks();
-    for (let holds = running(); holds.length > 0; holds = running()) {
-      const latestMs = holds.reduce((ms, { sinceMs }) => Math.max(ms, sinceMs), closingMs);
-      const nowMs = this.clock.now();
-      const leftMs = Math.min(latestMs, startMs) + limitMs - nowMs;
-      if (leftMs <= 0) return latestMs <= startMs;
-      const isCheck = await this.endOf(holds, leftMs);
-      if (isCheck && this.clock.now() === nowMs) break;
+    // The pauses are counted too, because a test's clock may have stopped.
+    for (let pausedMs = 0; pausedMs <= limitMs; pausedMs += MIN_PAUSE_MS) {
+      const { admissions } = this;
+      await this.awaitRelease(running, closingMs, closingMs, limitMs);
+      await realDelay(MIN_PAUSE_MS);
+      if (this.admissions === admissions) return running().every(({ sinceMs }) => sinceMs <= closingMs);
+      if (this.clock.now() >= closingMs + limitMs) break;
     }
-    return true;
+    return false;
   }
 
-  /** Returns a function that lists the locks in use, except the caller's: work that closes the application cannot end first. */
+  /** Returns a function that lists the locks in use. It omits the caller's, whose work cannot end first. */
   private runningLocks(): () => HeldLock[] {
     const own = new Set(enclosingScopes().flatMap(({ lease }) => [...lease.holdsByKey.values()]));
     const ownUnit = currentUnit();
@@ -67,6 +76,23 @@ export class RunningWork {
       this.held.all.filter(
         (hold) => isInUse(hold) && !own.has(hold) && (!ownUnit?.isOpen || hold.unit !== ownUnit),
       );
+  }
+
+  /** Gives each lock `limitMs`, counted from its acquisition, but no earlier than `closingMs` and no later than `startMs`. */
+  private async awaitRelease(
+    running: () => HeldLock[],
+    closingMs: number,
+    startMs: number,
+    limitMs: number,
+  ): Promise<void> {
+    for (let holds = running(); holds.length > 0; holds = running()) {
+      const latestMs = holds.reduce((ms, { sinceMs }) => Math.max(ms, sinceMs), closingMs);
+      const nowMs = this.clock.now();
+      const leftMs = Math.min(latestMs, startMs) + limitMs - nowMs;
+      if (leftMs <= 0) return;
+      const isCheck = await this.endOf(holds, leftMs);
+      if (isCheck && this.clock.now() === nowMs) return;
+    }
   }
 
   /** Resolves early, with true, when it is time to check for a standstill. */
