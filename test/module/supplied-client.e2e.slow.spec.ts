@@ -183,7 +183,7 @@ describe('while the close of the client waits for running work', () => {
       // During the shutdown, this returns a Promise.
       return client.disconnect();
     });
-    const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 500 } as const;
+    const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 5_000 } as const;
     const app = await start([LockModule.forRoot(settings), owner]);
     const locks = app.get(LockService);
     const work = locks.using('report', () => (events.push('started'), resumed.opened));
@@ -212,7 +212,7 @@ describe('while the close of the client waits for running work', () => {
   });
 
   test('a message that arrives just before the timeout keeps its lock, but does not prolong the wait', async () => {
-    const { locks, clock, resumed, closed } = await closeDuringWork(400);
+    const { locks, clock, resumed, closed } = await closeDuringWork(4_900);
     const message = locks.using('message', async ({ signal }) => {
       await clock.advance(100);
       await until(() => events.includes('client'), 'the client to close');

@@ -13,6 +13,8 @@ const STANDSTILL_MS = 2_000;
 
 /** A shorter pause may be a consumer that is fetching its next message. */
 const MIN_PAUSE_MS = 50;
+/** After a fixed pause, the locks would always close just as a poller with that period fetches a message. */
+const PAUSE_JITTER_MS = 200;
 
 /**
  * Tells the locks that running work will release from leases that may be kept forever: the former belong to a guarded
@@ -57,14 +59,15 @@ export class RunningWork {
    */
   async awaitIdle(closingMs: number, limitMs: number): Promise<boolean> {
     const running = this.runningLocks();
-    // The pauses are counted too, because a test's clock may have stopped.
-    for (let pausedMs = 0; pausedMs <= limitMs; pausedMs += MIN_PAUSE_MS) {
+    const leftMs = (): number => Math.max(0, closingMs + limitMs - this.clock.now());
+    // A test's clock may have stopped, so the limit applies in real time too.
+    const realLimit = AbortSignal.timeout(Math.ceil(limitMs));
+    do {
       const { admissions } = this;
       await this.awaitRelease(running, closingMs, closingMs, limitMs);
-      await realDelay(MIN_PAUSE_MS);
+      await realDelay(MIN_PAUSE_MS + Math.random() * Math.min(PAUSE_JITTER_MS, leftMs()));
       if (this.admissions === admissions) return running().every(({ sinceMs }) => sinceMs <= closingMs);
-      if (this.clock.now() >= closingMs + limitMs) break;
-    }
+    } while (leftMs() > 0 && !realLimit.aborted);
     return false;
   }
 
