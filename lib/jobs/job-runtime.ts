@@ -34,6 +34,7 @@ import { FailureNotifier } from './records/failure-notifier.js';
 import { hasJobStore } from './records/job-log-store.js';
 import { ListenerNameChecker } from './records/listener-name-checker.js';
 import { Recording, type RecordingParts } from './records/recording.js';
+import { isTriggered } from './records/state/run-id.js';
 import { DuplicateRunDetector } from './run/duplicate-run-detector.js';
 import { LeaderHandoff } from './run/leader-handoff.js';
 import { HandlerCallRunner } from './run/handler-call-runner.js';
@@ -43,6 +44,7 @@ import { TickAdmission } from './run/tick-admission.js';
 import { TickClaimer } from './run/tick-claimer.js';
 import { TickGrants } from './run/tick-grants.js';
 import { RunLogger } from './run-logger.js';
+import { currentRunScope } from './run-scope.js';
 import { CronTicks } from './schedule/cron-ticks.js';
 import { JobScheduler } from './schedule/job-scheduler.js';
 import { PatternWarnings } from './schedule/pattern-review.js';
@@ -216,6 +218,11 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
 
   claimedRun(): ClaimedRun | undefined {
     return this.claimer.enclosing();
+  }
+
+  currentTick(): Date | undefined {
+    const order = currentRunScope()?.order;
+    return order && !isTriggered(order) ? new Date(order.tickMs) : undefined;
   }
 
   markSkipped(site: string, why: string, code = codeOfOldRefusal(why)): void {

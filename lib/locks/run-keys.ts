@@ -1,19 +1,23 @@
-import { evictOldest } from '../common/evict-oldest.js';
-
-const MAX_RECENT_KEYS = 100;
-
-/** Learns whether the runs of a scheduled method lock different keys, which a key function does not reveal in advance. */
+/**
+ * Records whether the `@Locked` keys of a job contain their tick, so that two ticks never wait for each other. Keys that
+ * merely differ from run to run prove nothing, because they may rotate.
+ */
 export class RunKeys {
-  /** Whether the latest run in this process had several predecessors, and shared no key with the recent ones. */
-  areDistinct = false;
-  private readonly recentByJob = new WeakMap<object, Set<string>>();
+  /** Whether that was so in every run of this process; undefined before the first. */
+  areDistinct: boolean | undefined;
 
-  /** @param job the instance that has the method */
-  onRun(job: object, keys: readonly string[]): void {
-    const recent = this.recentByJob.get(job) ?? new Set<string>();
-    this.areDistinct = recent.size > keys.length && !keys.some((key) => recent.has(key));
-    evictOldest(recent, MAX_RECENT_KEYS);
-    for (const key of keys) recent.add(key);
-    this.recentByJob.set(job, recent);
+  onRun(keys: readonly string[], tick: Date): void {
+    this.areDistinct = this.areDistinct !== false && keys.every((key) => containsTick(key, tick));
   }
+}
+
+/** Accepts Unix time, the default format of a Date, and a UTC timestamp with any separators and without trailing zeros. */
+function containsTick(key: string, tick: Date): boolean {
+  const unixTime = String(tick.getTime()).replace(/000$/, '');
+  const timestamp = digitsOf(tick.toISOString().replace(/([T:.]0+)*Z$/, ''));
+  return key.includes(unixTime) || key.includes(String(tick)) || digitsOf(key).includes(timestamp);
+}
+
+function digitsOf(text: string): string {
+  return text.replaceAll(/\D/g, '');
 }

@@ -1,8 +1,8 @@
-import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { JobHandler, Locked, OncePerTick, type OncePerTickOptions } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
+import { currentRunScope } from '../../lib/jobs/run-scope.js';
 import type { Instance } from './model/cluster.js';
 import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -12,6 +12,9 @@ const HOURLY = '0 * * * *';
 const HOUR_MS = 3_600_000;
 /** The ticks from 04:00 to 15:00. */
 const MISSED = Array.from({ length: 12 }, (_, index) => timeOf(new Date(at('04:00:00') + index * HOUR_MS)));
+
+const lockedBy = (partOf: (tick: Date) => string | number) =>
+  Locked(() => `window:${partOf(currentRunScope()!.run.tick)}`) as MethodDecorator;
 
 type Options = Pick<OncePerTickOptions, 'overlap' | 'atMost'>;
 type Kind = keyof typeof DECORATORS;
@@ -114,6 +117,8 @@ describe("misfire: 'all' after a long downtime", () => {
 describe('a catch-up', () => {
   const fixture = new ClusterFixture();
 
+  const starvationWarnings = () => fixture.logged.filter((line) => line.includes('cannot catch up'));
+
   /** Stops the only instance after the tick of 03:00, and starts the next one at `backAt`. */
   async function restart(providers: Parameters<ClusterFixture['start']>[0], backAt: string) {
     const first = await fixture.start(providers);
@@ -131,8 +136,8 @@ describe('a catch-up', () => {
       () => [OncePerTick({ misfire: 'all', atMost: '5m' }), Locked('job', { mode: 'shared' })],
     ],
     [
-      'a @Locked with a key for each run',
-      () => [OncePerTick({ misfire: 'all', atMost: '5m' }), Locked(() => randomUUID())],
+      'a @Locked with a key for each tick',
+      () => [OncePerTick({ misfire: 'all', atMost: '5m' }), lockedBy((tick) => tick.toISOString())],
     ],
   ])('goes on under %s although the job is never idle', async (_name, guards) => {
     const work = async (one: Instance): Promise<void> => {
@@ -153,7 +158,10 @@ describe('a catch-up', () => {
         await sleep(one, 150_000);
         if (one.jobs.current?.cause === 'cron') throw new Error('planned');
       };
-      const guards = () => [OncePerTick({ misfire: 'all', ...limit }), Locked(() => randomUUID())];
+      const guards = () => [
+        OncePerTick({ misfire: 'all', ...limit }),
+        lockedBy((tick) => tick.toISOString()),
+      ];
       await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
       await fixture.until('03:15:00');
       expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
@@ -197,9 +205,26 @@ describe('a catch-up', () => {
       await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:03:50');
       await fixture.until('03:21:00');
       expect(fixture.runsOf(JOB)).toEqual(expect.arrayContaining(['03:01:00', '03:02:00', '03:03:00']));
-      expect(fixture.reported).toEqual([]);
+      expect([fixture.reported, starvationWarnings()]).toEqual([[], []]);
     },
   );
+
+  it.each<[string, (tick: Date) => string | number, number, number]>([
+    ['stays pending with one warning if the keys rotate', (tick) => tick.getUTCMinutes() % 5, 1, 1],
+    ['runs without a warning if the keys contain the tick', (tick) => tick.toISOString(), 8, 0],
+  ])('times out no run of a busy job, and %s', async (_name, partOf, caughtUp, warnings) => {
+    const work = async (one: Instance): Promise<void> => {
+      fixture.note(one.jobs.current);
+      if (Date.now() > at('03:01:00')) await sleep(one, 110_000);
+    };
+    const guards = () => [OncePerTick({ misfire: 'all', atMost: '2m' }), lockedBy(partOf)];
+    await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:08:58');
+    await fixture.until('03:30:00');
+    expect(fixture.reported).toEqual([]);
+    // The first catch-up starts before any regular run.
+    expect(fixture.runsOf(JOB).filter((tick) => tick < '03:09')).toHaveLength(caughtUp);
+    expect(starvationWarnings()).toHaveLength(warnings);
+  });
 
   it('holds up a job that depends on it, whose skipped ticks are reported', async () => {
     const first = (one: Instance) => sleep(one, one.jobs.current?.cause === 'misfire' ? 100_000 : 1_000);

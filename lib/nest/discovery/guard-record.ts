@@ -37,7 +37,7 @@ export interface GuardRecord {
   /** The lock options, if the decorator acquires a lock. */
   readonly lock?: GuardOptions;
   /** Whether its scheduled runs are known to lock different keys. */
-  readonly runKeys?: { readonly areDistinct: boolean };
+  readonly runKeys?: { readonly areDistinct: boolean | undefined };
   /**
    * True if no other instance executes a run that passes this guard, so an inner lock must wait instead of skipping.
    */

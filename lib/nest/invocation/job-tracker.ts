@@ -96,6 +96,8 @@ export interface JobTracker {
   serve?(call: ScheduledCall, grant: CallGrant): Promise<unknown>;
   /** Returns the claimed run that encloses the caller. */
   claimedRun(): ClaimedRun | undefined;
+  /** Returns the tick of the enclosing run, unless a user has triggered it. Absent in older releases. */
+  currentTick?(): Date | undefined;
   /** Marks the enclosing run as skipped, if `site` is one of its own guards. */
   markSkipped(site: string, why: string, code: RefusalCode): void;
   /** Runs the ticks that the previous leader has handed off. Returns undefined if the group has no jobs. */

@@ -1,3 +1,4 @@
+import { WarnOnce } from '../../../common/warn-once.js';
 import { excludesOwnRuns, hasCommonLock, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
 import type { RunRequest } from '../../definitions/run-request.js';
@@ -13,8 +14,13 @@ import type { SupervisorHost } from './supervisor-host.js';
 import type { UnrecordedRuns } from './unrecorded-runs.js';
 import { parseMask } from '../../definitions/shard-mask.js';
 
+/** A catch-up that this many runs in a row have overtaken may never start. */
+const MAX_OVERTAKING_RUNS = 10;
+
 /** Starts the retries, catch-up runs, manual runs and dependent runs that the log holds. */
 export class PendingRuns {
+  private readonly starved = new WarnOnce('forget-oldest');
+
   constructor(
     private readonly host: SupervisorHost,
     private readonly recorder: RunRecorder,
@@ -35,6 +41,7 @@ export class PendingRuns {
     const { logs } = this.recorder;
     const due = logs.job(job.name).data.orders.filter(({ dueMs }) => dueMs <= logs.nowMs);
     const catchUps = due.filter(isCatchUp).sort((a, b) => a.tickMs - b.tickMs);
+    if (catchUps[0]) this.warnIfStarved(job, catchUps[0]);
     const starting: PendingRun[] = [];
     for (const order of [...due.filter((one) => !isCatchUp(one)), ...catchUps]) {
       // A tick whose dependency has failed is skipped at once, because that failure may leave the history meanwhile.
@@ -74,6 +81,18 @@ export class PendingRuns {
     const busySinceMs = Math.min(...this.openRuns(job).map(({ beganMs }) => beganMs));
     const { runs } = this.recorder.logs.job(job.name).data;
     return runs.some((run) => run.outcome === 'done' && !isCatchUp(run) && (run.endedMs ?? 0) > busySinceMs);
+  }
+
+  private warnIfStarved(job: JobDefinition, catchUp: PendingRun): void {
+    if (job.policy.atMostMs === undefined || this.hasRoomFor(job, catchUp, [])) return;
+    const runs = this.recorder.logs.job(job.name).data.runs.filter(({ outcome }) => outcome !== 'skipped');
+    const catchUpEnds = runs.filter(isCatchUp).map(({ endedMs }) => endedMs ?? Infinity);
+    const waitingSinceMs = Math.max(catchUp.dueMs, ...catchUpEnds);
+    const overtaking = runs.filter(({ beganMs }) => beganMs > waitingSinceMs);
+    if (overtaking.length < MAX_OVERTAKING_RUNS || !this.starved.admit(catchUp.id)) return;
+    this.host.context.log.warn(
+      `${job.name} cannot catch up its missed ticks while it is always busy, because a wait for its lock would count toward atMost. Shorten its runs or remove atMost. If each tick has a @Locked key of its own, include jobs.current.tick.toISOString() in that key.`,
+    );
   }
 
   /** The overlap lock of a crashed run outlasts its open record. */
