@@ -3,11 +3,11 @@ import { finalize, identity, map, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
+import { afterPendingCalls } from '../../nest/internals/pending-calls.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
-import { afterPendingCalls } from './pending-calls.js';
 import { ttlOf } from './returned-stream.js';
 
 /**

@@ -2,6 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { UseInterceptors } from '@nestjs/common';
 import {
+  asyncScheduler,
   BehaviorSubject,
   concatMap,
   defer,
@@ -17,10 +18,12 @@ import {
   from,
   retry,
   Subject,
+  subscribeOn,
   takeUntil,
   timeout,
   timer,
   type MonoTypeOperatorFunction,
+  type OperatorFunction,
   Observable,
 } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
@@ -155,13 +158,14 @@ test.each(SETUPS.filter(({ isOnce }) => !isOnce))(
 async function retryAfterTimeout(
   guards: MethodDecorator[],
   getPrice: (remote: Observable<string>) => Observable<unknown>,
+  step: (charge: () => Promise<string>) => OperatorFunction<unknown, unknown> = concatMap,
 ) {
   const [remote, deadline] = [new Subject<string>(), new Subject<void>()];
   const expiry = deadline.pipe(concatMap(() => Promise.reject(new Error('timeout'))));
   const counts = { attempts: 0, charges: 0 };
-  const run = (): Observable<string> =>
+  const run = (): Observable<unknown> =>
     getPrice(++counts.attempts === 1 ? remote : of('price')).pipe(
-      concatMap(async () => `charge ${++counts.charges}`),
+      step(async () => `charge ${++counts.charges}`),
     );
   const retrying = piping((source) => source.pipe(takeUntil(expiry), retry(1)));
   const { client, locks, clock } = await serveHandler(EXPRESS, { isObservable: true, run }, [
@@ -268,9 +272,15 @@ test('after a retry, the lock ends with the timeout of the abandoned call, and n
   expect([locks.gauges.held, log.warn]).toEqual([0, []]);
 });
 
-test('after a retry, the lock waits for a call that a timer limits', async () => {
-  const { remote, sent, locks } = await retryAfterTimeout([lockInterceptor], (price) =>
-    send(price).pipe(takeUntil(timer(TTL_MS))),
+test.each<[string, MonoTypeOperatorFunction<string>]>([
+  ['a timer limits', takeUntil(timer(TTL_MS))],
+  ['a timer with operators limits', takeUntil(timer(TTL_MS).pipe(map(() => 'expired')))],
+  ['a scheduler has started', subscribeOn(asyncScheduler)],
+])('after a retry, the lock waits for a call that %s', async (_name, operator) => {
+  const { remote, sent, locks } = await retryAfterTimeout(
+    [lockInterceptor],
+    (price) => send(price).pipe(operator),
+    map,
   );
   expect([await sent, locks.gauges.held]).toEqual([true, 1]);
   remote.complete();

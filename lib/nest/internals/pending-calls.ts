@@ -4,7 +4,7 @@ import { queueMicrotask } from '../../common/native-scheduling.js';
 
 /**
  * Calls `unsubscribe` when the last pending call of a subscription ends, before its result starts the next step. A call
- * is any source but a timer, such as a Promise or an HTTP request. If one remains, the Observable runs to its own end.
+ * is any source but a lone timer, such as a Promise or an HTTP request. If one remains, the Observable runs to its own end.
  */
 export function afterPendingCalls(subscription: Subscription, unsubscribe: () => void): void {
   const calls = pendingCalls(subscription);
@@ -23,16 +23,21 @@ export function afterPendingCalls(subscription: Subscription, unsubscribe: () =>
 function pendingCalls(subscription: Subscription): Subscriber<unknown>[] {
   const tree = new Set([subscription]);
   for (const parent of tree) for (const child of childrenOf(parent)) tree.add(child);
-  return [...tree]
-    .filter(isSubscriber)
-    .filter((one) => !childrenOf(one).some(isSubscriber) && !isSleeping(one));
+  const subscribers = [...tree].filter(isSubscriber);
+  const leaves = subscribers.filter((one) => !childrenOf(one).some(isSubscriber));
+  return leaves.every(awaitsTimer) && !subscribers.some(mayBeTakeUntil) ? [] : leaves;
 }
 
-/** An operator with its own completion handler may be `takeUntil`, whose timer hides the call that it limits. */
-function isSleeping(subscriber: Subscriber<unknown>): boolean {
-  const forwardsCompletion =
-    Reflect.get(subscriber, '_complete') === Reflect.get(Subscriber.prototype, '_complete');
-  return forwardsCompletion && childrenOf(subscriber).some((child) => 'schedule' in child);
+/** The timer of a `takeUntil` hides the call that it limits. That operator handles completion, but not errors. */
+function mayBeTakeUntil(subscriber: Subscriber<unknown>): boolean {
+  const overrides = (name: string): boolean =>
+    Reflect.get(subscriber, name) !== Reflect.get(Subscriber.prototype, name);
+  return overrides('_complete') && !overrides('_error');
+}
+
+/** A scheduler's action remains a child after it has fired, as it does when `subscribeOn` has started a call. */
+function awaitsTimer(subscriber: Subscriber<unknown>): boolean {
+  return childrenOf(subscriber).some((child) => Reflect.get(child, 'pending') === true);
 }
 
 /** RxJS 7 has no public way to list them. Without this field, the whole Observable counts as one call. */
