@@ -1,4 +1,5 @@
 /** The injectable lock service. `acquire`, `using` and its other inherited methods are in `core/locks.ts`. */
+import { isAsyncFunction } from 'node:util/types';
 import {
   Injectable,
   type OnApplicationShutdown,
@@ -44,6 +45,7 @@ export interface ClearOnceOptions {
 const CLEAR_ONCE_OPTIONS = optionNames<ClearOnceOptions>({ force: true });
 const ONCE = 'once()';
 const ONCE_CALLBACK = { decorator: ONCE, site: 'a callback' };
+const ASYNC_ONCE_CALLBACK = { ...ONCE_CALLBACK, isObservable: false };
 const oncePolicies = new OptionsCache(
   (options: OnceOptions) => new OncePolicy(ONCE, options, undefined, ONCE_OPTION_NAMES),
 );
@@ -130,7 +132,8 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
       inputWarningsOf(runtime.context).checkDurations(ONCE, options);
       const body = (lease: Lease): unknown => work(lease);
       const call = { site: ONCE, record, keys: () => key, body, ...policy.describe([], []) };
-      return runWithDeferredRelease(runtime, call, ONCE_CALLBACK) as Promise<T>;
+      const callback = isAsyncFunction(work) ? ASYNC_ONCE_CALLBACK : ONCE_CALLBACK;
+      return runWithDeferredRelease(runtime, call, callback) as Promise<T>;
     });
   }
 

@@ -9,14 +9,20 @@ import type { ServiceRuntime } from '../service-runtime.js';
 import type { GuardedCall, RunningCall } from './guarded-call.js';
 import { forwardObservable } from './forward-observable.js';
 import { awaitStreamRead } from './returned-stream.js';
-import { isReusable, reusableWrappers } from './reusable-result.js';
 import { startIfRunning } from './started-observable.js';
+import { isReusable, reusableWrappers } from '../../nest/internals/reusable-result.js';
+import { watchRxjsInputs } from '../../nest/internals/rxjs-inputs.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
 import type { Invocation } from '../../nest/invocation/invoke.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;
+
+interface CalledMethod extends Pick<Invocation, 'decorator' | 'site'> {
+  /** False if the method is known to return a Promise. */
+  readonly isObservable?: boolean | undefined;
+}
 
 /**
  * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
@@ -27,13 +33,16 @@ const OFFER_MS = 1_000;
 export function runWithDeferredRelease(
   { calls, context }: Pick<ServiceRuntime, 'calls' | 'context'>,
   call: GuardedCall,
-  { decorator, site }: Pick<Invocation, 'decorator' | 'site'>,
+  { decorator, site, isObservable: isDeclaredObservable }: CalledMethod,
   scheduled?: ScheduledCall,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
-      const returned = call.body(lease);
-      const result = refuseGenerator(decorator, await returned, site);
+      const watched =
+        isDeclaredObservable === false
+          ? { returned: call.body(lease), passedOnlyPromises: false }
+          : watchRxjsInputs(() => call.body(lease));
+      const result = refuseGenerator(decorator, await watched.returned, site);
       const running = { context, lease, call };
       if (!isObservable(result)) {
         if (lease instanceof HeldLease) lease.observer?.onResult?.({ value: result });
@@ -42,7 +51,7 @@ export function runWithDeferredRelease(
         return read ?? result;
       }
       const later = needsSubscriber(result) ? calls.observe(call) : result;
-      const late = isReusable(result, returned) ? calls.observe({ ...call, body: () => result }) : undefined;
+      const late = isReusable(result, watched) ? calls.observe({ ...call, body: () => result }) : undefined;
       return new Promise((release) => {
         const offered = offerLock(result, running, { release, ended, later, late });
         if (late) reusableWrappers.add(offered);
