@@ -17,6 +17,7 @@ import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { assertKnownKeys, flag, type ResolvedLockOptions } from '../core/input/options.js';
 import type { LockSettings } from '../core/input/settings.js';
 import type { Lease } from '../core/lease/lease.interface.js';
+import type { Activity } from '../core/lease/running-work.js';
 import { Locks } from '../core/locks.js';
 import type { OnceStatus } from '../core/server/once-markers.js';
 import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
@@ -226,13 +227,13 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return this.afterDrains((closingMs, limitMs) => this.work.finish(closingMs, limitMs));
   }
 
-  /** @internal Waits for the work that holds locks, but admits new work. Returns false if that keeps the service busy. */
-  async awaitIdle(): Promise<boolean> {
-    let isIdle = false;
+  /** @internal Waits for the work that holds locks, but admits new work. Returns a function that checks for that. */
+  async awaitIdle(): Promise<() => Activity> {
+    let check!: () => Activity;
     await this.afterDrains(async (closingMs, limitMs) => {
-      isIdle = await this.work.awaitIdle(closingMs, limitMs);
+      check = await this.work.awaitIdle(closingMs, limitMs);
     });
-    return isIdle;
+    return check;
   }
 
   /**

@@ -2,6 +2,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { asError } from '../common/errors.js';
 import { fieldOf, fieldsOf } from '../common/reflection.js';
+import type { Activity } from '../core/lease/running-work.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
@@ -26,11 +27,24 @@ export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promi
  * one message after another. If it never pauses, the services stay open, and their own hooks wait for its last messages.
  */
 async function stopWhenIdle(services: readonly LockService[]): Promise<void> {
-  // Running work may use several of the services.
-  const idle = await Promise.allSettled(services.map(async (service) => service.awaitIdle()));
-  if (!idle.every((result) => result.status === 'fulfilled' && result.value)) return;
+  // A service of an older release cannot wait, and closes in its own hook.
+  if (!(await awaitCommonPause(services).catch(() => false))) return;
   await Promise.allSettled(services.map((service) => service.finishWork()));
   await Promise.allSettled(services.map((service) => service.stop()));
+}
+
+/** Returns false if there is none within `shutdownTimeout`. */
+async function awaitCommonPause(services: readonly LockService[]): Promise<boolean> {
+  let activities: Activity[];
+  do {
+    const checks = await Promise.all(services.map(async (service) => service.awaitIdle()));
+    activities = checks.map((check) => check());
+    if (activities.every((activity) => activity === 'idle')) return true;
+  } while (!activities.includes('overdue'));
+  nestLogSink('LockService').warn(
+    'The supplied client closes before the locks, because locked work did not pause within shutdownTimeout. Held locks remain until their TTL expires. Stop consumers and timers in onModuleDestroy.',
+  );
+  return false;
 }
 
 function servicesByClient(modules: ModulesContainer): Map<object, LockService[]> {

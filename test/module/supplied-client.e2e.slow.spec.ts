@@ -1,9 +1,9 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Inject, Injectable, type DynamicModule, type InjectionToken, type Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis } from 'ioredis';
-import { LockModule, LockService, type LockModuleOptions } from 'nestjs-interlock';
+import { lockServiceToken, LockModule, LockService, type LockModuleOptions } from 'nestjs-interlock';
 import { CounterService, LatchModule } from 'nestjs-interlock/latches';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
@@ -21,6 +21,7 @@ let server: RedisServer;
 let observer: LockService;
 let client: Redis;
 let events: string[];
+const LONGER_THAN_A_PAUSE_MS = 400;
 const SETTINGS = { prefix: 'shop', callTimeout: '10s', shutdownTimeout: '30s' } as const;
 
 beforeAll(async () => {
@@ -176,7 +177,7 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
 });
 
 describe('while the close of the client waits for running work', () => {
-  async function closeDuringWork(elapsedMs = 0) {
+  async function closeDuringWork(elapsedMs = 0, others: DynamicModule[] = []) {
     const [clock, closing, resumed] = [new ManualClock(), new Gate(), new Gate()];
     const owner = moduleOf([], () => {
       closing.open();
@@ -184,7 +185,7 @@ describe('while the close of the client waits for running work', () => {
       return client.disconnect();
     });
     const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 5_000 } as const;
-    const app = await start([LockModule.forRoot(settings), owner]);
+    const app = await start([LockModule.forRoot(settings), ...others, owner]);
     const locks = app.get(LockService);
     const work = locks.using('report', () => (events.push('started'), resumed.opened));
     await until(() => events.includes('started'), 'the work to start');
@@ -192,7 +193,7 @@ describe('while the close of the client waits for running work', () => {
     await clock.advance(elapsedMs);
     const closed = Promise.all([work, app.close()]);
     await closing.opened;
-    return { locks, clock, resumed, closed };
+    return { app, locks, clock, resumed, closed };
   }
 
   test('a consumer still gets its locks', async () => {
@@ -230,6 +231,21 @@ describe('while the close of the client waits for running work', () => {
       'the shutdown',
     );
     expect(await message).toBe(false);
+    expect(log.warn.filter((line) => line.includes('closes before the locks'))).toHaveLength(1);
+  });
+
+  test('a second service that was idle still admits a consumer that starts later', async () => {
+    const { app, resumed, closed } = await closeDuringWork(0, [
+      LockModule.forRoot({ ...options(), name: 'mail' }),
+    ]);
+    const mail = app.get<LockService>(lockServiceToken('mail'));
+    await delay(LONGER_THAN_A_PAUSE_MS);
+    resumed.open();
+    for (let count = 0; count < 3; count++)
+      await mail.using('message', () => delay(LONGER_THAN_A_PAUSE_MS).then(() => events.push('handled')));
+    await closed;
+    expect(events).toEqual(['started', 'handled', 'handled', 'handled', 'locks', 'client']);
+    expect(log.warn.filter((line) => line.includes('closes before the locks'))).toEqual([]);
   });
 });
 

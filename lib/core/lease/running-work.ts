@@ -16,6 +16,9 @@ const MIN_PAUSE_MS = 50;
 /** After a fixed pause, the locks would always close just as a poller with that period fetches a message. */
 const PAUSE_JITTER_MS = 200;
 
+/** `overdue`: the time to wait has passed, and work that started during the shutdown is still running or arriving. */
+export type Activity = 'idle' | 'busy' | 'overdue';
+
 /**
  * Tells the locks that running work will release from leases that may be kept forever: the former belong to a guarded
  * call, or were acquired in a request or transaction that is still open.
@@ -24,6 +27,8 @@ export class RunningWork {
   /** Set at shutdown: the requests and transactions that may still acquire locks. */
   private finishing: ReadonlySet<WorkUnit | undefined> | undefined;
   private admissions = 0;
+  /** A test's clock may have stopped, so the limit of `awaitIdle` applies in real time too. */
+  private realLimit: AbortSignal | undefined;
 
   /** @param events emits at least whenever a lock has ended */
   constructor(
@@ -52,23 +57,22 @@ export class RunningWork {
   }
 
   /**
-   * Waits for a pause in the work without refusing any, until `limitMs` after `closingMs`. Job runs that have outlasted
-   * that time are repeated elsewhere, and a further wait would let them finish here too.
+   * Waits for the running work and then for a pause, without refusing new work. The wait for the work ends `limitMs` after
+   * `closingMs`: job runs that have outlasted that time are repeated elsewhere, and must not finish here too.
    *
-   * @returns false if work that has not had its time is still running or arriving
+   * @returns a function that checks for new work, so that several services can be checked at the same moment
    */
-  async awaitIdle(closingMs: number, limitMs: number): Promise<boolean> {
+  async awaitIdle(closingMs: number, limitMs: number): Promise<() => Activity> {
+    const { admissions } = this;
     const running = this.runningLocks();
     const leftMs = (): number => Math.max(0, closingMs + limitMs - this.clock.now());
-    // A test's clock may have stopped, so the limit applies in real time too.
-    const realLimit = AbortSignal.timeout(Math.ceil(limitMs));
-    do {
-      const { admissions } = this;
-      await this.awaitRelease(running, closingMs, closingMs, limitMs);
-      await realDelay(MIN_PAUSE_MS + Math.random() * Math.min(PAUSE_JITTER_MS, leftMs()));
-      if (this.admissions === admissions) return running().every(({ sinceMs }) => sinceMs <= closingMs);
-    } while (leftMs() > 0 && !realLimit.aborted);
-    return false;
+    const realLimit = (this.realLimit ??= AbortSignal.timeout(Math.ceil(limitMs)));
+    await this.awaitRelease(running, closingMs, closingMs, limitMs);
+    await realDelay(MIN_PAUSE_MS + Math.random() * Math.min(PAUSE_JITTER_MS, leftMs()));
+    return () => {
+      if (this.admissions !== admissions) return leftMs() > 0 && !realLimit.aborted ? 'busy' : 'overdue';
+      return running().every(({ sinceMs }) => sinceMs <= closingMs) ? 'idle' : 'overdue';
+    };
   }
 
   /** Returns a function that lists the locks in use. It omits the caller's, whose work cannot end first. */
