@@ -4,7 +4,7 @@ import { queueMicrotask } from '../../common/native-scheduling.js';
 
 /**
  * Calls `unsubscribe` when the last pending call of a subscription ends, before its result starts the next step. A call
- * is any source but a lone timer, such as a Promise or an HTTP request. If one remains, the Observable runs to its own end.
+ * is any source but a timer, such as a Promise or an HTTP request. If one remains, the Observable runs to its own end.
  */
 export function afterPendingCalls(subscription: Subscription, unsubscribe: () => void): void {
   const calls = pendingCalls(subscription);
@@ -25,7 +25,7 @@ function pendingCalls(subscription: Subscription): Subscriber<unknown>[] {
   for (const parent of tree) for (const child of childrenOf(parent)) tree.add(child);
   const subscribers = [...tree].filter(isSubscriber);
   const leaves = subscribers.filter((one) => !childrenOf(one).some(isSubscriber));
-  return leaves.every(awaitsTimer) && !subscribers.some(mayBeTakeUntil) ? [] : leaves;
+  return subscribers.some(mayBeTakeUntil) ? leaves : leaves.filter((one) => !awaitsTimer(one));
 }
 
 /** The timer of a `takeUntil` hides the call that it limits. That operator handles completion, but not errors. */

@@ -1,6 +1,6 @@
 /** Recognizes the Observables that can serve a late subscriber without another call of their method. */
-import { EMPTY, from, of, type Observable } from 'rxjs';
-import type { WatchedCall } from './rxjs-inputs.js';
+import { EMPTY, from, Observable, of } from 'rxjs';
+import { kindOf, type WatchedCall } from './rxjs-inputs.js';
 
 /** RxJS 7 gives these Observables no mark, but creates each kind from one function. */
 const VALUE_PRODUCERS = [of(0), EMPTY].map(producerOf);
@@ -17,10 +17,20 @@ export function isReusable(
   result: Observable<unknown>,
   { returned, passedOnlyPromises }: WatchedCall,
 ): boolean {
-  if (reusableWrappers.has(result)) return true;
-  const producer = producerOf(result);
-  if (result !== returned || producer === undefined) return false;
-  return VALUE_PRODUCERS.includes(producer) || (producer === THENABLE_PRODUCER && passedOnlyPromises);
+  return reusableWrappers.has(result) || (result === returned && startsNoWork(result, passedOnlyPromises));
+}
+
+function startsNoWork(source: Observable<unknown>, passedOnlyPromises: boolean): boolean {
+  const producer = producerOf(source);
+  if (producer === undefined) return false;
+  if (producer === THENABLE_PRODUCER) return passedOnlyPromises;
+  if (!VALUE_PRODUCERS.includes(producer)) return false;
+  // The subscriber would start a lazy value, as in `of(query)`. Reading the values is synchronous and has no effect.
+  const values: unknown[] = [];
+  source.subscribe((value) => values.push(value));
+  return values.every((value) =>
+    value instanceof Observable ? startsNoWork(value, passedOnlyPromises) : kindOf(value) !== 'lazy',
+  );
 }
 
 function producerOf(observable: Observable<unknown>): string | undefined {

@@ -11,7 +11,15 @@ test('RxJS reveals the Promise that a call passes to from(), also after a nested
 });
 
 test('instanceof keeps its results, for subclasses too', () => {
-  const values: unknown[] = [null, Promise.resolve(), of(1), new Subject()];
+  const strictProxy = new Proxy(
+    {},
+    {
+      get: (_, name) => {
+        throw new Error(`unknown ${String(name)}`);
+      },
+    },
+  );
+  const values: unknown[] = [null, strictProxy, of(1), new Subject()];
   const classify = () => [Observable, Subject].map((type) => values.filter((value) => value instanceof type));
   const expected = [values.slice(2), values.slice(3)];
   expect([watchRxjsInputs(classify).returned, classify()]).toEqual([expected, expected]);

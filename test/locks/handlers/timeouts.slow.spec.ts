@@ -13,6 +13,7 @@ import {
   map,
   mergeMap,
   of,
+  race,
   share,
   firstValueFrom,
   from,
@@ -229,6 +230,19 @@ describe.each([
     await clock.settle();
     expect([locks.gauges.held, counts.charges, log.warn]).toEqual([0, 1, []]);
   });
+});
+
+test('a retry inside LockInterceptor charges once if the abandoned call races a timer', async () => {
+  const { remote, sent, locks, counts } = await retryAfterTimeout(
+    [lockInterceptor],
+    (price) => race(send(price), timer(TTL_MS)),
+    map,
+  );
+  expect([await sent, locks.gauges.held]).toEqual([true, 1]);
+  remote.next('price');
+  remote.complete();
+  await until(() => locks.gauges.held === 0);
+  expect(counts.charges).toBe(1);
 });
 
 test('a retry inside LockInterceptor waits for an attempt that has a lock of its own', async () => {

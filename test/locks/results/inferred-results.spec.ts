@@ -172,21 +172,27 @@ describe.each([
     expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
   });
 
-  test.each<[string, object]>([
-    ['a thenable', {}],
-    ['a Promise with its own then', Promise.resolve()],
-  ])('does not start a lazy query, which is %s, after its check is outdated', async (_form, query) => {
-    let sales = 0;
-    const then = (resolve: (sold: number) => void) => Promise.resolve(++sales).then(resolve);
-    const { call, pause, server, clock } = await start(guards, () => {
-      const result = sales > 0 ? of('sold out') : from(Object.assign(query, { then }) as PromiseLike<number>);
-      from(Promise.resolve('an unrelated Promise')).subscribe();
-      return result;
-    });
-    const rival = new LockService(memory({ server }), { clock });
-    const other = defer(() => rival.using('k', () => ++sales).finally(() => rival.stop()));
-    expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
-  });
+  test.each<[string, object, (query: PromiseLike<number>) => Observable<unknown>]>([
+    ['a thenable', {}, from],
+    ['a Promise with its own then', Promise.resolve(), from],
+    ['a value of the result', {}, (query) => of(query)],
+    ['in an inner Observable', {}, (query) => of(from(query))],
+  ])(
+    'does not start a lazy query, which is %s, after its check is outdated',
+    async (_form, query, observe) => {
+      let sales = 0;
+      const then = (resolve: (sold: number) => void) => Promise.resolve(++sales).then(resolve);
+      const { call, pause, server, clock } = await start(guards, () => {
+        const result =
+          sales > 0 ? of('sold out') : observe(Object.assign(query, { then }) as PromiseLike<number>);
+        from(Promise.resolve('an unrelated Promise')).subscribe();
+        return result;
+      });
+      const rival = new LockService(memory({ server }), { clock });
+      const other = defer(() => rival.using('k', () => ++sales).finally(() => rival.stop()));
+      expect([await lastValueFrom(concat(pause, other, call())), sales]).toEqual(['sold out', 1]);
+    },
+  );
 
   test('does not repeat a started Promise after another holder', async () => {
     const fences: unknown[] = [];
