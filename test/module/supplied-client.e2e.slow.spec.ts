@@ -21,7 +21,7 @@ let server: RedisServer;
 let observer: LockService;
 let client: Redis;
 let events: string[];
-const LONGER_THAN_A_PAUSE_MS = 400;
+const LONGER_THAN_A_PAUSE_MS = 500;
 const SETTINGS = { prefix: 'shop', callTimeout: '10s', shutdownTimeout: '30s' } as const;
 
 beforeAll(async () => {
@@ -232,6 +232,28 @@ describe('while the close of the client waits for running work', () => {
     );
     expect(await message).toBe(false);
     expect(log.warn.filter((line) => line.includes('closes before the locks'))).toHaveLength(1);
+  });
+
+  test('a poller that has been seen gets the lock for its next message', async () => {
+    const { locks, resumed, closed } = await closeDuringWork();
+    await nextTurn();
+    await locks.using('message', () => resumed.open());
+    await delay(LONGER_THAN_A_PAUSE_MS);
+    await locks.using('message', () => events.push('handled'));
+    await closed;
+    expect(events).toEqual(['started', 'handled', 'locks', 'client']);
+  });
+
+  test('a lock that ended long before the timeout does not make the client close first', async () => {
+    const { locks, clock, resumed, closed } = await closeDuringWork();
+    await nextTurn();
+    await locks.using('message', () => undefined);
+    await delay(1_100);
+    await clock.advance(5_000);
+    await until(() => events.includes('client'), 'the client to close');
+    expect(events).toEqual(['started', 'locks', 'client']);
+    resumed.open();
+    await Promise.allSettled([closed]);
   });
 
   test('a second service that was idle still admits a consumer that starts later', async () => {

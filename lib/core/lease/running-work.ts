@@ -15,6 +15,8 @@ const STANDSTILL_MS = 2_000;
 const MIN_PAUSE_MS = 50;
 /** After a fixed pause, the locks would always close just as a poller with that period fetches a message. */
 const PAUSE_JITTER_MS = 200;
+/** Work that arrives during the wait may come from a poller, whose next message would be refused. */
+const PAUSE_AFTER_NEW_WORK_MS = 1_000;
 
 /** `overdue`: the time to wait has passed, and work that started during the shutdown is still running or arriving. */
 export type Activity = 'idle' | 'busy' | 'overdue';
@@ -29,6 +31,8 @@ export class RunningWork {
   private admissions = 0;
   /** A test's clock may have stopped, so the limit of `awaitIdle` applies in real time too. */
   private realLimit: AbortSignal | undefined;
+  /** The real time of the latest admission since the first `awaitIdle`. */
+  private admittedMs = -Infinity;
 
   /** @param events emits at least whenever a lock has ended */
   constructor(
@@ -42,6 +46,7 @@ export class RunningWork {
     const unit = currentUnit();
     if (this.finishing && !currentScope() && !(unit && this.finishing.has(unit))) return false;
     this.admissions++;
+    if (this.realLimit) this.admittedMs = systemClock.now();
     lease.assignTo(unit, isGuarded);
     return true;
   }
@@ -70,8 +75,10 @@ export class RunningWork {
     await this.awaitRelease(running, closingMs, closingMs, limitMs);
     await realDelay(MIN_PAUSE_MS + Math.random() * Math.min(PAUSE_JITTER_MS, leftMs()));
     return () => {
-      if (this.admissions !== admissions) return leftMs() > 0 && !realLimit.aborted ? 'busy' : 'overdue';
-      return running().every(({ sinceMs }) => sinceMs <= closingMs) ? 'idle' : 'overdue';
+      const isArriving = systemClock.now() - this.admittedMs < PAUSE_AFTER_NEW_WORK_MS;
+      const hasTime = leftMs() > 0 && !realLimit.aborted;
+      if (hasTime && (isArriving || this.admissions !== admissions)) return 'busy';
+      return !isArriving && running().every(({ sinceMs }) => sinceMs <= closingMs) ? 'idle' : 'overdue';
     };
   }
 
