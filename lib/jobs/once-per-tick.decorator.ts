@@ -1,6 +1,12 @@
 import { LockConfigurationError } from '../common/errors.js';
 import { isNamed } from '../nest/discovery/class-name.js';
-import { guardsOf, hasTimeLimit, recordGuard, type GuardRecord } from '../nest/discovery/guard-record.js';
+import {
+  guardsOf,
+  hasTimeLimit,
+  recordGuard,
+  type GuardRecord,
+  type KeyKind,
+} from '../nest/discovery/guard-record.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { injectedLocks } from '../locks/runtime-of.js';
 import { jobRuntimeToken } from '../nest/tokens/lock.tokens.js';
@@ -72,7 +78,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
         ...settings.policy,
         overlap: settings.overlap,
         isLocked: exclusive.length > 0,
-        hasFixedKey: () => exclusive.some(({ runKeys }) => !runKeys?.areDistinct),
+        keyKind: () => keyKindOf(exclusive),
       },
     };
     recordGuard(target, guard);
@@ -116,4 +122,13 @@ function isNamedSubclass({ constructor }: object, target: object): boolean {
 
 function isExclusive({ mode, permits = 1 }: GuardOptions = {}): boolean {
   return mode !== 'shared' && permits === 1;
+}
+
+/** A changing key with its own `wait` counts as fixed, because a run that meets another one could be refused. */
+function keyKindOf(locks: readonly GuardRecord[]): KeyKind {
+  const shared = locks.filter(({ runKeys }) => runKeys?.kind !== 'per-tick');
+  if (shared.length === 0) return 'per-tick';
+  return shared.every(({ runKeys, lock }) => runKeys?.kind === 'changing' && lock?.wait === undefined)
+    ? 'changing'
+    : 'fixed';
 }

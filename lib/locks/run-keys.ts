@@ -1,13 +1,17 @@
-/**
- * Records whether the `@Locked` keys of a job contain their tick, so that two ticks never wait for each other. Keys that
- * merely differ from run to run prove nothing, because they may rotate.
- */
+import type { KeyKind } from '../nest/discovery/guard-record.js';
+
+/** Learns from the runs in this process how a job's `@Locked` keys vary, which a key function does not reveal in advance. */
 export class RunKeys {
-  /** Whether that was so in every run of this process; undefined before the first. */
-  areDistinct: boolean | undefined;
+  kind: KeyKind = 'fixed';
+  private alwaysHadTick = true;
+  private latest: readonly string[] | undefined;
 
   onRun(keys: readonly string[], tick: Date): void {
-    this.areDistinct = this.areDistinct !== false && keys.every((key) => containsTick(key, tick));
+    const hasChanged = this.latest?.every((key) => !keys.includes(key));
+    this.latest = keys;
+    this.alwaysHadTick &&= keys.every((key) => containsTick(key, tick));
+    if (this.alwaysHadTick) this.kind = 'per-tick';
+    else this.kind = hasChanged ? 'changing' : 'fixed';
   }
 }
 

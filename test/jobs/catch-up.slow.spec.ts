@@ -13,8 +13,8 @@ const HOUR_MS = 3_600_000;
 /** The ticks from 04:00 to 15:00. */
 const MISSED = Array.from({ length: 12 }, (_, index) => timeOf(new Date(at('04:00:00') + index * HOUR_MS)));
 
-const lockedBy = (partOf: (tick: Date) => string | number) =>
-  Locked(() => `window:${partOf(currentRunScope()!.run.tick)}`) as MethodDecorator;
+const lockedBy = (partOf: (tick: Date) => string | number, options = {}) =>
+  Locked(() => `window:${partOf(currentRunScope()!.run.tick)}`, options) as MethodDecorator;
 
 type Options = Pick<OncePerTickOptions, 'overlap' | 'atMost'>;
 type Kind = keyof typeof DECORATORS;
@@ -209,17 +209,22 @@ describe('a catch-up', () => {
     },
   );
 
-  it.each<[string, (tick: Date) => string | number, number, number]>([
-    ['stays pending with one warning if the keys rotate', (tick) => tick.getUTCMinutes() % 5, 1, 1],
-    ['runs without a warning if the keys contain the tick', (tick) => tick.toISOString(), 8, 0],
-  ])('times out no run of a busy job, and %s', async (_name, partOf, caughtUp, warnings) => {
+  const rotating = (tick: Date): number => tick.getUTCMinutes() % 5;
+
+  it.each([
+    ['warns if a rotating key could use up atMost', lockedBy(rotating), '2m', 1, 1],
+    ['warns if a rotating key could be refused', lockedBy(rotating, { wait: 0 }), '20m', 1, 1],
+    ['runs if atMost leaves time to wait for a rotating key', lockedBy(rotating), '20m', 8, 0],
+    ['runs if the key is the start of a window', lockedBy((tick) => Number(tick) - 60_000), '6m', 8, 0],
+    ['runs if the key contains the tick', lockedBy((tick) => tick.toISOString()), '2m', 8, 0],
+  ] as const)('fails no run of a busy job, and %s', async (_name, locked, atMost, caughtUp, warnings) => {
     const work = async (one: Instance): Promise<void> => {
       fixture.note(one.jobs.current);
       if (Date.now() > at('03:01:00')) await sleep(one, 110_000);
     };
-    const guards = () => [OncePerTick({ misfire: 'all', atMost: '2m' }), lockedBy(partOf)];
+    const guards = () => [OncePerTick({ misfire: 'all', atMost }), locked];
     await restart((one) => [providerWith([Cron('* * * * *'), ...guards()], () => work(one))], '03:08:58');
-    await fixture.until('03:30:00');
+    await fixture.until('03:40:00');
     expect(fixture.reported).toEqual([]);
     // The first catch-up starts before any regular run.
     expect(fixture.runsOf(JOB).filter((tick) => tick < '03:09')).toHaveLength(caughtUp);

@@ -2,6 +2,7 @@
  * Describes a job that this process can run, however it was declared. The other folders see only this description, so
  * a new kind of job needs no changes there. The price is a few members that only some kinds use.
  */
+import type { KeyKind } from '../../nest/discovery/guard-record.js';
 import type { JobPlan, JobRules, RetryPolicy } from './job-plan.js';
 import type { TimerStop } from './timer-stop.js';
 
@@ -26,8 +27,8 @@ export interface JobPolicy {
   readonly overlap?: string | undefined;
   /** Whether its method also has an exclusive `@Locked`. */
   readonly isLocked?: boolean;
-  /** Whether that lock may have the same key for every run. */
-  readonly hasFixedKey?: () => boolean;
+  /** The way in which the key of that lock varies between runs. */
+  readonly keyKind?: () => KeyKind;
 }
 
 export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
@@ -38,13 +39,12 @@ export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
 
 /** Whether a run of a once-per-tick job would wait for, or be skipped because of, one that is in progress. */
 export function excludesOwnRuns(job: JobDefinition): boolean {
-  return hasCommonLock(job) || job.policy.isLocked === true;
+  return hasOverlapLock(job) || job.policy.isLocked === true;
 }
 
-/** Whether all runs of a once-per-tick job may acquire the same lock. */
-export function hasCommonLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
-  const { overlap = skipsWhileBusy ? 'skip' : 'allow', hasFixedKey } = policy;
-  return overlap !== 'allow' || hasFixedKey?.() === true;
+/** Whether the `overlap` of a once-per-tick job makes all its runs acquire one lock. */
+export function hasOverlapLock({ policy, skipsWhileBusy }: JobDefinition): boolean {
+  return (policy.overlap ?? (skipsWhileBusy ? 'skip' : 'allow')) !== 'allow';
 }
 
 /** The shard group of a job. */

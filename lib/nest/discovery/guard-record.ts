@@ -24,6 +24,9 @@ export type GuardKind =
   | 'on-elected'
   | 'on-deposed';
 
+/** A `per-tick` key contains its tick, so no other tick has it. A `changing` key may recur, as a rotating partition does. */
+export type KeyKind = 'fixed' | 'changing' | 'per-tick';
+
 /** One decorator on one method. Shared between loaded copies of this package, so member names must stay. */
 export interface GuardRecord {
   readonly kind: GuardKind;
@@ -36,8 +39,8 @@ export interface GuardRecord {
   readonly locks: string | undefined;
   /** The lock options, if the decorator acquires a lock. */
   readonly lock?: GuardOptions;
-  /** Whether its scheduled runs are known to lock different keys. */
-  readonly runKeys?: { readonly areDistinct: boolean | undefined };
+  /** The way in which its key varies between scheduled runs. */
+  readonly runKeys?: { readonly kind: KeyKind };
   /**
    * True if no other instance executes a run that passes this guard, so an inner lock must wait instead of skipping.
    */

@@ -1,10 +1,11 @@
 import { WarnOnce } from '../../../common/warn-once.js';
-import { excludesOwnRuns, hasCommonLock, type JobDefinition } from '../../definitions/job-definition.js';
+import { excludesOwnRuns, hasOverlapLock, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
 import type { RunRequest } from '../../definitions/run-request.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun, StoredRun } from '../state/job-data.js';
+import { RETAINED_RUNS } from '../state/job-state.js';
 import { isCatchUp, isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
@@ -16,6 +17,8 @@ import { parseMask } from '../../definitions/shard-mask.js';
 
 /** A catch-up that this many runs in a row have overtaken may never start. */
 const MAX_OVERTAKING_RUNS = 10;
+/** At worst, a run waits for earlier runs and for one catch-up, and then does its own work. */
+const MIN_RUNS_PER_TIME_LIMIT = 3;
 
 /** Starts the retries, catch-up runs, manual runs and dependent runs that the log holds. */
 export class PendingRuns {
@@ -71,9 +74,22 @@ export class PendingRuns {
     const hasTimeLimit = job.policy.atMostMs !== undefined;
     if (isRetry(order)) return !hasTimeLimit || (catchUps === 0 && !active.some(isRetry));
     if (active.length === 0) return true;
-    if (catchUps > 0 || (hasTimeLimit && hasCommonLock(job))) return false;
+    if (catchUps > 0 || this.mayUseUpTimeLimit(job)) return false;
     // One catch-up starts among regular runs that overlap or wait for each other, because the job may never be idle.
     return active.length > 1 || this.hasStayedBusy(job);
+  }
+
+  /** Whether a catch-up among regular runs could make one of them wait for its lock beyond `atMost`. */
+  private mayUseUpTimeLimit(job: JobDefinition): boolean {
+    const { atMostMs, keyKind } = job.policy;
+    const kind = hasOverlapLock(job) ? 'fixed' : keyKind?.();
+    if (atMostMs === undefined || kind === 'per-tick') return false;
+    if (kind !== 'changing' || !this.hasStayedBusy(job)) return true;
+    const { logs } = this.recorder;
+    const recent = logs.job(job.name).data.runs.slice(-RETAINED_RUNS);
+    return recent.some(
+      ({ beganMs, endedMs = logs.nowMs }) => (endedMs - beganMs) * MIN_RUNS_PER_TIME_LIMIT > atMostMs,
+    );
   }
 
   /** Whether a regular run has succeeded without leaving the job idle. */
@@ -90,8 +106,11 @@ export class PendingRuns {
     const waitingSinceMs = Math.max(catchUp.dueMs, ...catchUpEnds);
     const overtaking = runs.filter(({ beganMs }) => beganMs > waitingSinceMs);
     if (overtaking.length < MAX_OVERTAKING_RUNS || !this.starved.admit(catchUp.id)) return;
+    const ifPerTick = hasOverlapLock(job)
+      ? ''
+      : ' If each tick has a @Locked key of its own, include jobs.current.tick.toISOString() in that key.';
     this.host.context.log.warn(
-      `${job.name} cannot catch up its missed ticks while it is always busy, because a wait for its lock would count toward atMost. Shorten its runs or remove atMost. If each tick has a @Locked key of its own, include jobs.current.tick.toISOString() in that key.`,
+      `${job.name} cannot catch up its missed ticks while it is always busy, because a wait for its lock would count toward atMost. Shorten its runs or remove atMost.${ifPerTick}`,
     );
   }
 
