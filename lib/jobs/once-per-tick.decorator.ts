@@ -124,11 +124,13 @@ function isExclusive({ mode, permits = 1 }: GuardOptions = {}): boolean {
   return mode !== 'shared' && permits === 1;
 }
 
-/** A changing key with its own `wait` counts as fixed, because a run that meets another one could be refused. */
+/** A changing key with `wait` or `minHold` counts as fixed, because a run could then fail to get it in time. */
 function keyKindOf(locks: readonly GuardRecord[]): KeyKind {
   const shared = locks.filter(({ runKeys }) => runKeys?.kind !== 'per-tick');
   if (shared.length === 0) return 'per-tick';
-  return shared.every(({ runKeys, lock }) => runKeys?.kind === 'changing' && lock?.wait === undefined)
+  return shared.every(
+    ({ runKeys, lock }) => runKeys?.kind === 'changing' && lock?.wait === undefined && !lock?.minHold,
+  )
     ? 'changing'
     : 'fixed';
 }

@@ -214,6 +214,7 @@ describe('a catch-up', () => {
   it.each([
     ['warns if a rotating key could use up atMost', lockedBy(rotating), '2m', 1, 1],
     ['warns if a rotating key could be refused', lockedBy(rotating, { wait: 0 }), '20m', 1, 1],
+    ['warns if a rotating key outlasts its run', lockedBy(rotating, { minHold: '2m' }), '20m', 1, 1],
     ['runs if atMost leaves time to wait for a rotating key', lockedBy(rotating), '20m', 8, 0],
     ['runs if the key is the start of a window', lockedBy((tick) => Number(tick) - 60_000), '6m', 8, 0],
     ['runs if the key contains the tick', lockedBy((tick) => tick.toISOString()), '2m', 8, 0],
