@@ -1,6 +1,7 @@
 /** The framework-independent lock API that `LockService` extends. */
 import type { Observable } from 'rxjs';
 import type { LockBackend } from '../spi/lock-backend.js';
+import { suppliedClientsOf } from '../spi/supplied-clients.js';
 import type { Census } from './telemetry/census.js';
 import { Acquirer } from './acquire/acquirer.js';
 import { AcquirePipeline, assertSupported } from './acquire/acquire-pipeline.js';
@@ -100,7 +101,8 @@ export class Locks {
     this.resolvedOptionsCache = new OptionsCache((given) => resolveLockOptions(given, this.settings));
     this.callSites = new CallSiteSampler(this.settings.clock);
     this.acquirer = new Acquirer(backend, this.settings, this.events);
-    this.work = new RunningWork(this.settings.clock, this.acquirer.held, this.events$);
+    const hasSuppliedClient = suppliedClientsOf(backend.traits).length > 0;
+    this.work = new RunningWork(this.settings.clock, this.acquirer.held, this.events$, hasSuppliedClient);
     this.pipeline = new AcquirePipeline(
       backend,
       this.settings,

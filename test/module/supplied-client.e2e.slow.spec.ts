@@ -127,6 +127,13 @@ const LAYOUTS: Record<string, () => DynamicModule[]> = {
 };
 
 describe.each([false, true])('instrumented: %s', (isInstrumented) => {
+  // These applications have no poller, so the second that a close waits for one can pass faster.
+  let uptime: { mockRestore(): void };
+  beforeEach(
+    () => void (uptime = jest.spyOn(process, 'uptime').mockImplementation(() => performance.now() / 200)),
+  );
+  afterEach(() => uptime.mockRestore());
+
   test.each(Object.entries(LAYOUTS))(
     'work and requests finish before the client is closed by %s',
     async (_, layout) => {
@@ -234,10 +241,9 @@ describe('while the close of the client waits for running work', () => {
     expect(log.warn.filter((line) => line.includes('closes before the locks'))).toHaveLength(1);
   });
 
-  test('a poller that has been seen gets the lock for its next message', async () => {
+  test('a poller gets the lock for its next message', async () => {
     const { locks, resumed, closed } = await closeDuringWork();
-    await nextTurn();
-    await locks.using('message', () => resumed.open());
+    resumed.open();
     await delay(LONGER_THAN_A_PAUSE_MS);
     await locks.using('message', () => events.push('handled'));
     await closed;
@@ -269,6 +275,21 @@ describe('while the close of the client waits for running work', () => {
     expect(events).toEqual(['started', 'handled', 'handled', 'handled', 'locks', 'client']);
     expect(log.warn.filter((line) => line.includes('closes before the locks'))).toEqual([]);
   });
+});
+
+test('a call that acquires a nested lock just before the timeout does not make the client close first', async () => {
+  const [clock, started, closing] = [new ManualClock(), new Gate(), new Gate()];
+  const owner = moduleOf([], () => (closing.open(), client.disconnect()));
+  const app = await start([LockModule.forRoot({ ...options(), clock, shutdownTimeout: 100 }), owner]);
+  const locks = app.get(LockService);
+  const work = locks.using('report', async () => {
+    started.open();
+    await closing.opened;
+    await locks.using('nested', () => undefined);
+  });
+  await started.opened;
+  await Promise.all([work, app.close()]);
+  expect(events).toEqual(['locks', 'client']);
 });
 
 test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {

@@ -1,7 +1,7 @@
 /** Lets running work finish under its locks at shutdown. Nest waits for HTTP requests only, not for message handlers. */
 import type { Observable } from 'rxjs';
 import { systemClock, type Clock } from '../../common/clock.js';
-import { realDelay } from '../../common/native-scheduling.js';
+import { realDelay, realNowMs } from '../../common/native-scheduling.js';
 import { currentScope, enclosingScopes } from '../context/context.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
 import { callerContext } from '../boundaries/caller-context.js';
@@ -15,7 +15,7 @@ const STANDSTILL_MS = 2_000;
 const MIN_PAUSE_MS = 50;
 /** After a fixed pause, the locks would always close just as a poller with that period fetches a message. */
 const PAUSE_JITTER_MS = 200;
-/** Work that arrives during the wait may come from a poller, whose next message would be refused. */
+/** Recent work may come from a poller, whose next message would be refused. */
 const PAUSE_AFTER_NEW_WORK_MS = 1_000;
 
 /** `overdue`: the time to wait has passed, and work that started during the shutdown is still running or arriving. */
@@ -29,16 +29,19 @@ export class RunningWork {
   /** Set at shutdown: the requests and transactions that may still acquire locks. */
   private finishing: ReadonlySet<WorkUnit | undefined> | undefined;
   private admissions = 0;
-  /** A test's clock may have stopped, so the limit of `awaitIdle` applies in real time too. */
-  private realLimit: AbortSignal | undefined;
-  /** The real time of the latest admission since the first `awaitIdle`. */
-  private admittedMs = -Infinity;
+  /** When work last started outside a lock. This time and the next are real, because a test's clock may have stopped. */
+  private newWorkMs = -Infinity;
+  private waitingSinceMs: number | undefined;
 
-  /** @param events emits at least whenever a lock has ended */
+  /**
+   * @param events emits at least whenever a lock has ended
+   * @param hasSuppliedClient whether {@link awaitIdle} will be needed
+   */
   constructor(
     private readonly clock: Clock,
     private readonly held: { readonly all: readonly HeldLock[] },
     private readonly events: Observable<unknown>,
+    private readonly hasSuppliedClient: boolean,
   ) {}
 
   /** Records the caller of a new lease. Returns false for new work at shutdown, which would be cut short. */
@@ -46,7 +49,7 @@ export class RunningWork {
     const unit = currentUnit();
     if (this.finishing && !currentScope() && !(unit && this.finishing.has(unit))) return false;
     this.admissions++;
-    if (this.realLimit) this.admittedMs = systemClock.now();
+    if (this.hasSuppliedClient && !currentScope()) this.newWorkMs = realNowMs();
     lease.assignTo(unit, isGuarded);
     return true;
   }
@@ -68,16 +71,19 @@ export class RunningWork {
    * @returns a function that checks for new work, so that several services can be checked at the same moment
    */
   async awaitIdle(closingMs: number, limitMs: number): Promise<() => Activity> {
-    const { admissions } = this;
     const running = this.runningLocks();
     const leftMs = (): number => Math.max(0, closingMs + limitMs - this.clock.now());
-    const realLimit = (this.realLimit ??= AbortSignal.timeout(Math.ceil(limitMs)));
+    const waitingSinceMs = (this.waitingSinceMs ??= realNowMs());
+    const admissionsAtStart = this.admissions;
     await this.awaitRelease(running, closingMs, closingMs, limitMs);
+    const admissionsBeforePause = this.admissions;
     await realDelay(MIN_PAUSE_MS + Math.random() * Math.min(PAUSE_JITTER_MS, leftMs()));
     return () => {
-      const isArriving = systemClock.now() - this.admittedMs < PAUSE_AFTER_NEW_WORK_MS;
-      const hasTime = leftMs() > 0 && !realLimit.aborted;
-      if (hasTime && (isArriving || this.admissions !== admissions)) return 'busy';
+      const hasRecentWork = realNowMs() - this.newWorkMs < PAUSE_AFTER_NEW_WORK_MS;
+      const hasTime = leftMs() > 0 && realNowMs() - waitingSinceMs < limitMs;
+      if (hasTime && (hasRecentWork || this.admissions > admissionsAtStart)) return 'busy';
+      const isArriving =
+        this.admissions > admissionsBeforePause || (hasRecentWork && this.newWorkMs > waitingSinceMs);
       return !isArriving && running().every(({ sinceMs }) => sinceMs <= closingMs) ? 'idle' : 'overdue';
     };
   }
