@@ -72,6 +72,8 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   private readonly log: LockEventLogger;
   private readonly flights: SingleFlights;
   private closingSinceMs: number | undefined;
+  /** @internal The wait of a supplied client for a pause. Its close may not be awaited, so later hooks wait for it too. */
+  clientPause: Promise<unknown> | undefined;
 
   /**
    * Created by `LockModule`. Construct it directly only in tests.
@@ -222,8 +224,14 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     await this.stop();
   }
 
+  /** @internal Whether it refuses new work. */
+  isFinishing(): boolean {
+    return this.work.isFinishing;
+  }
+
   /** @internal Refuses new work, and waits for the work that holds locks. */
-  finishWork(): Promise<void> {
+  async finishWork(): Promise<void> {
+    if (this.clientPause) await this.clientPause;
     return this.afterDrains((closingMs, limitMs) => this.work.finish(closingMs, limitMs));
   }
 

@@ -27,8 +27,14 @@ export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promi
  * one message after another. If it never pauses, the services stay open, and their own hooks wait for its last messages.
  */
 async function stopWhenIdle(services: readonly LockService[]): Promise<void> {
-  // A service of an older release cannot wait, and closes in its own hook.
-  if (!(await awaitCommonPause(services).catch(() => false))) return;
+  const refusing = services.filter((service) => service.isFinishing());
+  if (refusing.length > 0) return stop(refusing);
+  const pause = awaitCommonPause(services).catch(() => false);
+  for (const service of services) service.clientPause = pause;
+  if (await pause) await stop(services);
+}
+
+async function stop(services: readonly LockService[]): Promise<void> {
   await Promise.allSettled(services.map((service) => service.finishWork()));
   await Promise.allSettled(services.map((service) => service.stop()));
 }

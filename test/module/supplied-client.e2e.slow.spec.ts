@@ -292,6 +292,27 @@ test('a call that acquires a nested lock just before the timeout does not make t
   expect(events).toEqual(['locks', 'client']);
 });
 
+test('the client does not wait for a pause if the locks already refuse work', async () => {
+  const app = await start([asGlobal(clientModule()), lockModule([])]);
+  const locks = app.get(LockService);
+  await locks.onApplicationShutdown();
+  const awaitIdle = jest.spyOn(locks, 'awaitIdle');
+  await app.close();
+  expect([events, awaitIdle.mock.calls]).toEqual([['locks', 'client'], []]);
+});
+
+test('a consumer gets its locks during a close that nobody awaits', async () => {
+  const closing = new Gate();
+  const owner = moduleOf([], () => (closeClient(), closing.open()));
+  const app = await start([LockModule.forRoot(options()), owner]);
+  const locks = app.get(LockService);
+  const closed = app.close();
+  await closing.opened;
+  await nextTurn();
+  await locks.using('message', () => events.push('handled')).finally(() => closed);
+  expect(events).toEqual(['handled', 'locks', 'client']);
+});
+
 test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {
   if (errors > 0) client.quit = () => Promise.reject(new Error('planned'));
   const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => void client.quit());

@@ -44,6 +44,10 @@ export class RunningWork {
     private readonly hasSuppliedClient: boolean,
   ) {}
 
+  get isFinishing(): boolean {
+    return this.finishing !== undefined;
+  }
+
   /** Records the caller of a new lease. Returns false for new work at shutdown, which would be cut short. */
   admit(lease: HeldLease, isGuarded: boolean): boolean {
     const unit = currentUnit();
