@@ -72,8 +72,8 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   private readonly log: LockEventLogger;
   private readonly flights: SingleFlights;
   private closingSinceMs: number | undefined;
-  /** @internal The wait of a supplied client for a pause. Its close may not be awaited, so later hooks wait for it too. */
-  clientPause: Promise<unknown> | undefined;
+  /** @internal The waits that precede the close of each supplied client in the application. */
+  readonly clientCloses: Promise<void>[] = [];
 
   /**
    * Created by `LockModule`. Construct it directly only in tests.
@@ -229,9 +229,14 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     return this.work.isFinishing;
   }
 
-  /** @internal Refuses new work, and waits for the work that holds locks. */
+  /** @internal For shutdown hooks, which can overtake a client's close that nobody awaits. */
   async finishWork(): Promise<void> {
-    if (this.clientPause) await this.clientPause;
+    if (this.clientCloses.length > 0) await Promise.all(this.clientCloses);
+    return this.finishWorkNow();
+  }
+
+  /** @internal Refuses new work, and waits for the work that holds locks. */
+  finishWorkNow(): Promise<void> {
     return this.afterDrains((closingMs, limitMs) => this.work.finish(closingMs, limitMs));
   }
 

@@ -5,6 +5,7 @@ import { fieldOf, fieldsOf } from '../common/reflection.js';
 import type { Activity } from '../core/lease/running-work.js';
 import { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
+import { RUNTIME } from '../locks/service-runtime.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { suppliedClientsOf } from '../spi/supplied-clients.js';
@@ -17,25 +18,37 @@ const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
  * for as long as they have the client. Returns functions that restore the clients, which may outlive the application.
  */
 export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
-  return [...servicesByClient(modules)].map(([client, services]) =>
-    precedeClose(client, () => stopWhenIdle(services)),
+  const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
+  const providers = wrappers.map(({ instance }): unknown => instance);
+  const all = new Set(providers.filter(isRealService));
+  const shutdown = { isOverdue: false };
+  return [...servicesByClient(all, providers, isInstrumented(modules))].map(([client, services]) =>
+    precedeClose(client, () => {
+      const stopped = stopWhenIdle(services, shutdown);
+      // A consumer that fetches through this client may lock on any service.
+      for (const service of all) service.clientCloses.push(stopped);
+      return stopped;
+    }),
   );
 }
 
 /**
- * A consumer may go on until the client has closed. If its locks were refused during this wait, it would fetch and fail
- * one message after another. If it never pauses, the services stay open, and their own hooks wait for its last messages.
+ * A consumer may go on until the client has closed. If its locks failed during this wait, it would fetch and lose one
+ * message after another. There is thus no wait once a service refuses work, or another client has had to close first.
+ * Services that stay open wait for the last messages in their own hooks.
  */
-async function stopWhenIdle(services: readonly LockService[]): Promise<void> {
+async function stopWhenIdle(
+  services: readonly LockService[],
+  shutdown: { isOverdue: boolean },
+): Promise<void> {
   const refusing = services.filter((service) => service.isFinishing());
-  if (refusing.length > 0) return stop(refusing);
-  const pause = awaitCommonPause(services).catch(() => false);
-  for (const service of services) service.clientPause = pause;
-  if (await pause) await stop(services);
+  if (refusing.length > 0 || shutdown.isOverdue) return stop(refusing);
+  if (await awaitCommonPause(services).catch(() => false)) return stop(services);
+  shutdown.isOverdue = true;
 }
 
 async function stop(services: readonly LockService[]): Promise<void> {
-  await Promise.allSettled(services.map((service) => service.finishWork()));
+  await Promise.allSettled(services.map((service) => service.finishWorkNow()));
   await Promise.allSettled(services.map((service) => service.stop()));
 }
 
@@ -53,13 +66,20 @@ async function awaitCommonPause(services: readonly LockService[]): Promise<boole
   return false;
 }
 
-function servicesByClient(modules: ModulesContainer): Map<object, LockService[]> {
-  const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
-  const providers = wrappers.map(({ instance }): unknown => instance);
+/** A test double may inherit from `LockService` without having a runtime. */
+function isRealService(provider: unknown): provider is LockService {
+  return provider instanceof LockService && RUNTIME in provider;
+}
+
+function servicesByClient(
+  all: Iterable<LockService>,
+  providers: readonly unknown[],
+  areProxies: boolean,
+): Map<object, LockService[]> {
   // Unwrapping calls a method, which any other proxy may take for a request.
-  const unwrap = isInstrumented(modules) ? unwrapProvider : (provider: unknown) => provider;
+  const unwrap = areProxies ? unwrapProvider : (provider: unknown) => provider;
   const services = new Map<object, LockService[]>();
-  for (const service of new Set(providers.filter((provider) => provider instanceof LockService)))
+  for (const service of all)
     for (const client of suppliedClientsOf(runtimeOf(service).context.traits))
       for (const closable of [client, ...dataSourcesOf(unwrap(client), providers.map(unwrap))])
         services.set(closable, [...(services.get(closable) ?? []), service]);
