@@ -20,31 +20,25 @@ const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
 export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
   const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
   const providers = wrappers.map(({ instance }): unknown => instance);
-  const all = new Set(providers.filter(isRealService));
-  const shutdown = { isOverdue: false };
-  return [...servicesByClient(all, providers, isInstrumented(modules))].map(([client, services]) =>
+  const all = [...new Set(providers.filter(isRealService))];
+  const byClient = servicesByClient(all, providers, isInstrumented(modules));
+  let pause: Promise<boolean> | undefined;
+  // A consumer may fetch through any client until that has closed, and lock on any service. If its locks failed during
+  // a wait, it would lose one message after another. The application therefore waits once, before any service closes.
+  const stopWhenIdle = async (services: readonly LockService[]): Promise<void> => {
+    if (all.some((service) => service.isFinishing()))
+      return stop(services.filter((service) => service.isFinishing()));
+    pause ??= awaitCommonPause([...new Set([...byClient.values()].flat())]).catch(() => false);
+    // Without a pause, the services stay open, and their own hooks wait for the last messages.
+    if (await pause) await stop(services);
+  };
+  return [...byClient].map(([client, services]) =>
     precedeClose(client, () => {
-      const stopped = stopWhenIdle(services, shutdown);
-      // A consumer that fetches through this client may lock on any service.
+      const stopped = stopWhenIdle(services);
       for (const service of all) service.clientCloses.push(stopped);
       return stopped;
     }),
   );
-}
-
-/**
- * A consumer may go on until the client has closed. If its locks failed during this wait, it would fetch and lose one
- * message after another. There is thus no wait once a service refuses work, or another client has had to close first.
- * Services that stay open wait for the last messages in their own hooks.
- */
-async function stopWhenIdle(
-  services: readonly LockService[],
-  shutdown: { isOverdue: boolean },
-): Promise<void> {
-  const refusing = services.filter((service) => service.isFinishing());
-  if (refusing.length > 0 || shutdown.isOverdue) return stop(refusing);
-  if (await awaitCommonPause(services).catch(() => false)) return stop(services);
-  shutdown.isOverdue = true;
 }
 
 async function stop(services: readonly LockService[]): Promise<void> {

@@ -336,6 +336,19 @@ test('a second client does not wait after the first had to close before its lock
   expect(events).toEqual(['quit', 'locks']);
 });
 
+test.each([
+  ['waits for its locks if both close together', true, ['locks', 'client']],
+  ['does not wait while the service of the first refuses work', false, ['client', 'locks']],
+])('a second client %s', async (_name, isTogether, expected) => {
+  const first = new Redis(server.url);
+  const owner = moduleOf([], () =>
+    isTogether ? (closeClient(), first.quit()) : first.quit().then(() => client.disconnect()),
+  );
+  const firstLocks = LockModule.forRoot({ name: 'first', backend: redis(first) });
+  await (await start([LockModule.forRoot({ backend: redis(client) }), firstLocks, owner])).close();
+  expect(events).toEqual(expected);
+});
+
 test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {
   if (errors > 0) client.quit = () => Promise.reject(new Error('planned'));
   const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => void client.quit());
