@@ -20,22 +20,24 @@ const CLOSE_METHODS = ['close', 'destroy', 'disconnect', 'end', 'quit', 'QUIT'];
 export function closeLocksBeforeClients(modules: ModulesContainer): (() => Promise<void>)[] {
   const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
   const providers = wrappers.map(({ instance }): unknown => instance);
-  const all = [...new Set(providers.filter(isRealService))];
-  const byClient = servicesByClient(all, providers, isInstrumented(modules));
+  const services = [...new Set(providers.filter(isRealService))];
+  const byClient = servicesByClient(services, providers, isInstrumented(modules));
+  // With separate connections, the wait for one service would make the work of another fail or outlast its timeout.
+  if ([...byClient.values()].some((users) => services.some((service) => !users.includes(service)))) return [];
   let pause: Promise<boolean> | undefined;
-  // A consumer may fetch through any client until that has closed, and lock on any service. If its locks failed during
-  // a wait, it would lose one message after another. The application therefore waits once, before any service closes.
-  const stopWhenIdle = async (services: readonly LockService[]): Promise<void> => {
-    if (all.some((service) => service.isFinishing()))
+  // A consumer may go on until the client has closed. If its locks were refused during a wait, it would lose one message
+  // after another. The application therefore waits once, and only before any service closes.
+  const stopWhenIdle = async (): Promise<void> => {
+    if (services.some((service) => service.isFinishing()))
       return stop(services.filter((service) => service.isFinishing()));
-    pause ??= awaitCommonPause([...new Set([...byClient.values()].flat())]).catch(() => false);
+    pause ??= awaitCommonPause(services).catch(() => false);
     // Without a pause, the services stay open, and their own hooks wait for the last messages.
     if (await pause) await stop(services);
   };
-  return [...byClient].map(([client, services]) =>
+  return [...byClient.keys()].map((client) =>
     precedeClose(client, () => {
-      const stopped = stopWhenIdle(services);
-      for (const service of all) service.clientCloses.push(stopped);
+      const stopped = stopWhenIdle();
+      for (const service of services) service.clientCloses.push(stopped);
       return stopped;
     }),
   );

@@ -301,52 +301,37 @@ test('the client does not wait for a pause if the locks already refuse work', as
   expect([events, awaitIdle.mock.calls]).toEqual([['locks', 'client'], []]);
 });
 
-test.each([undefined, 'url'])(
-  'a consumer gets its locks during a close that nobody awaits, from the service named %s',
-  async (name) => {
-    const closing = new Gate();
-    const owner = moduleOf([], () => (closeClient(), closing.open()));
-    const withUrl = () => LockModule.forRoot({ ...SETTINGS, name: 'url', backend: redis(server.url) });
-    const app = await start([...(name ? [withUrl()] : []), LockModule.forRoot(options()), owner]);
-    const locks = app.get<LockService>(lockServiceToken(name));
-    const closed = app.close();
-    await closing.opened;
-    await nextTurn();
-    await locks.using('message', () => events.push('handled')).finally(() => closed);
-    expect(events).toEqual(['handled', 'locks', 'client']);
-  },
-);
+test('a consumer gets its locks during a close that nobody awaits', async () => {
+  const closing = new Gate();
+  const owner = moduleOf([], () => (closeClient(), closing.open()));
+  const app = await start([LockModule.forRoot(options()), owner]);
+  const locks = app.get(LockService);
+  const closed = app.close();
+  await closing.opened;
+  await nextTurn();
+  await locks.using('message', () => events.push('handled')).finally(() => closed);
+  expect(events).toEqual(['handled', 'locks', 'client']);
+});
 
-test('a second client does not wait after the first had to close before its locks', async () => {
-  const [first, resumed] = [new Redis(server.url), new Gate()];
-  const owner = moduleOf([], async () => {
-    const busy = app.get<LockService>(lockServiceToken('busy'));
-    const started = new Gate();
-    const work = busy.using('message', () => (started.open(), resumed.opened));
-    await started.opened;
-    await first.quit();
-    await client.quit();
-    events.push('quit');
-    resumed.open();
-    await Promise.allSettled([work]);
-  });
-  const busyLocks = LockModule.forRoot({ name: 'busy', backend: redis(first), shutdownTimeout: 0 });
-  const app = await start([LockModule.forRoot({ backend: redis(client) }), busyLocks, owner]);
-  await app.close();
-  expect(events).toEqual(['quit', 'locks']);
+test('the client does not wait beside a service with a URL, whose shutdownTimeout it would use up', async () => {
+  const withUrl = LockModule.forRoot({ name: 'url', backend: redis(server.url) });
+  await (await start([withUrl, LockModule.forRoot({ backend: redis(client) }), clientModule()])).close();
+  expect(events).toEqual(['client', 'locks']);
 });
 
 test.each([
-  ['waits for its locks if both close together', true, ['locks', 'client']],
-  ['does not wait while the service of the first refuses work', false, ['client', 'locks']],
-])('a second client %s', async (_name, isTogether, expected) => {
-  const first = new Redis(server.url);
-  const owner = moduleOf([], () =>
-    isTogether ? (closeClient(), first.quit()) : first.quit().then(() => client.disconnect()),
-  );
-  const firstLocks = LockModule.forRoot({ name: 'first', backend: redis(first) });
-  await (await start([LockModule.forRoot({ backend: redis(client) }), firstLocks, owner])).close();
-  expect(events).toEqual(expected);
+  ['do not wait in a hook', true, ['client', 'locks']],
+  ['release their locks if they close after the application', false, ['locks', 'client']],
+])('the separate clients of two services %s', async (_name, isInHook, expected) => {
+  const other = new Redis(server.url);
+  const closeBoth = (): void => [client, other].forEach((one) => one.disconnect());
+  const otherLocks = LockModule.forRoot({ name: 'other', backend: redis(other) });
+  const owner = moduleOf([], isInHook ? closeBoth : undefined);
+  await (
+    await start([LockModule.forRoot({ prefix: 'shop', backend: redis(client) }), otherLocks, owner])
+  ).close();
+  if (!isInHook) closeBoth();
+  expect([events, (await observer.inspect('held')) !== null]).toEqual([expected, isInHook]);
 });
 
 test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {
