@@ -7,6 +7,7 @@ import v04 from './0.4.mjs';
 import v05 from './0.5.mjs';
 import v06 from './0.6.mjs';
 import v07 from './0.7.mjs';
+import v08 from './0.8.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -32,9 +33,9 @@ import v07 from './0.7.mjs';
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08];
 
-export const NEWEST = v07;
+export const NEWEST = v08;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
