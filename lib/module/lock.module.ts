@@ -26,7 +26,7 @@ import { shardServiceToken } from '../sharding/shard.tokens.js';
 import { companionProviders, LIBRARY_HOOKS } from './companion-providers.js';
 import { DrainModule } from './drain.module.js';
 import { checkObject, checkOptions, ROOT_SETTINGS, type LockModuleOptions } from './module-options.js';
-import { OptionDependencies } from './option-dependencies.js';
+import { OptionDependencies, supplierOfOptionDependencies } from './option-dependencies.js';
 import { OptionsSource } from './options-source.js';
 import { StartupReport } from './startup-report.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
@@ -127,7 +127,7 @@ export class LockModule {
     const dependencies = new OptionDependencies(optionsToken, services);
     const prepare = (): Provider[] => {
       dependencies.detachDeclared({ imports, providers });
-      return [...providers, dependencies.provider];
+      return [...providers, dependencies.provider, supplierOfOptionDependencies(optionsToken, name)];
     };
     return moduleOf({ name, global, imports }, prepare, optionsToken);
   }

@@ -7,7 +7,7 @@
  */
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
+import { setModuleRank, type NestModule } from '../nest/internals/module-order.js';
 import { IS_NEST_10 } from '../nest/internals/nest-version.js';
 import { LastModule } from './last.module.js';
 
@@ -19,10 +19,10 @@ class ShutdownOrder {
   private readonly restorers: (() => unknown)[] = [];
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    setModuleDistance(Infinity, PhaseStartModule, modules);
-    setModuleDistance(-Infinity, PhaseEndModule, modules);
+    setModuleRank(Infinity, PhaseStartModule, modules);
+    setModuleRank(-Infinity, PhaseEndModule, modules);
     for (const module of modules.values())
-      if (servicesOf(module).length > 0) setModuleDistance(Number.MAX_VALUE, module.metatype, modules);
+      if (servicesOf(module).length > 0) setModuleRank(Number.MAX_VALUE, module.metatype, modules);
   }
 
   /** Runs the hook of the module that must close first, then hides the package's hooks from Nest. */

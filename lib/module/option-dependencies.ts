@@ -5,9 +5,10 @@
 import type { DynamicModule, Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError } from '../common/errors.js';
-import type { Wrapper } from '../nest/internals/dependency-graph.js';
+import { dependenciesOf, type Wrapper } from '../nest/internals/dependency-graph.js';
 import { isWaitingFor } from '../nest/internals/pending-provider.js';
 import { injectionsOf, removePropertyInjections } from '../nest/internals/property-injection.js';
+import { inventoryToken, isInventory } from './inventory/lock-inventory.js';
 
 /** How a provider is created: by a class, or from other providers. */
 interface Recipe {
@@ -16,8 +17,8 @@ interface Recipe {
 }
 
 /**
- * Removes the injection of the services from every class that the options need, directly or not. `LockInventory`
- * assigns the services later.
+ * Removes the injection of the services from every class that the options need, directly or not.
+ * {@link supplierOfOptionDependencies} assigns the services later.
  */
 export class OptionDependencies {
   private readonly recipes = new Map<unknown, Recipe[]>();
@@ -105,6 +106,22 @@ export class OptionDependencies {
   private add(token: unknown, recipe: Recipe): void {
     this.recipes.set(token, [...(this.recipes.get(token) ?? []), recipe]);
   }
+}
+
+/** Gives the dependencies of the options their services as soon as those exist, and so before any lifecycle hook. */
+export function supplierOfOptionDependencies(options: symbol, name: string | undefined): Provider {
+  const supply = (modules: ModulesContainer, inventory: unknown): void => {
+    // The loop also visits the providers that it adds.
+    const needed = new Set([...modules.values()].flatMap(({ providers }) => providers.get(options) ?? []));
+    for (const wrapper of needed) for (const dependency of dependenciesOf(wrapper)) needed.add(dependency);
+    if (isInventory(inventory))
+      inventory.supplyServices(new Set([...needed].map(({ instance }): unknown => instance)));
+  };
+  return {
+    provide: Symbol('services for the dependencies of the lock options'),
+    inject: [ModulesContainer, inventoryToken(name)],
+    useFactory: supply,
+  };
 }
 
 /** Unwraps an optional dependency or a forward reference. */

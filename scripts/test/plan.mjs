@@ -11,7 +11,9 @@ import { root } from '../run.mjs';
 export const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}{,.slow,.exhaustive}.spec.ts`));
 
 /** CI repeats these on Nest 10 and 11, because they reach Nest's internals or companion packages. */
-const dependsOnNestVersion = matcher('**/{versions,internals,request-boundary,scheduled,health}.e2e');
+const dependsOnNestVersion = matcher(
+  '**/{versions,internals,hook-order,request-boundary,scheduled,health}.e2e',
+);
 
 /** CI repeats these on Nest 10 only, because the module system and the order of hooks changed with Nest 11. */
 const dependsOnNestLifecycle = matcher(

@@ -3,7 +3,16 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Duplex, PassThrough, Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
-import { Controller, Get, Inject, Injectable, Module, Sse, type ModuleMetadata } from '@nestjs/common';
+import {
+  Controller,
+  Get,
+  Global,
+  Inject,
+  Injectable,
+  Module,
+  Sse,
+  type ModuleMetadata,
+} from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { EventPattern, MessagePattern } from '@nestjs/microservices';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
@@ -14,7 +23,7 @@ import { findRequestScope } from '../../lib/core/boundaries/request-scope.js';
 import { cronTimeClassOf, isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { NestProviders } from '../../lib/nest/discovery/nest-providers.js';
 import { isHandlerMethod, isSseHandler } from '../../lib/nest/internals/handler-metadata.js';
-import { modulesStartedBefore, setModuleDistance } from '../../lib/nest/internals/module-order.js';
+import { modulesStartedBefore, setModuleRank } from '../../lib/nest/internals/module-order.js';
 import { IS_NEST_10 } from '../../lib/nest/internals/nest-version.js';
 import {
   abortWebStream,
@@ -51,7 +60,7 @@ describe('Nest', () => {
   test.each([
     [100, ['Moved', 'Other']],
     [-1, ['Other', 'Moved']],
-  ])('orders lifecycle hooks by a module distance of %i', async (distance, order) => {
+  ])('orders lifecycle hooks by a module rank of %d', async (rank, order) => {
     const started: string[] = [];
     const closed: string[] = [];
     class Recorder {
@@ -64,7 +73,7 @@ describe('Nest', () => {
     class Moved extends Recorder {
       constructor(modules: ModulesContainer) {
         super();
-        setModuleDistance(distance, Moved, modules);
+        setModuleRank(rank, Moved, modules);
       }
     }
     const app = await (await compile({ imports: [Other, Moved] })).init();
@@ -77,6 +86,33 @@ describe('Nest', () => {
       .filter(({ metatype }) => metatype === Moved)
       .flatMap((module) => modulesStartedBefore(module, modules));
     expect(earlier.some(({ metatype }) => metatype === Other)).toBe(order[0] === 'Other');
+  });
+
+  test('starts a module of infinite rank before a global one and its dependency, in the predicted order', async () => {
+    const started: unknown[] = [];
+    class Recorder {
+      onModuleInit = () => started.push(this.constructor);
+    }
+    @Module({ providers: [{ provide: 'url', useValue: 'redis://' }], exports: ['url'] })
+    class Settings extends Recorder {}
+    @Global()
+    @Module({ imports: [Settings], providers: [{ provide: 'client', inject: ['url'], useFactory: String }] })
+    class Shared extends Recorder {}
+    @Module({})
+    class Pinned extends Recorder {
+      constructor(modules: ModulesContainer) {
+        super();
+        setModuleRank(Infinity, Pinned, modules);
+      }
+    }
+    const app = await (await compile({ imports: [Shared, Pinned] })).init();
+    await app.close();
+
+    const modules = app.get(ModulesContainer);
+    const last = [...modules.values()].find(({ metatype }) => metatype === started.at(-1))!;
+    const earlier = modulesStartedBefore(last, modules).map(({ metatype }) => metatype);
+    expect(started[0]).toBe(Pinned);
+    expect(earlier.filter((type) => started.includes(type))).toEqual([started[1]]);
   });
 
   test('reads property injections from self:properties_metadata', async () => {

@@ -1,6 +1,7 @@
 /** Discovers guarded methods at startup and connects them to their services. */
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
+import { isObject } from '../../common/reflection.js';
 import type { ElectionListener } from '../../leadership/election-group.js';
 import type { LeaderService } from '../../leadership/leader.service.js';
 import { leaderServiceToken } from '../../leadership/leader.tokens.js';
@@ -24,7 +25,7 @@ import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } fro
 import type { JobRuntime } from '../../jobs/job-runtime.js';
 import { addDecoratedJobs, jobNamesOf, timerOf } from './decorated-jobs.js';
 import { guardedSitesOf } from '../../nest/discovery/guard-record.js';
-import { NestProviders } from '../../nest/discovery/nest-providers.js';
+import { NestProviders, type NestProvider } from '../../nest/discovery/nest-providers.js';
 import type { ShardService } from '../../sharding/shard.service.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import { shardServiceToken } from '../../sharding/shard.tokens.js';
@@ -48,6 +49,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   private readonly providers: NestProviders;
   private found: readonly GuardedMethod[] = [];
   private done = false;
+  private isSupplied = false;
   /** Instances subscribed to elections. */
   private readonly listening = new WeakSet<object>();
   /** Instances that this class injected services into, with the tokens. */
@@ -70,10 +72,34 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     return this.found;
   }
 
+  /** @internal Whether Nest has called `onModuleInit`. */
+  get isBuilt(): boolean {
+    return this.done;
+  }
+
+  /**
+   * @internal Injects the services into the singletons that Nest has not given them: those from factories, and the
+   * dependencies of the options.
+   *
+   * @param only the instances to consider, while Nest is still creating others
+   */
+  supplyServices(only?: ReadonlySet<unknown>): void {
+    const home = [...this.providers].find(({ instance }) => this.isSelf(instance))?.module;
+    if (!home) return;
+    for (const provider of this.providers) {
+      const { module, instance } = provider;
+      const canInject = module === home || module.imports.has(home);
+      if (only?.has(instance) === false || !canInject || !isObject(instance)) continue;
+      if (this.guardsOf(provider).length > 0 && provider.isStatic) this.supply(instance);
+    }
+    this.isSupplied ||= !only;
+  }
+
   /** @throws LockConfigurationError when guards contradict each other */
   onModuleInit(): void {
     if (this.done) return;
     this.done = true;
+    if (!this.isSupplied) this.supplyServices();
     const classes = [...this.classes()];
     this.found = guardedMethods(classes);
     for (const { type } of classes) checkGuardOrder(type);
@@ -179,21 +205,26 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
 
   private *classes(): Iterable<GuardedClass> {
     const classes = new Map<unknown, GuardedClass>();
-    const home = [...this.providers].find(({ instance }) => this.isSelf(instance))?.module;
-    for (const { module, prototype, instance, isStatic } of this.providers) {
+    for (const provider of this.providers) {
+      const { prototype, instance, isStatic } = provider;
       const type: unknown = prototype && Reflect.get(prototype, 'constructor');
-      if (!prototype || typeof type !== 'function') continue;
-      const guards = guardsIn(prototype).filter(({ locks }) => locks === this.name);
-      if (guards.length === 0 || this.usesOtherService(instance)) continue;
+      if (typeof type !== 'function') continue;
+      const guards = this.guardsOf(provider);
+      if (guards.length === 0) continue;
       const known: GuardedClass = classes.get(type) ?? { type, guards, instances: [] };
       classes.set(type, known);
       if (!isStatic || typeof instance !== 'object' || instance === null) continue;
       // An alias must list the same object as its provider.
       const identity = providerIdentity(instance);
       known.instances.push(known.instances.find((one) => providerIdentity(one) === identity) ?? instance);
-      if (home && (module === home || module.imports.has(home))) this.supply(instance);
     }
     yield* classes.values();
+  }
+
+  /** The provider's guards that use this lock service. */
+  private guardsOf({ prototype, instance }: NestProvider): Guard[] {
+    const guards = prototype ? guardsIn(prototype).filter(({ locks }) => locks === this.name) : [];
+    return guards.length > 0 && this.usesOtherService(instance) ? [] : guards;
   }
 
   /** Compares a field, because the provider may be a proxy of this object. */
@@ -201,7 +232,6 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     return instance instanceof LockInventory && instance.providers === this.providers;
   }
 
-  /** Injects services into a factory-created instance, which Nest does not do. */
   private supply(instance: object): void {
     for (const [token, service] of this.services) {
       if (token in instance && Reflect.get(instance, token) === undefined) {
@@ -228,6 +258,11 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
       return typeof given === 'object' && given !== null && given !== service;
     });
   }
+}
+
+/** A test double may inherit from `LockInventory` without having been constructed. */
+export function isInventory(provider: unknown): provider is LockInventory {
+  return provider instanceof LockInventory && Object.hasOwn(provider, 'providers');
 }
 
 function listenerOf(
