@@ -1,5 +1,5 @@
-import { transform } from '@swc/core';
-import { readFile, realpath } from 'node:fs/promises';
+import { transformSync } from '@swc/core';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { entries } from './build/entries.mjs';
 
@@ -14,21 +14,20 @@ const sources = new Map(
 );
 
 /** @type {import('node:module').ResolveHook} */
-export async function resolve(specifier, context, nextResolve) {
+export function resolve(specifier, context, nextResolve) {
   const entry = sources.get(specifier);
   if (entry) return { url: entry, shortCircuit: true };
   if (/^\.{1,2}\/.*\.js$/.test(specifier) && context.parentURL?.endsWith('.ts')) {
     const source = new URL(specifier.replace(/\.js$/, '.ts'), context.parentURL);
-    const path = await realpath(source).catch(() => undefined);
-    if (path) return { url: pathToFileURL(path).href, shortCircuit: true };
+    if (existsSync(source)) return { url: pathToFileURL(realpathSync(source)).href, shortCircuit: true };
   }
   return nextResolve(specifier, context);
 }
 
 /** @type {import('node:module').LoadHook} */
-export async function load(url, context, nextLoad) {
+export function load(url, context, nextLoad) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return nextLoad(url, context);
-  const source = await compile(url, await readFile(fileURLToPath(url), 'utf8'));
+  const source = compile(url, readFileSync(fileURLToPath(url), 'utf8'));
   return { format: 'module', source, shortCircuit: true };
 }
 
@@ -37,8 +36,8 @@ export async function load(url, context, nextLoad) {
  * @param {string} url
  * @param {string} source
  */
-export async function compile(url, source) {
-  const { code } = await transform(source, {
+export function compile(url, source) {
+  const { code } = transformSync(source, {
     filename: fileURLToPath(url),
     swcrc: false,
     sourceMaps: 'inline',

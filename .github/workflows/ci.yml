@@ -30,6 +30,7 @@ jobs:
         include:
           - { step: test, node: 20 }
           - { step: test, node: 22 }
+          - { step: test, node: 26 }
     runs-on: ubuntu-24.04
     # The tests are developed against the servers of Debian 12.
     container:

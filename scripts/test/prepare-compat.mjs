@@ -48,6 +48,7 @@ const CURRENT_PATHS = [
   'test/brokers/node_modules',
   'test/companions/node_modules',
   'scripts/servers',
+  'scripts/register-hooks.mjs',
   'scripts/ts.mjs',
   'scripts/ts-hooks.mjs',
 ];
@@ -291,7 +292,7 @@ async function copyApplications() {
   const sources = join(root, 'test/compat/apps');
   for (const name of readdirSync(sources)) {
     const source = join(sources, name);
-    const code = await compile(pathToFileURL(source).href, readFileSync(source, 'utf8'));
+    const code = compile(pathToFileURL(source).href, readFileSync(source, 'utf8'));
     for (const version of ['current', ...RELEASES.map((release) => release.version)]) {
       const folder = join(FOLDER, version, 'package/apps');
       mkdirSync(folder, { recursive: true });

@@ -74,7 +74,7 @@ export class GuideProject {
       const source = join(this.folder, 'src', path);
       const target = join(this.folder, 'dist', path.replace(/ts$/, 'js'));
       mkdirSync(dirname(target), { recursive: true });
-      writeFileSync(target, await compile(pathToFileURL(source).href, readFileSync(source, 'utf8')));
+      writeFileSync(target, compile(pathToFileURL(source).href, readFileSync(source, 'utf8')));
     }
   }
 

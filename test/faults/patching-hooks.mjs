@@ -1,5 +1,5 @@
 /** Loader hooks that inject mutants into the library without modifying its files. */
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { compile } from '../../scripts/ts-hooks.mjs';
 
@@ -12,10 +12,10 @@ export function initialize(data) {
 }
 
 /** @type {import('node:module').LoadHook} */
-export async function load(url, context, nextLoad) {
+export function load(url, context, nextLoad) {
   if (!patches.some(({ file }) => url.endsWith(`/lib/${file}`))) return nextLoad(url, context);
-  const source = patched(url, await readFile(fileURLToPath(url), 'utf8'), patches);
-  return { format: 'module', source: await compile(url, source), shortCircuit: true };
+  const source = patched(url, readFileSync(fileURLToPath(url), 'utf8'), patches);
+  return { format: 'module', source: compile(url, source), shortCircuit: true };
 }
 
 /**

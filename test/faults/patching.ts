@@ -1,4 +1,4 @@
-import { register } from 'node:module';
+import { registerHooks } from '../../scripts/register-hooks.mjs';
 
 /** A text replacement in one file of the library. */
 export interface Patch {
@@ -10,5 +10,5 @@ export interface Patch {
 
 /** Applies to modules that are loaded afterwards. */
 export function plantPatches(patches: readonly Patch[]): void {
-  register(new URL('patching-hooks.mjs', import.meta.url), { data: patches });
+  registerHooks(new URL('patching-hooks.mjs', import.meta.url), patches);
 }

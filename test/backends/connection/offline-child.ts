@@ -2,6 +2,7 @@
 import { network } from './no-network.js';
 import 'reflect-metadata';
 import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { inspect } from 'node:util';
 import { Logger } from '@nestjs/common';
 import {
@@ -54,7 +55,7 @@ async function attempt({ call, args }: Attempt): Promise<void> {
       notes: stream,
       environment: {},
     });
-    return print(String(stream.read()));
+    return print(await text(stream.end()));
   }
   const given = args.map((arg) => (arg instanceof Object && 'href' in arg ? new URL(String(arg.href)) : arg));
   const backend = (FACTORIES[call] as (...all: unknown[]) => LockBackend)(...given);

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { chown, readFile, stat, writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Pool } from 'pg';
 import { postgres } from '../../../lib/backends/postgres/index.js';
@@ -242,5 +243,5 @@ async function doctor(...flags: string[]): Promise<string> {
     notes: output,
     environment: {},
   });
-  return String(output.read());
+  return text(output.end());
 }
