@@ -322,10 +322,11 @@ describe('a locked method is registered and guarded, whichever decorator is on t
 });
 
 describe('a locked method is transparent', () => {
+  const addProperty: MethodDecorator = (_target, _key, descriptor) => {
+    Object.assign(descriptor.value as object, { plain: 'property' });
+  };
   const Marked = (): MethodDecorator =>
-    applyDecorators(SetMetadata('a', 1), SetMetadata(Symbol.for('b'), 'two'), (_target, _key, descriptor) => {
-      Object.assign(descriptor.value as object, { plain: 'property' });
-    });
+    applyDecorators(SetMetadata('a', 1), SetMetadata(Symbol.for('b'), 'two'), addProperty);
 
   class Seats {
     @Locked('seat:<id>')

@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import type { ClientSession, Collection, Db } from 'mongodb';
+import type { ClientSession, Db } from 'mongodb';
 import type { Connection } from 'mongoose';
 import { load, type Client, type ManualTx, type Setup, type Tx } from './client.js';
 import { mongoTx, url } from './database.js';
@@ -32,16 +32,15 @@ export async function mongodb(name: string): Promise<Setup> {
   };
 }
 
-/** Mongoose has its own copy of the driver, and of its types. */
 export function mongooseTx(connection: Connection, session: unknown): Tx {
-  return mongoTx(connection.collection('stock') as unknown as Collection, session as ClientSession);
+  return mongoTx(connection.collection('stock'), session as ClientSession);
 }
 
 function mongooseClient(connection: Connection): Client {
   const txOf = (session: unknown): Tx => mongooseTx(connection, session);
   return {
     transaction: (work) => connection.transaction((session) => work(txOf(session))),
-    begin: async () => begin(connection.getClient().startSession() as unknown as ClientSession, txOf),
+    begin: async () => begin(connection.getClient().startSession(), txOf),
   };
 }
 

@@ -61,7 +61,7 @@ export class CompiledLibrary implements AsyncDisposable {
     const source = join(root, `${file}.ts`);
     const target = this.pathOf(file);
     const text = patched(source, await readFile(source, 'utf8'), this.patches);
-    const code = await compile(pathToFileURL(source).href, text);
+    const code = compile(pathToFileURL(source).href, text);
     await mkdir(dirname(target), { recursive: true });
     await writeFile(target, code);
     const imports = [...code.matchAll(/\b(?:from |import |import\()['"](\.[^'"]+)\.js['"]/g)];
