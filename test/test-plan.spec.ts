@@ -7,7 +7,7 @@ import { root } from '../scripts/run.mjs';
 import { TABLE } from '../scripts/test/change-table.mjs';
 import { changedPaths, choicesFor, rowsOf } from '../scripts/test/changes.mjs';
 import { longestFirst } from '../scripts/test/durations.mjs';
-import { matcher, prerequisitesOf, tierOf } from '../scripts/test/plan.mjs';
+import { checksInternals, INTERNALS_TESTS, matcher, prerequisitesOf, tierOf } from '../scripts/test/plan.mjs';
 
 it('finds the servers that a test starts through its support modules', () => {
   expect(prerequisitesOf('test/conformance/redlock.spec.ts')).toEqual(['redis']);
@@ -61,6 +61,19 @@ it('starts files without a recorded duration first, and then the longest', () =>
     'long',
     'short',
   ]);
+});
+
+describe('test:newest', () => {
+  it('names only tests that exist', () => {
+    expect(INTERNALS_TESTS.filter((glob) => !specs.some((file) => matcher(glob)(file)))).toEqual([]);
+  });
+
+  it('runs every canary, and the tests of the module on each version of Nest', () => {
+    const canaries = specs.filter((file) => file.includes('internals'));
+    expect(canaries.filter((file) => !checksInternals('nest-12', file))).toEqual([]);
+    for (const project of ['nest-10', 'nest-11', 'nest-12'])
+      expect(checksInternals(project, 'test/module/module.e2e.spec.ts')).toBe(true);
+  });
 });
 
 describe('test:changed', () => {

@@ -58,6 +58,26 @@ jobs:
           key: ${{ matrix.step }}-${{ matrix.node }}-${{ hashFiles('.ci/run', 'scripts/servers/*', '**/package-lock.json') }}
       - run: .ci/run install ${{ matrix.step }}
 
+  # Not a merge check, because another project's release can fail it at any time.
+  newest:
+    name: newest packages
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    container:
+      image: node:26-bookworm
+      options: --init --shm-size=1g
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --system --add safe.directory '*'
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - run: npm run test:newest
+
   # Users install the package from a checkout, so it must build on their systems.
   build:
     name: build on ${{ matrix.os }}

@@ -110,6 +110,7 @@ const PREREQUISITES = {
   bench: packagesOf('bench'),
   'nest-peers': packagesOf('bench/nest-peers'),
   'nest-10': packagesOf('test/nest-10'),
+  'mikro-orm-7': packagesOf('test/mikro-orm-7'),
   brokers: packagesOf('test/brokers'),
   companions: packagesOf('test/companions'),
   site: packagesOf('site'),

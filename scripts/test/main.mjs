@@ -1,7 +1,8 @@
 /**
  * Runs Jest, after obtaining what the selected tests need. Without arguments it runs the quick tier; `--tier ci` runs the
- * rest of CI's selection, and `--tier all` every test in every variant. `--tier coverage` reports which lines of
- * `lib/` the tests reach. `--changed [REV]` runs the static checks and the tests of a change. Other arguments are passed to Jest.
+ * rest of CI's selection, and `--tier all` every test in every variant. `--tier internals` runs the tests that depend on
+ * other libraries' internals, and `--tier coverage` reports which lines of `lib/` the tests reach.
+ * `--changed [REV]` runs the static checks and the tests of a change. Other arguments are passed to Jest.
  *
  * Tests whose prerequisites cannot be obtained are listed at the end. With INTERLOCK_REQUIRE_ALL set, that is a failure.
  */
@@ -14,10 +15,10 @@ import { root, script } from '../run.mjs';
 import { printSummary } from './jest/run-summary.mjs';
 import { changedPaths, selectTests } from './changes.mjs';
 import { longestFirst, readDurations, recordDurations } from './durations.mjs';
-import { countsForCoverage, needsBothCores, prerequisitesOf, tierOf } from './plan.mjs';
+import { checksInternals, countsForCoverage, needsBothCores, prerequisitesOf, tierOf } from './plan.mjs';
 
 const PROJECTS = ['nest-12', 'nest-11', 'nest-10'];
-const TIERS = ['quick', 'ci', 'all'];
+const TIERS = ['quick', 'ci', 'internals', 'all'];
 /** The tests mostly compute, and keep two cores about 85% busy. The extra workers fill their waits for servers. */
 const WORKERS = 3;
 const CI_WORKERS = 4;
@@ -95,14 +96,16 @@ async function runSelection(selection, tier) {
   // MongoDB takes 600 MB, too much to download for a first `npm test`
   const missing = await obtain(needs, tier === 'quick' ? ['mongodb'] : []);
   const runnable = tests.filter((test) => !test.needs.some((name) => missing.has(name)));
-  runFiles(runnable, tier === 'ci' ? CI_WORKERS : WORKERS);
+  runFiles(runnable, tier === 'ci' || tier === 'internals' ? CI_WORKERS : WORKERS);
   if (missing.size > 0) reportMissing(tests, missing);
 }
 
 /** @param {string} tier */
 async function runTier(tier) {
   if (!TIERS.includes(tier)) throw new Error(`Unknown tier "${tier}". Choose from: ${TIERS.join(', ')}.`);
-  const tests = listTests().filter((test) => tier === 'all' || test.tier === tier);
+  const tests = listTests().filter((test) =>
+    tier === 'internals' ? checksInternals(test.project, test.file) : tier === 'all' || test.tier === tier,
+  );
   if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
   await runSelection(tests, tier);
 }

@@ -20,6 +20,32 @@ const dependsOnNestLifecycle = matcher(
   '**/{module,duplicate-modules,shutdown,shutdown-handlers,supplied-client,global-filter}.e2e',
 );
 
+/** The canaries, and the tests of features that use the private members or the hook order of another library. */
+export const INTERNALS_TESTS = [
+  '**/{*-internals,internals.e2e}',
+  'lib/{nest/internals,integrations/**}/*',
+  'test/{module,nest,integrations,locks/{boundaries,handlers,results}}/*',
+  'test/{jobs/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
+  'test/backends/{connection/closed-client.e2e,redis/{shared-redis-client.e2e,traced-client},sql/supplied-sessions}',
+  'test/companions/{bullmq,cqrs,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
+  'test/companions/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
+];
+
+const dependsOnInternals = matcher(...INTERNALS_TESTS);
+
+/** Of those, the ones that are repeated on Nest 10 and 11. */
+const dependsOnNestInternals = matcher('test/{module,nest}/*', 'test/locks/handlers/differential');
+
+/**
+ * The selection of `npm run test:newest`.
+ * @param {string} project
+ * @param {string} file relative to the repository root
+ */
+export function checksInternals(project, file) {
+  if (!dependsOnInternals(file) || tierOf('nest-12', file) === 'exhaustive') return false;
+  return tierOf(project, file) !== 'exhaustive' || dependsOnNestInternals(file);
+}
+
 /** The selection of `npm run coverage`: the tests of the library, without those of backends, documents and tools. */
 export const countsForCoverage = picomatch(
   ['lib/**', 'test/{core,jobs,leadership,sharding,testing}/*', 'test/{locks,jobs/model}/**', '**/*.e2e.*'],
@@ -71,6 +97,7 @@ const PREREQUISITES = [
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
+  [/^test\/companions\/orm-table\.\w+\.spec/, 'mikro-orm-7'],
   [/^test\/(bench|docs\/switching)\//, 'bench'],
   [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle|stalls\/stalls)\.\w+\.spec/, 'mysql'],
   // these start their servers in child processes

@@ -21,6 +21,7 @@ const SQL_VARIANTS: SetupName[] = [
   'Prisma 6',
   'Drizzle 1',
   'TypeORM 0.3',
+  'MikroORM 7',
   ...(IS_SAMPLED ? [] : (['Sequelize 5', 'Knex 2', 'Kysely 0.27', 'Kysely 0.29'] as const)),
   'nestjs-cls on Prisma',
   'nestjs-cls on Drizzle',

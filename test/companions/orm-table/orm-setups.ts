@@ -1,5 +1,7 @@
 /** TypeORM, MikroORM and Sequelize. */
 import { randomUUID } from 'node:crypto';
+import { createRequire } from 'node:module';
+import { resolve } from 'node:path';
 import type { EntityManager as MikroManager, EventArgs, IsolationLevel } from '@mikro-orm/postgresql';
 import type { FindOptions, Model, ModelStatic, Sequelize, Transaction } from 'sequelize';
 import type { DataSource, EntityManager, QueryRunner } from 'typeorm';
@@ -81,9 +83,11 @@ export async function typeOrm(name: string): Promise<Setup> {
   return { module: { providers: [{ provide: 'db', useValue: source }] }, client: () => client };
 }
 
-export async function mikroOrm(): Promise<Setup> {
+/** @param folder where the packages are installed, relative to the repository root */
+export async function mikroOrm(folder: string): Promise<Setup> {
   const name = isPostgres ? '@mikro-orm/postgresql' : '@mikro-orm/mariadb';
-  const { MikroORM, EntitySchema } = await load<typeof import('@mikro-orm/postgresql')>(name);
+  const path = createRequire(resolve(folder, 'package.json')).resolve(name);
+  const { MikroORM, EntitySchema } = await load<typeof import('@mikro-orm/postgresql')>(path);
   const hooks = new WeakMap<object, Hook>();
   const runHook = async ({ transaction }: { transaction?: object }) => hooks.get(transaction!)?.();
   const visit = new EntitySchema<Visit>({
