@@ -73,5 +73,7 @@ const late = await mail.required(() => AsyncResource.bind(() => mail.push('late'
 await (late as () => Promise<unknown>)().catch(record);
 
 const messages = await app.get(QueueService).takeMany('mail', { max: 10 });
+// The next run uses the same queue.
+await Promise.all(messages.map((message) => message.ack()));
 const delivered = messages.map(({ data }) => data);
 process.stdout.write(JSON.stringify({ delivered, errors }), () => process.exit());

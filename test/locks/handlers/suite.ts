@@ -9,6 +9,9 @@ import type { Transport } from './transport.js';
 const SETUP_STEP = 4;
 const CELL_STEP = 7;
 
+/** Nest 10 logs this with or without the package, when a handler fails after its content type was set. */
+const NEST_10_WARNING = /^Content-Type doesn't match Reply body/;
+
 export function describeTransports(transports: readonly Transport[]): void {
   const log = recordLog();
   describe.each(transports.map((transport, column) => ({ ...transport, column })))(
@@ -22,7 +25,7 @@ export function describeTransports(transports: readonly Transport[]): void {
         'a handler behaves as in plain Nest with $name',
         async (setup) => {
           expect(await comparison.differencesOf(setup)).toEqual([]);
-          expect(log.warn).toEqual([]);
+          expect(log.warn.filter((line) => !NEST_10_WARNING.test(line))).toEqual([]);
         },
       );
     },
