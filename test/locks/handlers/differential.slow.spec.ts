@@ -1,4 +1,6 @@
 /** Compares handlers with plain Nest. GraphQL and the transports that need a broker are in `test/companions`. */
+// Under Jest, Nest 11.2.16 serves no gateway if another of its packages is the first to load the core.
+import '@nestjs/core';
 import { GRPC } from './grpc.js';
 import { describeTransports } from './suite.js';
 import { EXPRESS, FASTIFY, GATEWAY, SSE, TCP } from './transports.js';
