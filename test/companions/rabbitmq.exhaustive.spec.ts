@@ -92,7 +92,7 @@ describe.each(GUARDS)('with the $kind', ({ guard }) => {
       const app = await serveHandler(MANUAL, handler(), [guard({ ...hour, ...options })]);
       await app.locks.once('k', hour, () => undefined);
       await sendSkipped(app);
-      expect(log.warn).toEqual(unacknowledged('onDuplicate'));
+      expect(log.warn).toEqual(unacknowledged('Call ack.. for a duplicate in an onDuplicate'));
     },
   );
 
@@ -156,5 +156,5 @@ test.each([
   const app = await serveHandler(MANUAL, handler(), [guard]);
   await using _lease = await app.locks.acquire('k');
   await sendSkipped(app);
-  expect(log.warn).toEqual(unacknowledged('onBusy'));
+  expect(log.warn).toEqual(unacknowledged('Call nack.. in an onBusy'));
 });

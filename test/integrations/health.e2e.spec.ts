@@ -24,7 +24,7 @@ describe('the health of an application', () => {
     expect(await getHealth(started, '/health/named?name=billing')).toMatchObject(UP);
     expect(await getHealth(started, '/health/named?name=shipping')).toMatchObject({
       ...DOWN,
-      message: expect.stringContaining('shipping'),
+      message: expect.stringContaining("import LockModule.forRoot({ name: 'shipping' })"),
     });
   });
 

@@ -4,7 +4,8 @@
  * @packageDocumentation
  */
 
-import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
+import { checkTarget, refuseFunction, refuseTarget } from '../shared/connection/check-target.js';
+import type { WithStringPort } from '../shared/connection/string-port.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import { MAX_LINGER_MS, type LockBackend } from '../../spi/lock-backend.js';
@@ -41,6 +42,14 @@ import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
+// The compiler reports the error of the last overload, so this one comes first.
+/**
+ * Creates a backend for MySQL or MariaDB on the application's own pool.
+ *
+ * @param pool an application-owned pool, which stays open at shutdown. It needs spare connections: leases can
+ *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
+ */
+export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
  *
@@ -51,28 +60,20 @@ import { coerceOptions } from '../../common/option-values.js';
  * @example
  * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }) })
  */
-export function mysql(url: string | URL, options?: MysqlOptions): LockBackend;
+export function mysql(url: string | URL, options?: WithStringPort<MysqlOptions>): LockBackend;
 /**
  * Creates a backend for MySQL or MariaDB from connection options.
  *
  * @param options lock settings and any mysql2 connection options
  */
-export function mysql(options?: MysqlOptions): LockBackend;
-/**
- * Creates a backend for MySQL or MariaDB on the application's own pool.
- *
- * @param pool an application-owned pool, which stays open at shutdown. It needs spare connections: leases can
- *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
- */
-export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
-export function mysql(
-  ...given: [
+export function mysql(options?: WithStringPort<MysqlOptions>): LockBackend;
+export function mysql(...given: unknown[]): LockBackend {
+  refuseFunction('mysql', 'mysql2', given[0]);
+  checkTarget('mysql', 'mysql://app@localhost/shop', given);
+  const [target, more] = given as [
     target?: string | URL | MysqlOptions | MysqlPool | MysqlCallbackPool,
     more?: MysqlOptions | MysqlLockSettings,
-  ]
-): LockBackend {
-  checkTarget('mysql', 'mysql://app@localhost/shop', given);
-  const [target, more] = given;
+  ];
   const strange = describeUnsupported(target);
   if (strange !== undefined) refuseTarget('mysql', strange);
   if (isPool(target)) {

@@ -4,7 +4,8 @@
  * @packageDocumentation
  */
 
-import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
+import { checkTarget, refuseFunction, refuseTarget } from '../shared/connection/check-target.js';
+import type { WithStringPort } from '../shared/connection/string-port.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import { MAX_LINGER_MS, type LockBackend } from '../../spi/lock-backend.js';
@@ -33,6 +34,14 @@ import { withSuppliedClients } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
+// The compiler reports the error of the last overload, so this one comes first.
+/**
+ * Creates a backend for PostgreSQL on the application's own pool.
+ *
+ * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
+ *   opens up to two extra connections with the same options
+ */
+export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
@@ -43,28 +52,20 @@ import { coerceOptions } from '../../common/option-values.js';
  * @example
  * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }) })
  */
-export function postgres(url: string | URL, options?: PostgresOptions): LockBackend;
+export function postgres(url: string | URL, options?: WithStringPort<PostgresOptions>): LockBackend;
 /**
  * Creates a backend for PostgreSQL from connection options.
  *
  * @param options lock settings and any pg connection options
  */
-export function postgres(options?: PostgresOptions): LockBackend;
-/**
- * Creates a backend for PostgreSQL on the application's own pool.
- *
- * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
- *   opens up to two extra connections with the same options
- */
-export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
-export function postgres(
-  ...given: [
+export function postgres(options?: WithStringPort<PostgresOptions>): LockBackend;
+export function postgres(...given: unknown[]): LockBackend {
+  refuseFunction('postgres', 'pg', given[0]);
+  checkTarget('postgres', 'postgres://app@localhost/shop', given);
+  const [target, more] = given as [
     target?: string | URL | PostgresOptions | PostgresPool,
     more?: PostgresOptions | PostgresLockSettings,
-  ]
-): LockBackend {
-  checkTarget('postgres', 'postgres://app@localhost/shop', given);
-  const [target, more] = given;
+  ];
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
   if (isPool(target)) {
     const warnings = ignoredBesideClient('postgres', more, withoutLockSettings(more));

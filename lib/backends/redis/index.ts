@@ -5,6 +5,7 @@
  */
 
 import { checkTarget } from '../shared/connection/check-target.js';
+import type { WithStringPort } from '../shared/connection/string-port.js';
 import { credentialProblemsOf } from '../shared/connection/credential-options.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
@@ -30,6 +31,13 @@ export type { RedisLockSettings } from './redis-settings.js';
 export type { RedlockNode, RedlockOptions } from '../redlock/quorum-settings.js';
 export { redlock } from '../redlock/redlock.js';
 
+// The compiler reports the error of the last overload, so this one comes first.
+/**
+ * Creates a backend for Redis or Valkey on the application's own client.
+ *
+ * @param client an application-owned client, which stays open at shutdown
+ */
+export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
 /**
  * Creates a backend for Redis or Valkey 6.2 or newer. Connects with `ioredis` 5 or 6, or with `redis` (node-redis) 5.1
  * or newer if only that is installed.
@@ -42,24 +50,19 @@ export { redlock } from '../redlock/redlock.js';
  * @example
  * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
  */
-export function redis(url: string | URL, options?: RedisOptions): LockBackend;
+export function redis(url: string | URL, options?: WithStringPort<RedisOptions>): LockBackend;
 /**
  * Creates a backend for Redis or Valkey from connection options.
  *
  * @param options lock settings and any ioredis connection options
  */
-export function redis(options?: RedisOptions): LockBackend;
-/**
- * Creates a backend for Redis or Valkey on the application's own client.
- *
- * @param client an application-owned client, which stays open at shutdown
- */
-export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
-export function redis(
-  ...given: [target?: string | URL | RedisOptions | SuppliedClient, more?: RedisOptions | RedisLockSettings]
-): LockBackend {
+export function redis(options?: WithStringPort<RedisOptions>): LockBackend;
+export function redis(...given: unknown[]): LockBackend {
   checkTarget('redis', 'redis://localhost:6379', given);
-  const [target, more] = given;
+  const [target, more] = given as [
+    target?: string | URL | RedisOptions | SuppliedClient,
+    more?: RedisOptions | RedisLockSettings,
+  ];
   if (isSuppliedClient(target)) {
     assertSupportedVersion(target);
     const warnings = [

@@ -46,6 +46,7 @@ const CODE =
 /** The refusals that pass without an operator, as during a failover or a deployment. */
 const TRANSIENT_CODES = /^(?:ASK|BUSY|CLUSTERDOWN|LOADING|MASTERDOWN|NOREPLICAS|READONLY|TRYAGAIN)$/;
 const CONNECTION_LIMIT = /^ERR max number of clients .*reached/;
+const DENIED_KEY = /^NOPERM .* keys?\b/;
 
 export function codeOf(message: string): string | undefined {
   return CODE.exec(message)?.[1];
@@ -57,7 +58,10 @@ function serverMessageOf(message: string): string | undefined {
 }
 
 /** Returns the explanation if the message is a known refusal. */
-function refusalOf(message: string): string | undefined {
+function refusalOf(message: string, keyName = ''): string | undefined {
+  const prefix = DENIED_KEY.test(message) ? /\{([^:~}]+)/.exec(keyName)?.[1] : undefined;
+  if (prefix !== undefined)
+    return `the user's ACL does not allow its keys, which start with a brace: add the pattern ~{${prefix}*, or ~KEY_PREFIX{${prefix}* if the client has a keyPrefix`;
   if (CONNECTION_LIMIT.test(message)) return 'it has reached its connection limit: raise maxclients';
   // with RESP2
   if (message.endsWith(' are allowed in this context')) return SUBSCRIBER_MODE;
@@ -111,10 +115,17 @@ const NOT_WRITTEN =
  *
  * @param what the operation, such as "release lock:a"
  * @param wasResent true if the error may belong to a second execution
+ * @param keyName a Redis key of the request
  */
-export function redisError(what: string, address: string, cause: unknown, wasResent = false): BackendError {
+export function redisError(
+  what: string,
+  address: string,
+  cause: unknown,
+  wasResent = false,
+  keyName?: string,
+): BackendError {
   const message = messageOf(cause);
-  const refusal = refusalOf(message);
+  const refusal = refusalOf(message, keyName);
   if (cause instanceof NotSent && cause.status === 'end')
     return closedClient(`Redis at ${address}`, what, cause);
   const options = { cause, code: ERROR_CODES.get(codeOf(message)), serverMessage: serverMessageOf(message) };

@@ -4,7 +4,7 @@ import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
 import type { HealthIndicatorResult } from '@nestjs/terminus';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage, LockConfigurationError } from '../../common/errors.js';
 import type { HealthOptions, LockHealth } from '../../core/health/health-checker.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
@@ -72,11 +72,23 @@ export class LockHealthIndicator {
   ): Promise<HealthIndicatorResult<Key>> {
     const { locks, ...rest } = options;
     try {
-      const service = this.modules.get<LockService>(lockServiceToken(locks), { strict: false });
-      return entry(key, await service.health(rest));
+      return entry(key, await this.serviceNamed(locks).health(rest));
     } catch (error) {
       // an invalid option or a missing service; a health probe must not throw
       return result(key, 'down', { message: errorMessage(error) });
+    }
+  }
+
+  private serviceNamed(name: string | undefined): LockService {
+    const token = lockServiceToken(name);
+    try {
+      return this.modules.get<LockService>(token, { strict: false });
+    } catch (cause) {
+      const options = name === undefined ? '' : `{ name: '${name}' }`;
+      throw new LockConfigurationError(
+        `No module provides the lock service that this health check uses; import LockModule.forRoot(${options}) in this application.`,
+        { cause },
+      );
     }
   }
 }

@@ -1,4 +1,9 @@
-import { errorMessage, LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
+import {
+  errorMessage,
+  LockDuplicateError,
+  LockTimeoutError,
+  LockUnavailableError,
+} from '../../common/errors.js';
 import { WarnOnce } from '../../common/warn-once.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { identityOf } from '../../core/lease/owner.js';
@@ -53,7 +58,8 @@ export class RefusalHandler {
 
   /** Returns the result of a fallback, and reports it if it hangs or leaves a broker waiting. */
   answer(option: string, call: GuardedCall, fallback: () => unknown): unknown {
-    const check = (): void => this.expectAcknowledgement(call, `an ${option} function`);
+    const check = (): void =>
+      this.expectAcknowledgement(call, `an ${option} function`, option === 'onDuplicate');
     let result: unknown;
     try {
       result = fallback();
@@ -66,7 +72,7 @@ export class RefusalHandler {
 
   /** Fails a call that did not run and has no fallback. */
   reject(call: GuardedCall, error: unknown): never {
-    this.expectAcknowledgement(call, 'an exception filter');
+    this.expectAcknowledgement(call, 'an exception filter', error instanceof LockDuplicateError);
     throw error;
   }
 
@@ -80,12 +86,14 @@ export class RefusalHandler {
   }
 
   /** @param place where the application should settle the message */
-  private expectAcknowledgement({ site, request }: GuardedCall, place: string): void {
+  private expectAcknowledgement({ site, request }: GuardedCall, place: string, isDuplicate: boolean): void {
     const delivery = request && rabbitMqDeliveryOf(request);
     if (!delivery?.isUnsettled) return;
     const check = (): void => {
       if (delivery.isUnsettled && !this.context.shutdown.closing.aborted)
-        this.warnOnce(`unacknowledged ${site} ${place}`, () => unacknowledgedWarning(site, place));
+        this.warnOnce(`unacknowledged ${site} ${place}`, () =>
+          unacknowledgedWarning(site, place, isDuplicate),
+        );
     };
     this.context.clock.setTimer(check, ACKNOWLEDGE_MS, true);
   }
@@ -95,8 +103,11 @@ function unansweredWarning(site: string): string {
   return `${site} was skipped, but sends its own response with @Res(), so the client gets none. Send it from an onBusy function, or use onBusy: 'throw'.`;
 }
 
-function unacknowledgedWarning(site: string, place: string): string {
-  return `${site} did not run, and nothing acknowledged its RabbitMQ message. The consumer stops when such messages reach its prefetchCount. Call ack() or nack() in ${place}.`;
+function unacknowledgedWarning(site: string, place: string, isDuplicate: boolean): string {
+  const remedy = isDuplicate
+    ? `Call ack() for a duplicate in ${place}.`
+    : `Call nack() in ${place}, because ack() would drop the message.`;
+  return `${site} did not run, and nothing acknowledged its RabbitMQ message. The consumer stops when such messages reach its prefetchCount. ${remedy}`;
 }
 
 export function busyReason({ holder }: LockTimeoutError, isUnsent: boolean): string {

@@ -345,6 +345,12 @@ describe('startup on PostgreSQL', () => {
     }
   });
 
+  it('names the driver to install when it gets a client of postgres.js, which is a function', () => {
+    expect(() => postgres(String.raw as never)).toThrow(
+      'Install pg, and pass a URL, options or a pool of pg.',
+    );
+  });
+
   it('rejects invalid settings before connecting', () => {
     expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
     expect(() => postgres(new pg.Client() as never)).toThrow(

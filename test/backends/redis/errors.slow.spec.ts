@@ -86,6 +86,22 @@ describe('Redis server errors', () => {
     await granted(backend, fixture.claim());
   });
 
+  it('names the key pattern that an ACL lacks, and locks once it is added', async () => {
+    const { backend } = await fixture.connect();
+    const claim = fixture.claim();
+    const [prefix] = claim.key.split(':');
+    await fixture.admin.call('ACL', 'SETUSER', 'default', 'resetkeys', `~${prefix}:*`);
+    try {
+      const { message } = await failureOf(backend.claim(claim));
+      const [, pattern = ''] = /add the pattern (\S+),/.exec(message) ?? [];
+      expect(pattern).toBe(`~{${prefix}*`);
+      await fixture.admin.call('ACL', 'SETUSER', 'default', pattern);
+      await granted(backend, fixture.claim());
+    } finally {
+      await fixture.admin.call('ACL', 'SETUSER', 'default', 'allkeys');
+    }
+  });
+
   it('reports LOADING as denied, with a remedy', async () => {
     await using server = await RedisServer.start(
       '--enable-debug-command',

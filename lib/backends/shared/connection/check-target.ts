@@ -17,6 +17,18 @@ export function checkTarget(factory: string, example: string, args: readonly unk
 }
 
 /**
+ * Rejects the clients of postgres.js and Knex, which are functions.
+ *
+ * @param driver the package that the backend connects with
+ */
+export function refuseFunction(factory: string, driver: string, target: unknown): void {
+  if (typeof target !== 'function') return;
+  throw new LockConfigurationError(
+    `${factory}() received a function, such as the client of another SQL library, but works only with the driver ${driver}. Install ${driver}, and pass a URL, options or a pool of ${driver}.`,
+  );
+}
+
+/**
  * Rejects a driver object that only resembles a pool.
  *
  * @param what its description, such as `a single connection`
