@@ -18,6 +18,7 @@ import type { GuardOptions } from '../core/input/options.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { isRequest } from '../nest/invocation/handler-requests.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { withFallback } from '../nest/tokens/service-fallback.js';
 import { injectLockService, serviceOf } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
@@ -97,7 +98,8 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       const waitsForCompletion = schedule.kind === 'cron' && schedule.options.waitForCompletion === true;
       const { overlap = waitsForCompletion ? 'skip' : 'allow' } = settings;
       const ofInstance = { ...settings, ...namesIn(self), overlap };
-      const jobs = (serviceOf(self, jobRuntimeToken(locks)) as JobRuntime | undefined) ?? jobsOf(service);
+      const injected = withFallback('jobs', serviceOf(self, jobRuntimeToken(locks)), self);
+      const jobs = (injected as JobRuntime | undefined) ?? jobsOf(service);
       return jobs.runTick({
         site,
         self,

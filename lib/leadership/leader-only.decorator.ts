@@ -11,6 +11,7 @@ import { lateObservable, returnsObservable } from '../nest/invocation/late-obser
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { withFallback } from '../nest/tokens/service-fallback.js';
 import {
   injectService,
   missingServiceError,
@@ -141,7 +142,10 @@ function flattened(result: unknown): Observable<unknown> {
 /** Returns the `LeaderService` that Nest has injected into the instance. Throws if it is missing or a mock. */
 function leadersOf(instance: unknown, name: string | undefined, site: string): LeaderService {
   const token = leaderServiceToken(name);
-  const service = serviceOf(instance, token) as LeaderService | null | undefined;
+  const service = withFallback('leaders', serviceOf(instance, token), instance) as
+    | LeaderService
+    | null
+    | undefined;
   if (!service) throw missingServiceError(instance, name, site);
   if (!service.runner || isAutomaticMock(service)) throw mockedServiceError(token, 'LeaderService', site);
   return service;

@@ -4,8 +4,7 @@ import type { ApplicationConfig } from '@nestjs/core';
 import { LockError } from '../common/errors.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { addFallbackFilter, isGateway } from '../nest/internals/enhancer-metadata.js';
-import { hasMethods } from '../common/reflection.js';
-import { LockExceptionFilter } from './lock-exception.filter.js';
+import { isLockExceptionFilter, LockExceptionFilter } from './lock-exception.filter.js';
 
 /** Adds itself to every gateway, behind the gateway's own filters. */
 @Catch(LockError)
@@ -26,8 +25,7 @@ export class GatewayFilter implements OnApplicationShutdown {
   get catch(): ((error: LockError, host: ArgumentsHost) => unknown) | undefined {
     // instrumentation, such as Sentry's, reads it on the prototype
     if (!Object.hasOwn(this, 'config')) return undefined;
-    // recognized by its methods, because it may come from another copy of this package
-    const filter = this.config.getGlobalFilters().findLast((one) => hasMethods(one, 'refusalOf', 'reply'));
+    const filter = this.config.getGlobalFilters().findLast(isLockExceptionFilter);
     // Uses the `refusalOf` of a subclass, but not its `catch`, which may assume HTTP.
     return filter && ((error, host) => LockExceptionFilter.prototype.catch.call(filter, error, host));
   }

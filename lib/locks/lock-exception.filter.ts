@@ -10,9 +10,11 @@ import {
   LockUnavailableError,
   NotLeaderError,
 } from '../common/errors.js';
+import { isObject } from '../common/reflection.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { describeHolder } from '../core/holders/holder-text.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
+import { isInvalidInput } from '../nest/requests/invalid-input.js';
 
 /** A response that is safe for clients: no keys, server details or stack traces. */
 interface Refusal {
@@ -28,9 +30,10 @@ interface Refusal {
 
 /**
  * Maps lock errors to responses: 409 for a busy key or a duplicate, 503 with Retry-After for an unreachable server or lost
- * lock, 503 with the `leader` address on a follower, and 500 otherwise. Microservices and WebSockets get an
- * error with the same body; other contexts, such as GraphQL resolvers, get an `HttpException`. A refused message is
- * also logged. With `LockModule`, a global filter covers gateways too.
+ * lock, 503 with the `leader` address on a follower, 400 if the client has omitted a value of an interceptor's key, and
+ * 500 otherwise. Microservices and WebSockets get an error with the same body; other contexts, such as GraphQL
+ * resolvers, get an `HttpException`. A refused message is also logged. With `LockModule`, a global filter covers
+ * gateways too, and precedes a global catch-all filter on routes and resolvers.
  *
  * @example
  * app.useGlobalFilters(new LockExceptionFilter(app.get(HttpAdapterHost)));
@@ -72,6 +75,14 @@ export class LockExceptionFilter implements ExceptionFilter {
         message: isDuplicate ? 'This has already been done.' : 'This is in use right now; try again.',
       };
     }
+    if (isInvalidInput(error)) {
+      return {
+        statusCode: HttpStatus.BAD_REQUEST,
+        error: error.name,
+        code: error.code,
+        message: 'A required value is missing or invalid.',
+      };
+    }
     const isRetryable = [LockUnavailableError, LockLostError, StaleFenceError, NotLeaderError].some(
       (kind) => error instanceof kind,
     );
@@ -104,6 +115,11 @@ export class LockExceptionFilter implements ExceptionFilter {
       httpAdapter.setHeader(response, 'Retry-After', String(retryAfterSeconds));
     httpAdapter.reply(response, body, body.statusCode);
   }
+}
+
+/** Recognized by its methods, because it may come from another copy of this package, or be a proxy. */
+export function isLockExceptionFilter(filter: unknown): boolean {
+  return isObject(filter) && 'refusalOf' in filter && 'reply' in filter;
 }
 
 /** For the log only. */

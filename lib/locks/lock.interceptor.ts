@@ -3,12 +3,8 @@ import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nest
 import type { Observable } from 'rxjs';
 import { applyFallback } from './invocation/fallback.js';
 import { outageHandlerOf, splitOptions, type LockedOptions } from './invocation/guarded-call.js';
-import {
-  createInterceptor,
-  interceptorLabel,
-  warnOfMissingKey,
-  type RequestKey,
-} from './invocation/interceptor-factory.js';
+import { createInterceptor, interceptorLabel, warnOfMissingKey } from './invocation/interceptor-factory.js';
+import type { RequestKey } from './invocation/request-keys.js';
 import { runtimeOf } from './runtime-of.js';
 
 export type { RequestKey };

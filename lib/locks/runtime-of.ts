@@ -1,6 +1,7 @@
 /** Finds the runtime of a lock service, whichever release created it. */
 import { runtimeOfOldRelease } from '../compat/runtime-of-old-release.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { withFallback } from '../nest/tokens/service-fallback.js';
 import { missingServiceError, mockedServiceError, serviceOf } from '../nest/tokens/service-property.js';
 import { isAutomaticMock } from '../runtime/test-doubles.js';
 import { RUNTIME, type RuntimeOwner, type ServiceRuntime } from './service-runtime.js';
@@ -23,7 +24,10 @@ export function runtimeOf(locks: RuntimeOwner): ServiceRuntime {
  */
 export function injectedLocks(instance: unknown, name: string | undefined, site: string): RuntimeOwner {
   const token = lockServiceToken(name);
-  const locks = serviceOf(instance, token) as RuntimeOwner | null | undefined;
+  const locks = withFallback('locks', serviceOf(instance, token), instance) as
+    | RuntimeOwner
+    | null
+    | undefined;
   if (locks === undefined || locks === null) throw missingServiceError(instance, name, site);
   if (hasRuntime(locks)) return locks;
   throw mockedServiceError(token, 'LockService', site);

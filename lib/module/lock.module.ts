@@ -15,6 +15,7 @@ import { LockConfigurationError, show } from '../common/errors.js';
 import { coerceOptions } from '../common/option-values.js';
 import { flag, readOptions } from '../core/input/options.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
+import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
 import type { LockService } from '../locks/lock.service.js';
 import {
   checkName,
@@ -70,7 +71,7 @@ const ASYNC_OPTIONS: ReadonlySet<string> = new Set([
 ]);
 
 /** Provides `LockService` to an application, and to the decorators of this package. */
-@Module({ imports: [DrainModule] })
+@Module({ imports: [DrainModule, FilterPrecedenceModule] })
 export class LockModule {
   /** @internal */
   constructor(@Optional() @Inject(ModulesContainer) modules?: ModulesContainer) {

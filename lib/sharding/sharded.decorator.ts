@@ -7,6 +7,7 @@ import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { withFallback } from '../nest/tokens/service-fallback.js';
 import {
   missingServiceError,
   mockedServiceError,
@@ -67,7 +68,7 @@ export function Sharded(
     recordGuard(target, guard);
 
     const wrapper = wrapMethod(method, property, async (self) => {
-      const service = serviceOf(self, token) as ShardService | null | undefined;
+      const service = withFallback('shards', serviceOf(self, token), self) as ShardService | null | undefined;
       if (!service) throw missingServiceError(self, locks, site);
       if (!service.run || isAutomaticMock(service)) throw mockedServiceError(token, 'ShardService', site);
       const schedule = scheduleOfMethod(wrapper, self, property);

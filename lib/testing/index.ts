@@ -42,6 +42,7 @@ export {
 export { LockDriver, type LockDriverSettings, type Outage } from './lock-driver.js';
 export { LockTestingModule, lockDriverToken, type LockTestingOptions } from './lock-testing.module.js';
 export { passThroughLocks } from './pass-through.js';
+export { passThroughByDefault } from './pass-through-by-default.js';
 export { provideLocks } from './provide-locks.js';
 export { runStoredJob, type RunStoredJobOptions } from './run-stored-job.js';
 export type { SimulatedCall } from './other-instance.js';

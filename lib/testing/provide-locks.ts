@@ -67,7 +67,8 @@ export function provideLocks<T extends object>(
   return instance;
 }
 
-function companionOf(locks: LockService, type: new (locks: LockService) => Companion): Companion {
+/** Starts the service on first use. */
+export function companionOf(locks: LockService, type: new (locks: LockService) => Companion): Companion {
   const known = companions.get(locks) ?? new Map<unknown, Companion>();
   const existing = known.get(type);
   if (existing) return existing;

@@ -39,7 +39,7 @@ class Seats {
 }
 
 const WHY =
-  'no module imports LockModule.forRoot(); the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use LockTestingModule or provideLocks() from nestjs-interlock/testing. Nothing has run.';
+  'no module imports LockModule.forRoot(); the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use LockTestingModule or provideLocks() from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing has run.';
 
 /** Collects the errors of all three kinds of method; no body may run. */
 async function refusals(seats: Seats): Promise<unknown[]> {

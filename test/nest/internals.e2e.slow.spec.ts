@@ -4,6 +4,7 @@ import { Duplex, PassThrough, Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import {
+  Catch,
   Controller,
   Get,
   Global,
@@ -22,6 +23,7 @@ import { LockModule } from 'nestjs-interlock';
 import { findRequestScope } from '../../lib/core/boundaries/request-scope.js';
 import { cronTimeClassOf, isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { NestProviders } from '../../lib/nest/discovery/nest-providers.js';
+import { caughtTypesOf } from '../../lib/nest/internals/enhancer-metadata.js';
 import { isHandlerMethod, isSseHandler } from '../../lib/nest/internals/handler-metadata.js';
 import { modulesStartedBefore, setModuleRank } from '../../lib/nest/internals/module-order.js';
 import { IS_NEST_10 } from '../../lib/nest/internals/nest-version.js';
@@ -125,6 +127,12 @@ describe('Nest', () => {
     removePropertyInjections(Subject, [token]);
     const app = await compile({ providers: [Subject, { provide: token, useValue: 'injected' }] });
     expect([app.get(Subject).kept, token in app.get(Subject)]).toEqual(['injected', false]);
+  });
+
+  test('stores the arguments of @Catch under __filterCatchExceptions__', () => {
+    @Catch(RangeError, TypeError)
+    class Filter {}
+    expect(caughtTypesOf(new Filter())).toEqual([RangeError, TypeError]);
   });
 
   test('runs handlers through InterceptorsConsumer.intercept', async () => {

@@ -61,7 +61,7 @@ export class KeyTemplate {
    * The key for the values of one call.
    *
    * @param input the head to suggest for a bare name that has no value, such as `body`
-   * @throws LockKeyError when a value cannot be part of a key
+   * @throws LockKeyError when the value that was looked up last cannot be part of a key
    */
   fill(lookup: Lookup, input?: string): string {
     let key = this.literals[0] ?? '';

@@ -10,29 +10,23 @@ import {
   type Type,
 } from '@nestjs/common';
 import { defer, finalize, mergeMap, Observable, of } from 'rxjs';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { KeyTemplate } from '../../core/input/key-template.js';
+import { LockConfigurationError } from '../../common/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import type { Keys } from '../../common/key.js';
 import { WarnOnce } from '../../common/warn-once.js';
 import type { GuardOptions } from '../../core/input/options.js';
 import type { GuardedCall } from './guarded-call.js';
 import type { GuardedCallRunner, RuntimeOwner } from '../service-runtime.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.js';
-import { propertyOf } from '../../nest/discovery/method-property.js';
 import { isObserved } from '../../nest/internals/handler-hook.js';
 import { replayMissedMessages } from '../../nest/internals/grpc.js';
 import { disconnectSignal } from '../../nest/requests/client-disconnect.js';
 import { handlerCallOf, isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { HandlerResponse } from '../../nest/requests/handler-response.js';
-import { requestFields } from '../../nest/requests/request-fields.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
-import { checkKeys } from '../method-key.js';
+import { withFallback } from '../../nest/tokens/service-fallback.js';
+import { handlerName, requestKeys, type RequestKey } from './request-keys.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
-
-/** A request's key: one or more templates over the request, or a function of the execution context. */
-export type RequestKey = string | readonly string[] | ((context: ExecutionContext) => Keys);
 
 /** The parts in which the interceptors differ. */
 export interface InterceptorKind {
@@ -83,7 +77,8 @@ export function createInterceptor(
     }
 
     override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-      if (!this.service) throw missingServiceError(locks);
+      const service = withFallback('locks', this.service, this) as RuntimeOwner | undefined;
+      if (!service) throw missingServiceError(locks);
       const handler = handlerName(context);
       if (!isObserved(context)) this.warnOnce(unobservedWarning(handler));
       const request = handlerCallOf(context);
@@ -100,7 +95,7 @@ export function createInterceptor(
           return next.handle().pipe(mergeMap(spanningInnerWork));
         },
       };
-      return runnerOf(this.service).observe(call, !isCancellable(request));
+      return runnerOf(service).observe(call, !isCancellable(request));
     }
 
     private warnOnce(message: string): void {
@@ -111,29 +106,6 @@ export function createInterceptor(
   const declaration = { property: 'intercept', options, key, lock, enhancer: site };
   recordDeclaration(ConfiguredLockInterceptor.prototype, declaration);
   return mixin(ConfiguredLockInterceptor);
-}
-
-function requestKeys(
-  key: RequestKey,
-  site: string,
-): (context: ExecutionContext, warn: (message: string) => void) => Keys {
-  if (typeof key === 'function') return (context) => checkKeys(key(context), handlerName(context));
-  const texts: readonly unknown[] = Array.isArray(key) ? key : [key];
-  if (texts.length === 0) {
-    throw new LockConfigurationError(`${site} has an empty list of keys; name at least one.`);
-  }
-  const templates = texts.map((text) => {
-    if (typeof text === 'string') return new KeyTemplate(text, site);
-    throw new LockConfigurationError(
-      `The key of ${site} is ${show(text)}; expected a string such as 'order:<params.id>', a list of them, or a function of the ExecutionContext.`,
-    );
-  });
-  return (context, warn) => {
-    const { lookup, input } = requestFields(context, ({ text }, problem) =>
-      warn(`${text} in the key of ${handlerName(context)} ${problem}`),
-    );
-    return templates.map((template) => template.fill(lookup, input));
-  };
 }
 
 /** Emits the value. If that is an Observable which an outer interceptor flattens, completes only when it has ended. */
@@ -159,11 +131,6 @@ function isCancellable(call: HandlerCall): boolean {
   );
 }
 
-function handlerName(context: ExecutionContext): string {
-  const type = context.getClass();
-  return `${type.name}.${propertyOf(type.prototype as object, context.getHandler())}`;
-}
-
 function unobservedWarning(handler: string): string {
   return `LockInterceptor cannot observe ${handler}, so a timeout interceptor after it releases the lock while the handler still runs, and holdUntil: 'request' fails. Its transport probably uses a second copy of @nestjs/core: check with "npm ls @nestjs/core", then run "npm dedupe".`;
 }
@@ -171,6 +138,6 @@ function unobservedWarning(handler: string): string {
 function missingServiceError(name: string | undefined): LockConfigurationError {
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
-    `A handler is guarded by LockInterceptor, but there is no lock service for it: import ${module}, or LockTestingModule in a test. Nothing has run.`,
+    `A handler is guarded by LockInterceptor, but there is no lock service for it: import ${module}, or LockTestingModule in a test, or call passThroughByDefault() in the setup file of your tests. Nothing has run.`,
   );
 }

@@ -11,6 +11,15 @@ export function nestGuardsOf(target: object): readonly unknown[] {
   return (Reflect.getMetadata('__guards__', target) as unknown[] | undefined) ?? [];
 }
 
+/** The arguments of a filter's `@Catch`; none for a catch-all. */
+export function caughtTypesOf(filter: object): readonly unknown[] {
+  return (
+    (Reflect.getMetadata('__filterCatchExceptions__', filter.constructor ?? filter) as
+      | unknown[]
+      | undefined) ?? []
+  );
+}
+
 export function isGateway(type: object): boolean {
   return Reflect.hasMetadata('websockets:is_gateway', type);
 }

@@ -24,6 +24,9 @@ export const PLATFORM_FIELDS: ReadonlySet<string> = new Set([
   'url',
 ]);
 
+/** Route parameters are absent, because a route that lacks one is the application's mistake. */
+const CLIENT_FIELDS: ReadonlySet<string> = new Set(['query', 'headers', 'cookies', 'signedCookies']);
+
 const REQUEST_ID_PROBLEM =
   'reads request.id, and a value per request excludes nothing. Write <params.id> or <body.id> for the ID of a resource, or use a key function if request.id is intended.';
 const CLIENT_ID_PROBLEM =
@@ -43,6 +46,11 @@ export function requestFields(context: ExecutionContext, warn: Warn): RequestFie
   if (kind === 'graphql') return { input: 'args', lookup: resolverFields(context, warn) };
   if (kind === 'http') return { input: 'body', lookup: httpFields(context, warn) };
   return { input: 'data', lookup: messageFields(context, warn) };
+}
+
+/** Whether the client supplies the value of a placeholder. */
+export function isClientInput({ head }: Placeholder, input: RequestFields['input']): boolean {
+  return head === input || (input !== 'data' && CLIENT_FIELDS.has(head));
 }
 
 /** A bare name that the request lacks reads the route parameter. A request counter counts as lacking. */

@@ -56,13 +56,13 @@ export function missingServiceError(
   }
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
-    `${site} is guarded by a lock, but no lock service was injected into this instance. Possible causes: no module imports ${module}; the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use LockTestingModule or provideLocks() from nestjs-interlock/testing. Nothing has run.`,
+    `${site} is guarded by a lock, but no lock service was injected into this instance. Possible causes: no module imports ${module}; the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use LockTestingModule or provideLocks() from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing has run.`,
   );
 }
 
 /** @param type the class that the provider should have */
 export function mockedServiceError(token: symbol, type: string, site: string): LockConfigurationError {
   return new LockConfigurationError(
-    `${site} is guarded by a lock, but the provider ${String(token)} is not a ${type}. In tests, use LockTestingModule from nestjs-interlock/testing. Nothing has run.`,
+    `${site} is guarded by a lock, but the provider ${String(token)} is not a ${type}. In tests, use LockTestingModule from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing has run.`,
   );
 }

@@ -10,5 +10,16 @@ export default {
   excluded: [],
   // these only let its programs compile against the public declarations
   replacements: previous.replacements,
-  changes: [],
+  changes: [
+    {
+      file: '**/once-per-tick.*',
+      titles: ['runs each tick once, with a second instance or an alias'],
+      internal: 'a timer for an alias, which @nestjs/schedule 12.0.4 no longer creates',
+    },
+    {
+      file: 'locks/handlers/{interceptor-http,messages}.*',
+      titles: ['so the handler is not run and the status is 500', 'without the key value is rejected'],
+      note: 'gets status 400 instead of 500',
+    },
+  ],
 };

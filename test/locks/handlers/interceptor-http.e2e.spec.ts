@@ -1,9 +1,10 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import {
   Body,
   Controller,
   Get,
   Injectable,
+  Logger,
   Param,
   Post,
   Sse,
@@ -273,21 +274,36 @@ describe('the key', () => {
     expect((await post('/params/a%3Ac')).status).toBe(201);
   });
 
-  test.each([
-    ['a value that the guard has not set', '/user?from=here', {}],
-    ['a value that the query has not', '/user', {}],
-    ['a body without the object on the path', '/body', {}],
-    ['null on the path', '/body', { order: null }],
-    ['an object where a value should be', '/body', { order: { id: {} } }],
-    ['an empty text', '/body', { order: { id: '' } }],
-    ['a key function that returns none', '/no-key', {}],
-  ])('cannot be built from %s, so the handler is not run and the status is 500', async (name, path, body) => {
-    const { locks, post } = await start();
-    const headers: Record<string, string> = name.includes('guard') ? {} : { 'x-user': 'ann' };
-    expect(await post(path, body, headers)).toMatchObject({ status: 500, body: { error: 'LockKeyError' } });
-    expect(stage.ran).toEqual([]);
-    expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
+  test('warns once per route of a value that clients omit, and never of a valid request', async () => {
+    const { post } = await start();
+    const warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+    const error = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
+    await post('/body', { order: { id: 7 } });
+    expect(warn).not.toHaveBeenCalled();
+    for (const order of [null, { id: '' }, { id: [] }]) await post('/body', { order });
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('without a valid <body.order.id>')]]);
+    expect(error).not.toHaveBeenCalled();
+    jest.restoreAllMocks();
   });
+
+  test.each([
+    ['a value that the guard has not set', 500, '/user?from=here', {}],
+    ['a value that the query has not', 400, '/user', {}],
+    ['a body without the object on the path', 400, '/body', {}],
+    ['null on the path', 400, '/body', { order: null }],
+    ['an object where a value should be', 400, '/body', { order: { id: {} } }],
+    ['an empty text', 400, '/body', { order: { id: '' } }],
+    ['a key function that returns none', 500, '/no-key', {}],
+  ])(
+    'cannot be built from %s, so the handler is not run and the status is %i',
+    async (name, status, path, body) => {
+      const { locks, post } = await start();
+      const headers: Record<string, string> = name.includes('guard') ? {} : { 'x-user': 'ann' };
+      expect(await post(path, body, headers)).toMatchObject({ status, body: { error: 'LockKeyError' } });
+      expect(stage.ran).toEqual([]);
+      expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
+    },
+  );
 
   test.each([
     ['no text', undefined, 'The key of the interceptor on undefined is undefined; expected a string'],

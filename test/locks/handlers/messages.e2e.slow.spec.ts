@@ -141,7 +141,7 @@ describe('a message over TCP', () => {
     const { client } = await startRpc();
     for (const data of [{}, { id: null }, 7, 'seven']) {
       expect(await failure(firstValueFrom(client.send('settle', data)))).toMatchObject({
-        statusCode: 500,
+        statusCode: 400,
         error: 'LockKeyError',
       });
     }

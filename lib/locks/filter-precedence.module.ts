@@ -1,0 +1,57 @@
+/** Keeps an application's catch-all exception filter from hiding a global `LockExceptionFilter`. */
+import {
+  Catch,
+  Inject,
+  Module,
+  type ArgumentsHost,
+  type ExceptionFilter,
+  type NestModule,
+  type Type,
+} from '@nestjs/common';
+import { ApplicationConfig } from '@nestjs/core';
+import { LockError } from '../common/errors.js';
+import { isObject } from '../common/reflection.js';
+import { caughtTypesOf } from '../nest/internals/enhancer-metadata.js';
+import { isLockExceptionFilter } from './lock-exception.filter.js';
+
+/**
+ * Nest tries the global filters from last to first. This module appends `LockExceptionFilter` again, followed by the
+ * later filters that name a lock error, so that lock errors are handled as if there were no catch-all.
+ */
+@Module({})
+export class FilterPrecedenceModule implements NestModule {
+  constructor(@Inject(ApplicationConfig) private readonly config: ApplicationConfig) {}
+
+  /** Nest calls this after `useGlobalFilters`, and before it binds the routes and resolvers. */
+  configure(): void {
+    const filters = this.config.getGlobalFilters().filter((filter) => isObject(filter) && 'catch' in filter);
+    const first = filters.findIndex(isLockExceptionFilter);
+    if (first < 0 || first === filters.length - 1) return;
+    for (const filter of filters.slice(first)) {
+      const types = lockErrorsOf(filter);
+      if (types.length > 0) this.config.addGlobalFilter(restrictedTo(types, filter));
+    }
+  }
+}
+
+/** The lock errors that a filter names. A subclass of `LockExceptionFilter` that names none takes them all. */
+function lockErrorsOf(filter: ExceptionFilter): readonly Type[] {
+  const named = caughtTypesOf(filter).filter(isLockErrorClass);
+  return named.length === 0 && isLockExceptionFilter(filter) ? [LockError] : named;
+}
+
+/** Recognized by its static members, because it may come from another copy of this package. */
+function isLockErrorClass(type: unknown): type is Type {
+  return typeof type === 'function' && 'kind' in type && 'defaultCode' in type;
+}
+
+/** A filter may name other errors too, for which it must keep its position. */
+function restrictedTo(types: readonly Type[], filter: ExceptionFilter): ExceptionFilter {
+  @Catch(...types)
+  class LockErrorForwarder implements ExceptionFilter {
+    catch(error: unknown, host: ArgumentsHost): unknown {
+      return filter.catch(error, host);
+    }
+  }
+  return new LockErrorForwarder();
+}
