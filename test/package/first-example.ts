@@ -19,17 +19,14 @@ export async function readmePackages(tarball: string): Promise<string[]> {
   return packages.map((name) => (name.endsWith('.tgz') ? tarball : name));
 }
 
-/** The README's `main.ts`, with the test's Redis URL and port. */
+/** The README's `main.ts`, with the test's Redis URL. */
 export async function firstExample(redisUrl: string): Promise<string> {
   const readme = await readFile(join(root, 'README.md'), 'utf8');
   const example = /^```ts\n\/\/ src\/main\.ts\n(.*?)^```$/ms.exec(readme)?.[1];
   assert(example, 'README.md must have a TypeScript block that starts with "// src/main.ts"');
-  const replace = (text: string, before: string, after: string): string => {
-    assert.equal(text.split(before).length, 2, `the first example must contain exactly one ${before}`);
-    return text.replace(before, after);
-  };
-  const elsewhere = replace(example, 'redis://localhost:6379', redisUrl);
-  return replace(elsewhere, 'listen(3000)', "listen(Number(process.env['PORT']))");
+  const url = 'redis://localhost:6379';
+  assert.equal(example.split(url).length, 2, `the first example must contain exactly one ${url}`);
+  return example.replace(url, redisUrl);
 }
 
 /** Starts the example. Of two concurrent buyers of a seat and a later one, only one may succeed, and the job must run. */

@@ -1,7 +1,7 @@
 /**
  * `npm run smoke`: installs the package from a tarball and from git with each major version of Nest, loads it in both
  * module formats, compiles against it, and runs the README's first example with each build tool. A sampled run uses
- * only the tarball and the newest Nest.
+ * only the tarball and the newest Nest for that. It also follows the guide for an existing application, on Nest 11.
  */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -16,6 +16,7 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { IS_SAMPLED } from '../support/variants.js';
+import { checkExistingApp } from './existing-app.js';
 import { firstExample, readmePackages, sellSeatOnce } from './first-example.js';
 import { assertNoInstallScripts, assertSilentInstall } from './install-scripts.js';
 import { checkStarter } from './starter.js';
@@ -28,13 +29,6 @@ const LIMIT_BYTES = 8_700_000;
 
 /** Optional peers that some entry points need. */
 const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb', '@nestjs/terminus', '@opentelemetry/api'];
-
-/** The dependencies that `nest new` installs. */
-const NEW_APPLICATION = [
-  ...['common', 'core', 'platform-express'].map((name) => `@nestjs/${name}@12`),
-  'reflect-metadata@0.2',
-  'rxjs@7',
-];
 
 /** An existing application, whose other packages are too old for this one to use. */
 const NEST_10_APPLICATION = [
@@ -309,9 +303,9 @@ interface Prepared {
 await script(async () => {
   await ensure(['redis', 'postgres', 'mariadb', 'mongodb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-smoke-'));
-  // outside the scratch folder, whose packages could hide a dependency that the starter fails to declare
-  const starterFolder = await mkdtemp(join(tmpdir(), 'nestjs-interlock-starter-'));
-  for (const folder of [scratch, starterFolder])
+  // outside the scratch folder, whose packages could hide a dependency that these applications fail to declare
+  const separate = await mkdtemp(join(tmpdir(), 'nestjs-interlock-apps-'));
+  for (const folder of [scratch, separate])
     process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   const servers: AsyncDisposable[] = [];
@@ -351,11 +345,14 @@ await script(async () => {
     const outcomes = await Promise.allSettled([
       IS_SAMPLED ? fromTarball.then(onNewest) : onNewest(fromGit),
       ...(IS_SAMPLED ? [] : onOlderVersions).map((check) => fromTarball.then(check)),
-      fromTarball.then((tarball) =>
-        checkReadme(join(scratch, 'new-app'), NEW_APPLICATION, tarball, prepared),
-      ),
       fromTarball.then(async (tarball) => {
-        await checkStarter(tarball, starterFolder);
+        await checkExistingApp(tarball, join(separate, 'existing-app'));
+        log(
+          'after the steps of its guide, an existing application locks and keeps its tests and error format',
+        );
+      }),
+      fromTarball.then(async (tarball) => {
+        await checkStarter(tarball, separate);
         log('the starter passes its tests and answers its curl lines on memory, Redis and MongoDB');
       }),
     ]);
