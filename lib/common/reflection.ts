@@ -47,3 +47,11 @@ export function ownerOf(target: object | undefined, name: string): object | unde
     if (typeof Reflect.getOwnPropertyDescriptor(owner, name)?.value === 'function') return owner;
   return undefined;
 }
+
+/** Returns the class that first defines the method, among those that the instance inherits from. */
+export function baseClassOf(instance: object, method: string): unknown {
+  let found: unknown;
+  for (let shape = Reflect.getPrototypeOf(instance); shape; shape = Reflect.getPrototypeOf(shape))
+    if (Object.hasOwn(shape, method)) found = shape.constructor;
+  return found;
+}

@@ -1,21 +1,21 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import type { Pool } from 'pg';
 import { DataSource } from 'typeorm';
 import { LockModule, LockService } from 'nestjs-interlock';
 import { postgres } from 'nestjs-interlock/postgres';
+import { RunningWork } from '../../lib/core/lease/running-work.js';
 import { Gate } from '../support/gate.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
+import { until } from '../support/until.js';
 import { useServer } from './roll-out.js';
 
 const server = useServer(() => PostgresServer.start(), postgres);
 
 test('a locked transaction commits before TypeORM closes the pool that it shares with the locks', async () => {
   const database = await new DataSource({ type: 'postgres', url: server.url }).initialize();
-  const destroying = new Gate();
   class AppModule {
     onApplicationShutdown(): Promise<void> {
-      destroying.open();
       return database.destroy();
     }
   }
@@ -36,8 +36,9 @@ test('a locked transaction commits before TypeORM closes the pool that it shares
     }),
   );
   await started.opened;
+  const wait = jest.spyOn(RunningWork.prototype, 'awaitCurrent');
   const closing = app.close();
-  await destroying.opened;
+  await until(() => wait.mock.calls.length > 0, 'the wait for running work');
   await server.it.query('SELECT 1');
   resumed.open();
   await Promise.all([work, closing]);

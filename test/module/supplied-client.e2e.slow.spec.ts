@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
+import { once } from 'node:events';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Inject, Injectable, type DynamicModule, type InjectionToken, type Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -9,19 +9,21 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { RunningWork } from '../../lib/core/lease/running-work.js';
+import { IS_NEST_10 } from '../../lib/nest/internals/nest-version.js';
 import { proxyingInstrument } from '../support/apps/instrument.js';
 import { recordLog } from '../support/apps/log-recorder.js';
 import { times } from '../support/backends/batches.js';
 import { Gate } from '../support/gate.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { spawnNode, TestProcess } from '../support/processes/test-process.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { until } from '../support/until.js';
+import { until, untilReady } from '../support/until.js';
 
 const log = recordLog();
 let server: RedisServer;
 let observer: LockService;
 let client: Redis;
 let events: string[];
-const LONGER_THAN_A_PAUSE_MS = 500;
 const SETTINGS = { prefix: 'shop', callTimeout: '10s', shutdownTimeout: '30s' } as const;
 
 beforeAll(async () => {
@@ -126,39 +128,40 @@ const LAYOUTS: Record<string, () => DynamicModule[]> = {
   },
 };
 
-describe.each([false, true])('instrumented: %s', (isInstrumented) => {
-  // These applications have no poller, so the second that a close waits for one can pass faster.
-  let uptime: { mockRestore(): void };
-  beforeEach(
-    () => void (uptime = jest.spyOn(process, 'uptime').mockImplementation(() => performance.now() / 200)),
-  );
-  afterEach(() => uptime.mockRestore());
+/** Resolves when the module has begun to wait for the running work. */
+function startOfWait(): Promise<unknown> {
+  const wait = jest.spyOn(RunningWork.prototype, 'awaitCurrent');
+  return until(() => wait.mock.calls.length > 0, 'the wait for running work');
+}
 
+/** Starts locked work, which lasts until the gate opens. */
+async function startWork(locks: LockService, key = 'report') {
+  const [started, resumed] = [new Gate(), new Gate()];
+  const work = locks.once(key, { within: '1h' }, async () => {
+    started.open();
+    await resumed.opened;
+    events.push(key);
+  });
+  await started.opened;
+  return { work, resumed };
+}
+
+describe.each([false, true])('instrumented: %s', (isInstrumented) => {
   test.each(Object.entries(LAYOUTS))(
     'work and requests finish before the client is closed by %s',
     async (_, layout) => {
       const app = await start(layout(), isInstrumented);
-      const locks = app.get(LockService);
-      const waits = (['awaitIdle', 'finish'] as const).map((name) => jest.spyOn(RunningWork.prototype, name));
-      let requests: Promise<PromiseSettledResult<unknown>[]> | undefined;
-      const work = locks.once('invoice', { within: '1h' }, async () => {
-        events.push('started');
-        await until(() => events.includes('closing'), 'the shutdown');
-        requests = Promise.allSettled([
-          app.get(QueueService).push('mail', 1),
-          app.get(CounterService).add('sold'),
-        ]);
-      });
-      await until(() => events.includes('started'), 'the work to start');
-      const closing = app.close();
-      await until(() => waits.some(({ mock }) => mock.calls.length > 0), 'the wait for running work');
-      events.push('closing');
-      await Promise.all([closing, work]);
+      const { work, resumed } = await startWork(app.get(LockService));
+      const requests = resumed.opened.then(() =>
+        Promise.allSettled([app.get(QueueService).push('mail', 1), app.get(CounterService).add('sold')]),
+      );
+      await Promise.all([startOfWait().then(() => resumed.open()), app.close(), work]);
 
-      expect(events.filter((event) => event !== 'worker')).toEqual(['started', 'closing', 'locks', 'client']);
+      expect(events.filter((event) => ['report', 'client'].includes(event))).toEqual(['report', 'client']);
       expect(await observer.inspect('held')).toBeNull();
       expect(await requests).toMatchObject(times(2, () => ({ status: 'fulfilled' })));
-      expect(await observer.clearOnce('invoice')).toBe(true);
+      expect(await observer.clearOnce('report')).toBe(true);
+      expect(log.warn).toEqual([expect.stringMatching(/"held" .+ the service was shut down/)]);
     },
   );
 
@@ -170,182 +173,99 @@ describe.each([false, true])('instrumented: %s', (isInstrumented) => {
     await (await start([workerModule(), lockModule([owner])], isInstrumented)).close();
     expect(events.filter((event) => event !== 'reconnect')).toEqual(['worker', 'locks']);
   });
-
-  test('the hook that closes the client can use locks first, and the client gets its methods back', async () => {
-    const owner = moduleOf([{ provide: Redis, useFactory: () => client }], async () => {
-      await app.get(LockService).using('flush', () => events.push('flush'));
-      events.push(await client.quit());
-    });
-    const app = await start([lockModule([owner])], isInstrumented);
-    await app.close();
-    expect(events).toEqual(['flush', 'locks', 'OK']);
-    expect(Object.hasOwn(client, 'quit')).toBe(false);
-  });
 });
 
-describe('while the close of the client waits for running work', () => {
-  async function closeDuringWork(elapsedMs = 0, others: DynamicModule[] = []) {
-    const [clock, closing, resumed] = [new ManualClock(), new Gate(), new Gate()];
-    const owner = moduleOf([], () => {
-      closing.open();
-      // During the shutdown, this returns a Promise.
-      return client.disconnect();
-    });
-    const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 5_000 } as const;
-    const app = await start([LockModule.forRoot(settings), ...others, owner]);
-    const locks = app.get(LockService);
-    const work = locks.using('report', () => (events.push('started'), resumed.opened));
-    await until(() => events.includes('started'), 'the work to start');
-    await locks.onModuleDestroy();
-    await clock.advance(elapsedMs);
-    const closed = Promise.all([work, app.close()]);
-    await closing.opened;
-    return { app, locks, clock, resumed, closed };
-  }
-
-  test('a consumer still gets its locks', async () => {
-    const { locks, resumed, closed } = await closeDuringWork();
-    await locks.using('message', () => events.push('handled')).finally(() => resumed.open());
-    await closed;
-    expect(events).toEqual(['started', 'handled', 'locks', 'client']);
+test('the hook that closes the client can use locks before and after that', async () => {
+  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], async () => {
+    await app.get(LockService).using('flush', () => events.push('before'));
+    const reply = client.quit();
+    await app.get(LockService).using('flush', () => events.push('after'));
+    events.push(await reply);
   });
-
-  test('the pause between two messages does not close the locks', async () => {
-    const { locks, resumed, closed } = await closeDuringWork();
-    resumed.open();
-    for (let count = 0; count < 3; count++)
-      await locks.using(await client.ping(), () => events.push('handled'));
-    await closed;
-    expect(events).toEqual(['started', 'handled', 'handled', 'handled', 'locks', 'client']);
-  });
-
-  test('a message that arrives just before the timeout keeps its lock, but does not prolong the wait', async () => {
-    const { locks, clock, resumed, closed } = await closeDuringWork(4_900);
-    const message = locks.using('message', async ({ signal }) => {
-      await clock.advance(100);
-      await until(() => events.includes('client'), 'the client to close');
-      resumed.open();
-      return signal.aborted;
-    });
-    await Promise.race([resumed.opened, message]);
-    // Without the client, the releases end only at their timeouts.
-    await until(
-      () =>
-        Promise.race([
-          Promise.all([closed, message]).then(() => true),
-          clock.advance(10_000).then(() => false),
-        ]),
-      'the shutdown',
-    );
-    expect(await message).toBe(false);
-    expect(log.warn.filter((line) => line.includes('closes before the locks'))).toHaveLength(1);
-  });
-
-  test('a poller gets the lock for its next message', async () => {
-    const { locks, resumed, closed } = await closeDuringWork();
-    resumed.open();
-    await delay(LONGER_THAN_A_PAUSE_MS);
-    await locks.using('message', () => events.push('handled'));
-    await closed;
-    expect(events).toEqual(['started', 'handled', 'locks', 'client']);
-  });
-
-  test('a lock that ended long before the timeout does not make the client close first', async () => {
-    const { locks, clock, resumed, closed } = await closeDuringWork();
-    await nextTurn();
-    await locks.using('message', () => undefined);
-    await delay(1_100);
-    await clock.advance(5_000);
-    await until(() => events.includes('client'), 'the client to close');
-    expect(events).toEqual(['started', 'locks', 'client']);
-    resumed.open();
-    await Promise.allSettled([closed]);
-  });
-
-  test('a second service that was idle still admits a consumer that starts later', async () => {
-    const { app, resumed, closed } = await closeDuringWork(0, [
-      LockModule.forRoot({ ...options(), name: 'mail' }),
-    ]);
-    const mail = app.get<LockService>(lockServiceToken('mail'));
-    await delay(LONGER_THAN_A_PAUSE_MS);
-    resumed.open();
-    for (let count = 0; count < 3; count++)
-      await mail.using('message', () => delay(LONGER_THAN_A_PAUSE_MS).then(() => events.push('handled')));
-    await closed;
-    expect(events).toEqual(['started', 'handled', 'handled', 'handled', 'locks', 'client']);
-    expect(log.warn.filter((line) => line.includes('closes before the locks'))).toEqual([]);
-  });
-});
-
-test('a call that acquires a nested lock just before the timeout does not make the client close first', async () => {
-  const [clock, started, closing] = [new ManualClock(), new Gate(), new Gate()];
-  const owner = moduleOf([], () => (closing.open(), client.disconnect()));
-  const app = await start([LockModule.forRoot({ ...options(), clock, shutdownTimeout: 100 }), owner]);
-  const locks = app.get(LockService);
-  const work = locks.using('report', async () => {
-    started.open();
-    await closing.opened;
-    await locks.using('nested', () => undefined);
-  });
-  await started.opened;
-  await Promise.all([work, app.close()]);
-  expect(events).toEqual(['locks', 'client']);
-});
-
-test('the client does not wait for a pause if the locks already refuse work', async () => {
-  const app = await start([asGlobal(clientModule()), lockModule([])]);
-  const locks = app.get(LockService);
-  await locks.onApplicationShutdown();
-  const awaitIdle = jest.spyOn(locks, 'awaitIdle');
+  const app = await start([lockModule([owner])]);
   await app.close();
-  expect([events, awaitIdle.mock.calls]).toEqual([['locks', 'client'], []]);
+  expect(events).toEqual(['before', 'after', 'OK', 'locks']);
 });
 
-test('a consumer gets its locks during a close that nobody awaits', async () => {
-  const closing = new Gate();
-  const owner = moduleOf([], () => (closeClient(), closing.open()));
-  const app = await start([LockModule.forRoot(options()), owner]);
+test('a worker that stops after the client has closed still gets its locks', async () => {
+  const worker = moduleOf([], async () => {
+    await until(() => events.includes('client'), 'the client to close');
+    await app.get(LockService).once('message', { within: '1h' }, () => events.push('handled'));
+  });
+  // Nest 10 shuts modules down in the order of their imports.
+  const modules = [asGlobal(worker), asGlobal(clientModule())];
+  const app = await start([...(IS_NEST_10 ? modules.reverse() : modules), lockModule([])]);
+  await app.close();
+  expect(events).toEqual(['client', 'handled', 'locks']);
+  expect(await observer.clearOnce('message')).toBe(true);
+});
+
+test('work that starts during the wait gets its lock, but does not delay the hooks', async () => {
+  const app = await start([LockModule.forRoot(options()), clientModule()]);
   const locks = app.get(LockService);
-  const closed = app.close();
-  await closing.opened;
-  await nextTurn();
-  await locks.using('message', () => events.push('handled')).finally(() => closed);
-  expect(events).toEqual(['handled', 'locks', 'client']);
+  const first = await startWork(locks, 'first');
+  const [waiting, closed] = [startOfWait(), app.close()];
+  await waiting;
+  const second = await startWork(locks, 'second');
+  first.resumed.open();
+  await until(() => events.includes('client'), 'the client to close');
+  second.resumed.open();
+  await Promise.all([first.work, second.work, closed]);
+  expect(events).toEqual(['first', 'client', 'second', 'locks']);
+  expect(await observer.clearOnce('second')).toBe(true);
 });
 
-test('the client does not wait beside a service with a URL, whose shutdownTimeout it would use up', async () => {
-  const withUrl = LockModule.forRoot({ name: 'url', backend: redis(server.url) });
-  await (await start([withUrl, LockModule.forRoot({ backend: redis(client) }), clientModule()])).close();
+test('the wait ends at shutdownTimeout', async () => {
+  const clock = new ManualClock();
+  const settings = { ...options(), clock, ttl: '1h', shutdownTimeout: 5_000 } as const;
+  const app = await start([LockModule.forRoot(settings), clientModule()]);
+  const { work, resumed } = await startWork(app.get(LockService));
+  const [waiting, closed] = [startOfWait(), app.close()];
+  await waiting;
+  await clock.advance(4_999);
+  expect(events).toEqual([]);
+  await clock.advance(1);
+  await closed;
   expect(events).toEqual(['client', 'locks']);
+  resumed.open();
+  await Promise.allSettled([work]);
 });
 
-test.each([
-  ['do not wait in a hook', true, ['client', 'locks']],
-  ['release their locks if they close after the application', false, ['locks', 'client']],
-])('the separate clients of two services %s', async (_name, isInHook, expected) => {
+test('two services with separate clients both finish their work and release their locks', async () => {
   const other = new Redis(server.url);
-  const closeBoth = (): void => [client, other].forEach((one) => one.disconnect());
-  const otherLocks = LockModule.forRoot({ name: 'other', backend: redis(other) });
-  const owner = moduleOf([], isInHook ? closeBoth : undefined);
-  await (
-    await start([LockModule.forRoot({ prefix: 'shop', backend: redis(client) }), otherLocks, owner])
-  ).close();
-  if (!isInHook) closeBoth();
-  expect([events, (await observer.inspect('held')) !== null]).toEqual([expected, isInHook]);
+  const otherLocks = LockModule.forRoot({ ...SETTINGS, name: 'other', backend: redis(other) });
+  const owner = moduleOf([], () => [client, other].forEach((one) => one.disconnect()));
+  const app = await start([LockModule.forRoot(options()), otherLocks, owner]);
+  const locks = app.get<LockService>(lockServiceToken('other'));
+  await locks.acquire('other');
+  const { work, resumed } = await startWork(locks);
+  await Promise.all([startOfWait().then(() => resumed.open()), app.close(), work]);
+  expect(events).toEqual(['report', 'client', 'locks']);
+  expect([await observer.inspect('held'), await observer.inspect('other')]).toEqual([null, null]);
 });
 
-test.each([0, 1])('a close that nobody awaits logs its %i errors', async (errors) => {
-  if (errors > 0) client.quit = () => Promise.reject(new Error('planned'));
-  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], () => void client.quit());
-  await (await start([lockModule([owner])])).close();
-  await nextTurn();
-  expect(log.warn.filter((line) => line.includes('failed to close'))).toHaveLength(errors);
+test('with a URL, the hooks do not wait for running work', async () => {
+  const app = await start([LockModule.forRoot({ ...SETTINGS, backend: redis(server.url) }), clientModule()]);
+  const { work, resumed } = await startWork(app.get(LockService));
+  const closed = app.close();
+  await until(() => events.includes('client'), 'the hook');
+  resumed.open();
+  await Promise.all([work, closed]);
+  expect(events).toEqual(['client', 'report', 'locks']);
 });
 
-test('the shutdown calls no method of a provider that is a proxy', async () => {
-  const useValue = new Proxy({ valueOf: () => events.push('remote call') }, {});
-  await (await start([moduleOf([{ provide: 'remote', useValue }]), lockModule([clientModule()])])).close();
-  expect(events).toEqual(['locks', 'client']);
+test('SIGTERM lets running work finish after onModuleDestroy has closed the client', async () => {
+  const program = 'test/module/supplied-client-child';
+  await using library = await CompiledLibrary.make(program);
+  await using app = new TestProcess(spawnNode([library.pathOf(program), server.url]));
+  const lines: string[] = [];
+  app.onLine((line) => lines.push(line));
+  await untilReady(() => lines.includes('started'), 'the work to start');
+  app.child.kill('SIGTERM');
+  await once(app.child, 'close');
+  expect(lines).toEqual(['started', 'finished']);
+  expect(await observer.inspect('held')).toBeNull();
+  expect(await observer.clearOnce('report')).toBe(true);
 });
 
 test('with a URL, the locks outlast the hooks of injected providers', async () => {

@@ -112,7 +112,7 @@ export class ChangeFeed extends NotificationRouter {
         await this.read(() => (failures = 0));
       } catch (cause) {
         if (signal.aborted) return;
-        if (++failures === REPORTED_FAILURE) this.reportFailure(cause);
+        if (++failures === REPORTED_FAILURE && !this.connection.isClientClosed) this.reportFailure(cause);
         void this.closeStream();
         await pause(clock, reconnectDelayMs(failures), signal);
       }

@@ -1,6 +1,7 @@
 /** The uses of pg's undocumented members, each covered by a canary test. */
 import type { EventEmitter } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { baseClassOf } from '../../common/reflection.js';
 import type { Stream } from '../shared/sql/pool.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import {
@@ -51,7 +52,8 @@ export function poolLike(
   options: object,
 ): PostgresPool | undefined {
   const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
-  const Pool = poolClassOf(pool);
+  // An application's subclass may take other arguments.
+  const Pool = baseClassOf(pool, 'connect') as PostgresModule['Pool'] | undefined;
   if (typeof Client !== 'function' || !Pool) return undefined;
   // The password is not enumerable.
   const { password } = pool.options as KnownPoolOptions;
@@ -65,14 +67,9 @@ export function poolLike(
   return clone;
 }
 
-/** Finds pg's own class, since an application's subclass may take other arguments. */
-function poolClassOf(pool: PostgresPool): PostgresModule['Pool'] | undefined {
-  let found: PostgresModule['Pool'] | undefined;
-  let shape = Object.getPrototypeOf(pool) as object | null;
-  for (; shape; shape = Object.getPrototypeOf(shape) as object | null) {
-    if (Object.hasOwn(shape, 'connect')) found = shape.constructor as PostgresModule['Pool'];
-  }
-  return found;
+/** Whether `end()` has been called. */
+export function isEnding(pool: PostgresPool): boolean {
+  return (pool as { readonly ending?: boolean }).ending === true;
 }
 
 /** Closes a connection immediately, in any state. */

@@ -18,10 +18,10 @@ export class VoteAcks {
   /** Call immediately before requesting the vote. The result rejects with `unknown` if the vote is unconfirmed. */
   prepare(what: string, key: string, owner: string): () => Promise<void> {
     const { servers, client } = this.connection;
-    const node = servers.nodeOf(key);
-    const stream = node?.stream;
+    const carrier = this.connection.carrierOf(key);
     const limitMs = this.settings.replicaTimeoutMs;
     return async () => {
+      const { node, stream } = carrier;
       if (!node) return;
       const name = (keyPrefixOf(node) ? '' : keyPrefixOf(client)) + voteName(key);
       const isOnNode = (): Promise<boolean> => isHolder(node, name, owner);

@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { readFile, writeFile } from 'node:fs/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import {
   Controller,
@@ -11,10 +13,11 @@ import {
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { MongoClient } from 'mongodb';
+import mongoose from 'mongoose';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { createClient } from 'redis';
-import { Locked, LockModule, LockService, type LockBackend } from 'nestjs-interlock';
+import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
@@ -25,13 +28,17 @@ import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { MongodbServer } from '../../support/servers/mongodb-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
+import {
+  finishesOnCopy,
+  recordSockets,
+  refuseConnections,
+  startWithClient,
+  testClientCopy,
+  untilClosed,
+  type SuppliedClient,
+} from './client-copy-suite.js';
 
-/** A user-supplied client or pool. */
-interface SuppliedClient {
-  readonly backend: LockBackend;
-  close(): Promise<unknown>;
-}
-
+const PASSWORD = 'secret';
 const REDLOCK_NODES = ['first', 'second', 'third'];
 const started = new Map<string, { readonly url: string; stop(): Promise<void> }>();
 const urlOf = (name: string): string => started.get(name)?.url ?? '';
@@ -63,6 +70,42 @@ const clients = {
     return { backend: mongodb(client), close: () => client.close() };
   },
 } satisfies Record<string, () => SuppliedClient>;
+
+/** Clients whose address alone would lead elsewhere, or be refused. */
+const withSettings = {
+  'the database that ioredis has selected': async () => {
+    const client = new Redis(urlOf('redis'));
+    await client.select(3);
+    return { backend: redis(client), close: () => client.quit() };
+  },
+  'the database that node-redis has selected': async () => {
+    const client = await createClient({ url: urlOf('redis') }).connect();
+    await client.select(3);
+    return { backend: redis(client), close: () => client.close() };
+  },
+  'the credentials provider of node-redis': async () => {
+    const credentials = async () => ({ username: 'shop', password: PASSWORD });
+    const credentialsProvider = { type: 'async-credentials-provider', credentials } as const;
+    const client = await createClient({ url: urlOf('protected'), credentialsProvider }).connect();
+    return { backend: redis(client), close: () => client.close() };
+  },
+  'the password function of pg': () => {
+    const { hostname: host, port, pathname } = new URL(urlOf('postgres'));
+    const password = async () => PASSWORD;
+    const pool = new pg.Pool({
+      host,
+      port: Number(port),
+      database: pathname.slice(1),
+      user: 'shop',
+      password,
+    });
+    return { backend: postgres(pool), close: () => pool.end() };
+  },
+  'the options of a Mongoose connection': async () => {
+    const connection = await mongoose.createConnection(urlOf('mongodb'), { dbName: 'other' }).asPromise();
+    return { backend: mongodb(connection), close: () => connection.close() };
+  },
+} satisfies Record<string, () => SuppliedClient | Promise<SuppliedClient>>;
 type Name = keyof typeof clients;
 const names: readonly Name[] = ['redis', 'node-redis', 'postgres', 'mysql', 'mongodb'];
 
@@ -81,12 +124,28 @@ class Seats {
   }
 }
 
+/** Adds the user `shop`, the only one that needs a password. */
+async function requirePassword(server: PostgresServer): Promise<void> {
+  await server.query(`CREATE ROLE shop LOGIN SUPERUSER PASSWORD '${PASSWORD}'`);
+  const rules = String((await server.query('SHOW hba_file'))[0]?.['hba_file']);
+  await writeFile(rules, `host all shop 127.0.0.1/32 md5\n${await readFile(rules, 'utf8')}`);
+  await server.query('SELECT pg_reload_conf()');
+}
+
 beforeAll(async () => {
   const starts = { redis: RedisServer, postgres: PostgresServer, mysql: MariadbServer };
   for (const [name, server] of Object.entries(starts)) started.set(name, await server.start());
   for (const name of REDLOCK_NODES)
     started.set(name, await RedisServer.start('--appendonly', 'yes', '--appendfsync', 'always'));
-  started.set('mongodb', await MongodbServer.startReplicated());
+  started.set(
+    'protected',
+    await RedisServer.start(...`--user default off --user shop on >${PASSWORD} ~* &* +@all`.split(' ')),
+  );
+  await requirePassword(started.get('postgres') as PostgresServer);
+  const replicaSet = await MongodbServer.startReplicated();
+  started.set('mongodb', replicaSet);
+  // Its monitor would open sockets that the tests count.
+  await replicaSet.client.close();
 });
 
 afterAll(async () => {
@@ -139,9 +198,9 @@ async function closeDuringRequest(name: Name, hook: 'onModuleDestroy' | 'onAppli
   await closed;
 }
 
-async function isLocked(name: Name): Promise<boolean> {
+async function isLocked(name: Name, hook = 'onApplicationShutdown'): Promise<boolean> {
   const { backend, close } = clients[name]();
-  const locks = new LockService(backend, { prefix: `${name}-onApplicationShutdown` });
+  const locks = new LockService(backend, { prefix: `${name}-${hook}` });
   const snapshot = await locks.inspect('seat');
   await locks.stop();
   await close();
@@ -149,43 +208,85 @@ async function isLocked(name: Name): Promise<boolean> {
 }
 
 describe('a user-supplied client closed', () => {
-  test.each(names)(
-    'in onModuleDestroy during a request is reported and does not block shutdown: %s',
-    async (name) => {
-      await closeDuringRequest(name, 'onModuleDestroy');
-      expect(warnings).toEqual([
-        expect.stringMatching(
-          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of \d+ ms at the latest\.$/,
-        ),
-      ]);
-    },
-  );
+  test.each(names)('in onModuleDestroy during a request lets it release its lock: %s', async (name) => {
+    await closeDuringRequest(name, 'onModuleDestroy');
+    expect(warnings).toEqual([]);
+    expect(await isLocked(name, 'onModuleDestroy')).toBe(false);
+  });
 
-  test.each(names)(
-    'in onApplicationShutdown stays open until the last lock is released: %s',
+  test.each(names)('before the shutdown is reported: %s', async (name) => {
+    const { backend, close }: SuppliedClient = clients[name]();
+    const locks = new LockService(backend, { prefix: `${name}-early`, ...FOR_EVER });
+    await locks.using<unknown>('seat', close);
+    await locks.stop();
+    expect(warnings).toEqual([
+      expect.stringMatching(
+        /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of \d+ ms at the latest\.$/,
+      ),
+    ]);
+  });
+
+  describe.each<Name>([...names, 'redlock'])('at shutdown: %s', (name) => {
+    const open = () => clients[name]();
+    testClientCopy(open);
+
+    test('a copy that cannot connect is reported, and the shutdown ends', async () => {
+      const sockets = recordSockets();
+      const { locks, close } = await startWithClient(open(), {
+        timeouts: { callTimeout: '1s', shutdownTimeout: '100ms' },
+        afterClose: refuseConnections,
+      });
+      await locks.acquire('seat');
+      await close();
+      expect(warnings).toContainEqual(expect.stringContaining('shut down with 1 cleanups pending'));
+      await untilClosed(sockets);
+    });
+  });
+
+  test.each(Object.keys(withSettings) as (keyof typeof withSettings)[])('is copied with %s', async (name) => {
+    await finishesOnCopy(withSettings[name]);
+  });
+
+  test('while a release waits for a connection of its mysql2 pool lets that release succeed', async () => {
+    const pool = createPool({ uri: urlOf('mysql'), connectionLimit: 1 });
+    const end = async (): Promise<void> => {
+      await pool.getConnection();
+      const queued = once(pool.pool, 'enqueue');
+      const released = lease.release();
+      await queued;
+      await Promise.all([pool.end(), released]);
+    };
+    const { locks, close } = await startWithClient({ backend: mysql(pool), close: end });
+    const lease = await locks.acquire('seat');
+    await close();
+    expect(warnings).toEqual([]);
+  });
+
+  test.each(names)('in onApplicationShutdown lets the last lock be released: %s', async (name) => {
+    await closeDuringRequest(name, 'onApplicationShutdown');
+    expect(warnings).toEqual([]);
+    expect(await isLocked(name)).toBe(false);
+  });
+
+  test.each<Name>([...names, 'redlock'])(
+    'by an injected provider leaves no lock behind: %s',
     async (name) => {
-      await closeDuringRequest(name, 'onApplicationShutdown');
-      expect(warnings).toEqual([]);
+      const { backend, close } = clients[name]();
+      @Module({
+        providers: [{ provide: 'client', useValue: { onApplicationShutdown: close } }],
+        exports: ['client'],
+      })
+      class ClientModule {}
+      const locks = LockModule.forRootAsync({
+        imports: [ClientModule],
+        inject: ['client'],
+        useFactory: () => ({ backend, prefix: `${name}-onApplicationShutdown` }),
+      });
+      const app = await (await Test.createTestingModule({ imports: [locks] }).compile()).init();
+      await app.get(LockService).acquire('seat');
+      await app.close();
+      expect(warnings.join()).not.toContain('has closed the client');
       expect(await isLocked(name)).toBe(false);
     },
   );
-
-  test.each<Name>([...names, 'redlock'])('by an injected provider outlasts the locks: %s', async (name) => {
-    const { backend, close } = clients[name]();
-    @Module({
-      providers: [{ provide: 'client', useValue: { onApplicationShutdown: close } }],
-      exports: ['client'],
-    })
-    class ClientModule {}
-    const locks = LockModule.forRootAsync({
-      imports: [ClientModule],
-      inject: ['client'],
-      useFactory: () => ({ backend, prefix: `${name}-onApplicationShutdown` }),
-    });
-    const app = await (await Test.createTestingModule({ imports: [locks] }).compile()).init();
-    await app.get(LockService).acquire('seat');
-    await app.close();
-    expect(warnings.join()).not.toContain('has closed the client');
-    expect(await isLocked(name)).toBe(false);
-  });
 });

@@ -6,9 +6,11 @@ import {
   coreOf,
   destroyConnection,
   hasIdleConnection,
+  isEnding,
   isOldDriver,
   onEachSocket,
   optionsOf,
+  poolLike,
   streamsOf,
 } from '../../../lib/backends/mysql/driver-internals.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
@@ -29,6 +31,18 @@ it('a pool exposes its effective options', () => {
 it('a pool creates connections from its mutable configuration', async () => {
   Object.assign(connectionConfigOf(coreOf(pool)), { database: 'mysql' });
   expect((await pool.query('SELECT DATABASE() AS name'))[0]).toEqual([{ name: 'mysql' }]);
+});
+
+it('a pool reveals that it is ending, and can then be copied with its options and listeners', async () => {
+  const given = createPool({ uri: server.url, connectionLimit: 2 });
+  given.pool.on('connection', (connection) => connection.query("SET @shop = 'set up'"));
+  expect(isEnding(coreOf(given))).toBe(false);
+  const ended = given.end();
+  expect(isEnding(coreOf(given))).toBe(true);
+  await ended;
+  const copy = poolLike(coreOf(given)) as Pool;
+  const [rows] = await copy.query('SELECT @shop AS state').finally(() => copy.end());
+  expect([rows, optionsOf(coreOf(copy)).connectionLimit]).toEqual([[{ state: 'set up' }], 2]);
 });
 
 it('a socket is reachable from the pool while connecting, and from its connection', async () => {

@@ -6,6 +6,7 @@ import {
   clientLike,
   destroyClient,
   isClient,
+  isEnding,
   noQueryTimeout,
   poolLike,
   PreparedQuery,
@@ -49,6 +50,14 @@ it('a pool can be cloned with its hidden password', async () => {
   (await clone.connect()).release();
   expect([clients.size, Reflect.get(clone.options, 'password')]).toEqual([1, 'secret']);
   await clone.end();
+});
+
+it('a pool reveals that it is ending', async () => {
+  const other = new pg.Pool();
+  expect(isEnding(other)).toBe(false);
+  const ended = other.end();
+  expect(isEnding(other)).toBe(true);
+  await ended;
 });
 
 it('a request can be withdrawn from the queue of a full pool', async () => {

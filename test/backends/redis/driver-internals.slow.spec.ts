@@ -8,6 +8,7 @@ import {
   failedCommandOf,
   forgetSubscription,
   hasPendingCommands,
+  isClosing,
   onEachSocket,
   optionsOf,
   primaryOf,
@@ -96,6 +97,23 @@ describe('ioredis', () => {
 
   it('exposes the selected database', async () => {
     expect(databaseOf(await connect({ db: 2 }))).toBe(2);
+  });
+
+  it.each(['quit', 'disconnect'] as const)('reveals %s() at once, and still its database', async (close) => {
+    const client = await connect();
+    await client.select(3);
+    expect(isClosing(client)).toBe(false);
+    const ended = Promise.all([once(client, 'end'), client[close]()]);
+    expect([client.status, isClosing(client)]).toEqual(['ready', true]);
+    await ended;
+    expect([isClosing(client), databaseOf(client)]).toEqual([true, 3]);
+  });
+
+  it('reveals that a cluster is closing', () => {
+    const cluster = new Cluster([server.url], { lazyConnect: true });
+    expect(isClosing(cluster)).toBe(false);
+    void cluster.quit();
+    expect([cluster.status, isClosing(cluster)]).toEqual(['disconnecting', true]);
   });
 
   it('exposes whether a command awaits its reply', async () => {

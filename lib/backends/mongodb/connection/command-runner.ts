@@ -4,7 +4,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { closedClient } from '../../shared/connection/closed-client.js';
 import type { MongodbSettings } from '../mongodb-settings.js';
 import { closeIdleConnections, isClosed, lacksPrimary, serversOf } from './driver-internals.js';
-import type { ChangeStream, Database, DriverClient, Session } from './driver.js';
+import type { ClientHandle, ChangeStream, Database, DriverClient, Session } from './driver.js';
 import { failureOf, isUnsent, requestError, textOf, type Effect, type WriteReply } from './mongodb-error.js';
 import { PoolQueue } from './pool-queue.js';
 import { repeatAfterStall } from './repeat-after-stall.js';
@@ -45,7 +45,7 @@ export class CommandRunner {
   constructor(
     private readonly settings: MongodbSettings,
     private readonly clock: Clock,
-    readonly client: () => DriverClient,
+    readonly client: ClientHandle['current'],
     readonly database: string,
     private readonly restores: RestoreDetector,
   ) {
@@ -105,7 +105,7 @@ export class CommandRunner {
 
   /** Reads majority-committed data that includes all that an earlier command with this `operationTime` has seen. */
   async aggregateAfter<T>(what: string, pipeline: object[], operationTime: unknown): Promise<T[]> {
-    const session = this.client().startSession({ causalConsistency: true });
+    const session = this.client(true).startSession({ causalConsistency: true });
     try {
       session.advanceOperationTime(operationTime);
       return await this.aggregate(what, pipeline, 'majority', session);
@@ -145,7 +145,7 @@ export class CommandRunner {
     const sent = { sentAtMs: 0 };
     let entered: PoolQueue | undefined;
     try {
-      const client = this.client();
+      const client = this.client(true);
       if (isClosed(client)) throw closedClient(`MongoDB at ${settings.node}`, what, undefined);
       if (lacksPrimary(client)) await this.waitForPrimary(what, client);
       const pool = settings.source.isSupplied ? PoolQueue.of(client) : undefined;

@@ -27,9 +27,9 @@ export class TopologyMonitor {
     this.lastSeen = topologyOf(this.followed);
   }
 
-  /** Returns the current client, and follows it if Mongoose has replaced the previous one. */
-  client(): DriverClient {
-    const client = this.handle.current();
+  /** Returns the current client, and follows it if it has replaced the previous one. */
+  client(isRequest?: boolean): DriverClient {
+    const client = this.handle.current(isRequest);
     if (client === this.followed || this.isStopped) return client;
     this.followed.off(EVENT, this.onChange);
     this.followed = client;

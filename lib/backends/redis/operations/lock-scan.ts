@@ -35,11 +35,12 @@ export async function* scanNames(
 ): AsyncGenerator<string[]> {
   const clientPrefix = keyPrefixOf(connection.client);
   const pattern = namePattern(clientPrefix + prefix, suffix);
-  for (const node of connection.servers.primaries()) {
+  const current = (await connection.successor()) ?? connection;
+  for (const node of current.servers.primaries()) {
     let cursor = '0';
     let count = page;
     do {
-      const [next, names] = await connection.scan(node, cursor, pattern, String(count));
+      const [next, names] = await current.scan(node, cursor, pattern, String(count));
       cursor = next;
       if (names.length < page / 2) count = Math.min(LARGE_PAGE, count * 2);
       yield names.map((name) => name.slice(clientPrefix.length));

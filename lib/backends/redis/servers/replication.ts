@@ -2,7 +2,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import { lockName } from '../operations/key-names.js';
 import { keyPrefixOf, type RedisNode } from '../client/redis-client.js';
-import type { RedisConnection } from '../client/redis-connection.js';
+import type { Carrier, RedisConnection } from '../client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis-settings.js';
 import { ReplicaAcks, type Confirmation } from './replica-acks.js';
 
@@ -39,8 +39,7 @@ export class Replication {
 
 /** Captures the connection and socket that will carry one write. */
 export class ReplicatedWrite {
-  private readonly node: RedisNode | undefined;
-  private readonly stream: unknown;
+  private readonly carrier: Carrier;
 
   constructor(
     private readonly connection: RedisConnection,
@@ -48,8 +47,7 @@ export class ReplicatedWrite {
     private readonly timeoutMs: number,
     key: string,
   ) {
-    this.node = connection.servers.nodeOf(key);
-    this.stream = this.node?.stream;
+    this.carrier = connection.carrierOf(key);
   }
 
   /** @throws BackendError `unknown` when too few replicas have the grant */
@@ -103,7 +101,7 @@ export class ReplicatedWrite {
     limitMs: number,
     hasWrite: (node: RedisNode, name: string) => Promise<boolean>,
   ): Confirmation {
-    const { node, stream } = this;
+    const { node, stream } = this.carrier;
     const { client, servers } = this.connection;
     if (!node) {
       throw new BackendError(

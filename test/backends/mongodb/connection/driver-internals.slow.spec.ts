@@ -4,6 +4,7 @@ import * as driver from 'mongodb';
 import mongoose from 'mongoose';
 import type { DriverClient } from '../../../../lib/backends/mongodb/connection/driver.js';
 import {
+  copyIfClosing,
   forgetElectionTerm,
   ignoresRestoredPrimary,
   isClosed,
@@ -26,7 +27,7 @@ afterAll(() => server.stop());
 describe.each([
   ['mongodb', driver],
   ['mongoose', mongoose.mongo],
-])('a client of %s', (_, { MongoClient, ObjectId }) => {
+])('a client of %s', (name, { MongoClient, ObjectId }) => {
   const newClient = () =>
     new MongoClient(server.url, { heartbeatFrequencyMS: 500 }) as unknown as DriverClient;
 
@@ -39,6 +40,28 @@ describe.each([
     expect(state()).toEqual([false, ['RSPrimary']]);
     await client.close();
     expect(state()).toEqual([true, []]);
+  });
+
+  it('can be copied with its options as soon as it closes, also if it is of a subclass', async () => {
+    const auth = await server.createUser(`user of ${name}`, ['find']);
+    class ShopClient extends MongoClient {
+      constructor() {
+        const url = new URL(server.url);
+        url.searchParams.set('authMechanism', 'SCRAM-SHA-256');
+        super(url.href, { auth, maxPoolSize: 7 });
+      }
+    }
+    const client = (await new ShopClient().connect()) as unknown as DriverClient;
+    expect(copyIfClosing(client)).toBeUndefined();
+    const closed = client.close();
+    const copy = copyIfClosing(client)!;
+    await closed;
+    const status = await copy
+      .db()
+      .command({ connectionStatus: 1 }, {})
+      .finally(() => copy.close());
+    expect(status).toMatchObject({ authInfo: { authenticatedUsers: [{ user: auth.username }] } });
+    expect([copy instanceof ShopClient, copy.options.maxPoolSize]).toEqual([false, 7]);
   });
 
   it('ignores a primary with a lower election term until the term is reset', async () => {
