@@ -38,7 +38,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
-import { withSuppliedClients } from '../../spi/supplied-clients.js';
+import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -79,8 +79,7 @@ export function mysql(...given: unknown[]): LockBackend {
   if (isPool(target)) {
     const warnings = ignoredBesideClient('mysql', more, withoutLockSettings(more));
     const pool = toPromisePool(target);
-    // The application can close the pool through any of its promise wrappers.
-    return withSuppliedClients(backendOf({ pool, warnings }, more), [coreOf(pool)]);
+    return withSuppliedClient(backendOf({ pool, warnings }, more));
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);

@@ -30,7 +30,7 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
-import { withSuppliedClients } from '../../spi/supplied-clients.js';
+import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -69,7 +69,7 @@ export function postgres(...given: unknown[]): LockBackend {
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
   if (isPool(target)) {
     const warnings = ignoredBesideClient('postgres', more, withoutLockSettings(more));
-    return withSuppliedClients(backendOf({ pool: target, warnings }, more), [target]);
+    return withSuppliedClient(backendOf({ pool: target, warnings }, more));
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(postgresConfig(target, more), settings);
