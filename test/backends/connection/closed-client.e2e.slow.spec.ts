@@ -249,17 +249,18 @@ describe('a user-supplied client closed', () => {
 
   test('while a release waits for a connection of its mysql2 pool lets that release succeed', async () => {
     const pool = createPool({ uri: urlOf('mysql'), connectionLimit: 1 });
+    let released: Promise<boolean> | undefined;
     const end = async (): Promise<void> => {
       await pool.getConnection();
       const queued = once(pool.pool, 'enqueue');
-      const released = lease.release();
+      released = lease.release();
       await queued;
-      await Promise.all([pool.end(), released]);
+      await Promise.allSettled([pool.end(), released]);
     };
     const { locks, close } = await startWithClient({ backend: mysql(pool), close: end });
     const lease = await locks.acquire('seat');
     await close();
-    expect(warnings).toEqual([]);
+    expect([await released, warnings]).toEqual([true, []]);
   });
 
   test.each(names)('in onApplicationShutdown lets the last lock be released: %s', async (name) => {
