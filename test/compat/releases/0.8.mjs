@@ -12,6 +12,30 @@ export default {
   replacements: previous.replacements,
   changes: [
     {
+      file: 'backends/connection/closed-client.e2e.slow.spec.ts',
+      titles: ['in onModuleDestroy during a request is reported'],
+      note: 'the locks finish on a connection of their own',
+    },
+    {
+      file: 'companions/typeorm-shutdown.slow.spec.ts',
+      note: 'It waits for the running work before your `onApplicationShutdown` hooks',
+    },
+    {
+      file: 'module/supplied-client.e2e.slow.spec.ts',
+      titles: [
+        'work and requests finish before the client is closed',
+        'the client gets its methods back',
+        'while the close of the client waits',
+        'does not make the client close first',
+        'does not wait for a pause',
+        'a consumer gets its locks during a close that nobody awaits',
+        'do not wait in a hook',
+        'logs its 1 errors',
+        'calls no method of a provider that is a proxy',
+      ],
+      note: 'no longer waits for a pause in the work',
+    },
+    {
       file: '**/once-per-tick.*',
       titles: ['runs each tick once, with a second instance or an alias'],
       internal: 'a timer for an alias, which @nestjs/schedule 12.0.4 no longer creates',
