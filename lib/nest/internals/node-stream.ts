@@ -2,6 +2,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import { addAbortSignal, type Readable, type Writable } from 'node:stream';
 
+interface WebController {
+  error(reason: unknown): void;
+}
+
 /** The private state of a web stream's controller. */
 interface WebSource {
   readonly pulling: boolean;
@@ -52,15 +56,22 @@ export function destinationsOf(stream: Readable): Writable[] {
 
 /** Fails a locked web stream, and resolves when its source has been cancelled. Never rejects. */
 export async function abortWebStream(stream: ReadableStream, reason: unknown): Promise<void> {
-  const cancel = async (): Promise<unknown> => webSourceOf(stream)?.cancelAlgorithm(reason);
-  const cancelled = cancel().catch(() => undefined);
+  // A failed stream forgets its source. It must fail first, because a source may close it when it is cancelled.
+  const cancelSource = webSourceOf(stream)?.cancelAlgorithm;
   // Node accepts web streams, although its types do not
   addAbortSignal(AbortSignal.abort(reason), stream as object as Readable);
-  await cancelled;
+  // Node ignores that signal for a byte stream.
+  controllerOf(stream)?.error(reason);
+  const cancel = async (): Promise<unknown> => cancelSource?.(reason);
+  await cancel().catch(() => undefined);
+}
+
+function controllerOf(stream: object): WebController | undefined {
+  return stateOf<{ readonly controller?: WebController }>(stream)?.controller;
 }
 
 function webSourceOf(stream: object): WebSource | undefined {
-  const source = stateOf<WebSource>(stateOf<{ controller: unknown }>(stream)?.controller);
+  const source = stateOf<WebSource>(controllerOf(stream));
   return typeof source?.pullAlgorithm === 'function' ? source : undefined;
 }
 

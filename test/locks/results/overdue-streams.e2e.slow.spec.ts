@@ -117,6 +117,21 @@ const READERS: Record<string, (closed?: Gate) => readonly [object, () => () => P
       },
     ];
   },
+  'a byte stream': (closed) => {
+    const stream = new ReadableStream({
+      type: 'bytes',
+      pull: (controller) => controller.enqueue(new Uint8Array(8)),
+      cancel: () => closed?.opened,
+    });
+    return [
+      stream,
+      () => {
+        const reader = stream.getReader();
+        void reader.read();
+        return () => reader.read();
+      },
+    ];
+  },
 };
 
 describe.each(Object.entries(READERS))('%s that waits for its reader', (_, create) => {
