@@ -3,12 +3,12 @@ import { dispatchAwaitable, dispatchDetached, dispatchTracked } from '../core/co
 import { confine, contextCheckpoint } from '../core/context/scope-storage.js';
 import { targetOf } from '../nest/internals/instrumented-providers.js';
 import { hasMethods } from '../common/reflection.js';
-import { patchMethod } from './patch-method.js';
+import { PATCHES } from '../nest/patching/patches.js';
 
 type Dispatch = (this: object, ...args: unknown[]) => unknown;
 type Around = (dispatch: () => unknown) => unknown;
 interface Observer {
-  next(event: unknown): void;
+  readonly next: (event: unknown) => void;
 }
 
 /** The emitters of applications with a lock service, and whether any of their services is strict. */
@@ -22,15 +22,17 @@ export function trackEventsOf(prototype: object | undefined, instance: unknown, 
   if (hasMethods(prototype, 'emit', 'emitAsync', 'onAny')) {
     if (!strictness.has(instance)) separateListeners(instance);
     register(instance, isStrict);
-    patchMethod(prototype, 'emit', intercept(dispatchTracked));
+    PATCHES.eventEmitter.wrap(prototype, 'emit', intercept(dispatchTracked));
     // An emitter that awaits its listeners does not overlap them, so sharing its lock deserves no warning.
-    patchMethod(prototype, 'emitAsync', intercept(confine, dispatchAwaitable));
+    PATCHES.eventEmitter.wrap(prototype, 'emitAsync', intercept(confine, dispatchAwaitable));
   } else if (hasMethods(prototype, 'publish', 'publishAll', 'registerSagas')) {
     // Handlers and sagas subscribe to this subject, whichever publisher feeds it.
     const subject = (instance as { subject$?: object }).subject$;
-    if (!subject) return;
+    if (!subject || typeof Reflect.get(subject, 'next') !== 'function') return;
     if (!strictness.has(subject))
-      Reflect.set(subject, 'next', intercept(dispatchTracked)(separateObservers(subject)));
+      PATCHES.eventBus.override<Dispatch>(subject, 'next', (next) =>
+        intercept(dispatchTracked)(separateObservers(subject, next)),
+      );
     register(subject, isStrict);
   }
 }
@@ -45,8 +47,7 @@ function register(emitter: object, isStrict: boolean): void {
  */
 function separateListeners(emitter: object): void {
   let event: unknown = Reflect.get(emitter, 'event');
-  Reflect.defineProperty(emitter, 'event', {
-    configurable: true,
+  PATCHES.eventEmitter.intercept(emitter, 'event', {
     get: () => event,
     set: (value: unknown) => {
       event = value;
@@ -55,14 +56,16 @@ function separateListeners(emitter: object): void {
   });
 }
 
-/** The same for the observers of a Subject. Returns its `next`. */
-function separateObservers(subject: object): Dispatch {
-  const next = Reflect.get(subject, 'next') as Dispatch;
+/** The same for the observers of a Subject. Returns a wrapper of its `next`. */
+function separateObservers(subject: object, next: Dispatch): Dispatch {
   return function (...args) {
     for (const observer of (subject as { observers?: Observer[] | null }).observers ?? []) {
       if (Object.hasOwn(observer, 'next')) continue;
-      const notify = observer.next.bind(observer);
-      observer.next = (event) => confine(() => notify(event));
+      PATCHES.eventBus.override<Observer['next']>(
+        observer,
+        'next',
+        (notify) => (event) => confine(() => notify.call(observer, event)),
+      );
     }
     return next.apply(this, args);
   };

@@ -3,6 +3,7 @@ import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { isInstrumented, unwrapProvider } from '../nest/internals/instrumented-providers.js';
 import { onLateInstances } from '../nest/internals/late-instances.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
+import { hasRefusedPatch } from '../nest/patching/patches.js';
 import { trackEventsOf } from './event-libraries.js';
 import { hasClasslessClients } from './transactions/adapters/prisma-8.js';
 import { candidateOf, trackClients, trackLoadedLibraries } from './transactions/client-discovery.js';
@@ -72,7 +73,7 @@ export class LibraryHooks {
   private trackTransactions(roots: Iterable<Candidate> = this.candidates()): Map<string, Tracking> {
     const found = trackClients(roots);
     for (const [name, tracking] of found) {
-      if (tracking === 'unsupported' && this.libraries.get(name) !== tracking)
+      if (tracking === 'unsupported' && this.libraries.get(name) !== tracking && !hasRefusedPatch(name))
         nestLogSink('LockModule').warn(
           `LockModule cannot track the transactions of this version of ${name}, so locks are released before the commit. Lock before you open a transaction, or open it through trackTransaction().`,
         );

@@ -7,7 +7,7 @@ import { runAsHandler } from '../core/boundaries/handler-scope.js';
 import { asTick } from '../nest/invocation/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
-import { patchMethod } from './patch-method.js';
+import { PATCHES } from '../nest/patching/patches.js';
 
 /** The metadata that marks a handler in @nestjs/bull, @ssut/nestjs-sqs, the pg-boss modules and nestjs-graphile-worker. */
 const METHOD_MARKS: ReadonlySet<unknown> = new Set([
@@ -33,15 +33,17 @@ export function trackHandlersOf(prototype: object | undefined): void {
   if (typeof type !== 'function' || type === Object) return;
 
   for (const [mark, name] of CLASS_MARKS)
-    if (Reflect.hasMetadata(mark, type)) patchMethod(prototype, name, asHandler);
-  for (const name of markedMethodsOf(prototype)) patchMethod(prototype, name, asHandler);
+    if (Reflect.hasMetadata(mark, type)) PATCHES.cqrsHandlers.wrap(prototype, name, asHandler);
+  for (const name of markedMethodsOf(prototype)) PATCHES.workerMethods.wrap(prototype, name, asHandler);
 
   if (hasMethods(prototype, 'loadEventListeners', 'subscribeToEventIfListener'))
     // @nestjs/event-emitter calls this for each event and listener
-    patchMethod(prototype, 'wrapFunctionInTryCatchBlocks', asHandler);
+    PATCHES.eventListeners.wrapRequired(prototype, 'wrapFunctionInTryCatchBlocks', asHandler);
   else if (hasMethods(prototype, 'explore', 'lookupSchedulers'))
     // @nestjs/schedule calls this once for each job, and gives the result to a timer
-    patchMethod<(this: object, method: Method, instance: object, ...rest: unknown[]) => Method>(
+    PATCHES.scheduledMethods.wrapRequired<
+      (this: object, method: Method, instance: object, ...rest: unknown[]) => Method
+    >(
       prototype,
       'wrapFunctionInTryCatchBlocks',
       (original) =>
@@ -49,9 +51,11 @@ export function trackHandlersOf(prototype: object | undefined): void {
           return asHandler(original.call(this, asTick(method, instance), instance, ...rest));
         },
     );
-  else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor'))
-    // the explorer of @nestjs/bullmq
-    trackBullMqWorker((type as { _workerClass?: { prototype?: object } })._workerClass?.prototype);
+  else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor')) {
+    // the explorer of @nestjs/bullmq, whose class of workers a test may have replaced
+    const worker = (type as { _workerClass?: { prototype?: object } })._workerClass?.prototype;
+    if (hasMethods(worker, 'processJob')) PATCHES.bullMq.wrapRequired(worker, 'callProcessJob', asHandler);
+  }
 }
 
 /** Finds the BullMQ workers that a provider has created itself. Call after `onModuleInit`. */
@@ -66,7 +70,7 @@ export function trackWorkersIn(instance: unknown): void {
 
 function trackBullMqWorker(prototype: object | undefined): void {
   if (hasMethods(prototype, 'callProcessJob', 'processJob'))
-    patchMethod(prototype, 'callProcessJob', asHandler);
+    PATCHES.bullMq.wrap(prototype, 'callProcessJob', asHandler);
 }
 
 function markedMethodsOf(prototype: object): string[] {

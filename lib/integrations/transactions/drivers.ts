@@ -1,5 +1,5 @@
 /** Observes the statements that begin a transaction on pg and mysql2, which are CommonJS modules in every application. */
-import { patchMethod } from '../patch-method.js';
+import { PATCHES } from '../../nest/patching/patches.js';
 import { exportedClass, watchLoadedModules } from './loaded-modules.js';
 import type { Method } from './transaction-library.js';
 
@@ -17,7 +17,7 @@ export function onDriverBegin(listener: BeginListener): void {
   for (const module of newModules())
     if (CONNECTION_FILES.test(module.path)) connectionClasses.push(exportedClass(module.exports));
   // Every time, because instrumentation such as @nestjs/observe restores the original method when it starts again.
-  for (const prototype of connectionClasses) patchMethod(prototype, 'query', observeQuery);
+  for (const prototype of connectionClasses) PATCHES.sqlDrivers.wrap(prototype, 'query', observeQuery);
   listeners.add(listener);
 }
 

@@ -12,6 +12,7 @@ import {
   type Orchestrator,
 } from '../../nest/internals/cron-time-class.js';
 import type { CronOptions, Schedule } from '../../nest/internals/schedule.js';
+import { PATCHES } from '../../nest/patching/patches.js';
 import type { MethodTimer } from '../../runtime/group-work.js';
 import { systemZone } from '../definitions/job-plan.js';
 import { isWithinStops, type TimerStop } from '../definitions/timer-stop.js';
@@ -191,11 +192,10 @@ export class SchedulerTimers {
     for (const orchestrator of this.orchestrators) this.observeMounting(orchestrator);
     for (const registry of this.registries) {
       for (const [name, timer] of registry.getCronJobs()) this.observeTimer(name, timer);
-      const add = registry.addCronJob.bind(registry);
-      registry.addCronJob = (name, timer) => {
-        add(name, timer);
+      PATCHES.timers.override<Registry['addCronJob']>(registry, 'addCronJob', (add) => (name, timer) => {
+        add.call(registry, name, timer);
         this.observeTimer(name, timer);
-      };
+      });
       // a test's replacement of the registry may have only the methods for cron jobs
       if (hasMethods(registry, 'addInterval', 'deleteInterval')) this.observeIntervals(registry);
     }
@@ -218,31 +218,28 @@ export class SchedulerTimers {
 
   /** Wraps the method in which a scheduler creates its cron timers, to maintain `isMounting` and `isMounted`. */
   private observeMounting(orchestrator: Orchestrator): void {
-    const mount = orchestrator.mountCron.bind(orchestrator);
-    orchestrator.mountCron = () => {
+    PATCHES.timers.override<() => void>(orchestrator, 'mountCron', (mount) => () => {
       this.isMounting = true;
       try {
-        mount();
+        mount.call(orchestrator);
         this.isMounted = true;
       } finally {
         this.isMounting = false;
       }
-    };
+    });
   }
 
   /** Wraps the registry's methods for intervals, to record when each one is added and deleted. */
   private observeIntervals(registry: Registry): void {
-    const add = registry.addInterval.bind(registry);
-    const remove = registry.deleteInterval.bind(registry);
-    registry.addInterval = (name, timer) => {
-      add(name, timer);
+    PATCHES.timers.override<Registry['addInterval']>(registry, 'addInterval', (add) => (name, timer) => {
+      add.call(registry, name, timer);
       this.intervalStops.onStarted(name);
-    };
-    registry.deleteInterval = (name) => {
-      remove(name);
+    });
+    PATCHES.timers.override<Registry['deleteInterval']>(registry, 'deleteInterval', (remove) => (name) => {
+      remove.call(registry, name);
       this.hasDeletedInterval = true;
       this.intervalStops.onStopped(name);
-    };
+    });
   }
 
   /**
@@ -254,38 +251,41 @@ export class SchedulerTimers {
    * - `fireOnTick`, to tell ticks from direct calls.
    */
   private observeTimer(name: string, timer: CronTimer): void {
-    const { start, stop, fireOnTick } = timer;
     this.hasSeenCronTimer = true;
     for (const { cronJobs } of this.orchestrators) {
       const options = cronJobs?.[name]?.options;
       if (options) this.names.set(options, [...new Set([...(this.names.get(options) ?? []), name])]);
     }
     if (isActive(timer)) this.cronStops.onStarted(name);
-    if (!start || !stop || !fireOnTick || this.histories.has(timer)) return;
+    if (!hasMethods(timer, 'start', 'stop', 'fireOnTick') || this.histories.has(timer)) return;
     const addedMs = wallNowMs();
     const history: TimerHistory = { addedMs, startedMs: isActive(timer) ? addedMs : undefined };
     this.histories.set(timer, history);
     let { cronTime, lastExecution } = timer;
-    timer.start = () =>
-      outsideOfRuns(() => {
-        this.cronStops.onStarted(name);
-        withTrigger(undefined, () => start.call(timer));
-        // Only the first start and a start with a new time change the schedule. A plain restart does not.
-        if (cronTime === timer.cronTime && history.startedMs !== undefined) return;
-        ({ cronTime } = timer);
-        history.startedMs ??= wallNowMs();
-        this.onTimerChanged();
-      });
-    timer.stop = () => {
+    PATCHES.timers.override<() => void>(
+      timer,
+      'start',
+      (start) => () =>
+        outsideOfRuns(() => {
+          this.cronStops.onStarted(name);
+          withTrigger(undefined, () => start.call(timer));
+          // Only the first start and a start with a new time change the schedule. A plain restart does not.
+          if (cronTime === timer.cronTime && history.startedMs !== undefined) return;
+          ({ cronTime } = timer);
+          history.startedMs ??= wallNowMs();
+          this.onTimerChanged();
+        }),
+    );
+    PATCHES.timers.override<() => unknown>(timer, 'stop', (stop) => () => {
       this.cronStops.onStopped(name);
       return stop.call(timer);
-    };
-    timer.fireOnTick = () => {
+    });
+    PATCHES.timers.override<() => unknown>(timer, 'fireOnTick', (fireOnTick) => () => {
       // `cron` sets `lastExecution` just before it fires a tick. A user's own call of `fireOnTick()` does not.
       const isDue = timer.lastExecution !== lastExecution;
       ({ lastExecution } = timer);
       return withTrigger(isDue ? { timer } : undefined, () => fireOnTick.call(timer));
-    };
+    });
   }
 
   private get all(): CronTimer[] {

@@ -19,6 +19,7 @@ import { ScopedRequest } from '../requests/scoped-request.js';
 import { isHandlerMethod } from './handler-metadata.js';
 import { methodOf, scheduleOf } from './schedule.js';
 import { nestLogSink } from '../logging/log-sink.js';
+import { PATCHES } from '../patching/patches.js';
 import { holdBackUndefined } from './rpc-replies.js';
 import { watchRpcServers } from './rpc-servers.js';
 
@@ -86,7 +87,8 @@ export class HandlerHook {
    */
   onModuleInit(): void {
     this.install();
-    if (!this.hosts && this.isNeeded) nestLogSink('LockService').warn(UNSUPPORTED_NEST);
+    if (!this.hosts && !PATCHES.requests.isRefused && this.isNeeded)
+      nestLogSink('LockService').warn(UNSUPPORTED_NEST);
     const { modules } = this.providers;
     const needing = selective.has(modules) ? prototypesReaching('request-locks', modules) : undefined;
     this.register((prototype) => needing?.has(prototype) === true);
@@ -110,7 +112,7 @@ export class HandlerHook {
 
   /**
    * Patches Nest's InterceptorsConsumer if that is needed and has not been done in this process, and sets `hosts`. That
-   * stays undefined if no patch is needed, or if this version of Nest lacks the expected methods.
+   * stays undefined if no patch is needed, or if this version of Nest lacks the expected methods or refuses.
    */
   private install(): void {
     const consumer = Object.getPrototypeOf(
@@ -182,17 +184,25 @@ function isGuarded(
   return isDecorated || interceptors.some(lockInterceptorOptions);
 }
 
-/**
- * Replaces the consumer's `intercept`, which Nest calls for every request. The replacement opens a request scope if the
- * handler needs one, and lets the guards see when the handler ends and when its result is dropped.
- *
- * @returns the map, empty at first, in which lock modules register the classes and instances that need a scope
- */
-function patch(consumer: Consumer): Hosts {
-  const { intercept } = consumer;
+/** Returns the map, empty at first, in which lock modules register the classes and instances that need a scope. */
+function patch(consumer: Consumer): Hosts | undefined {
   const hosts: Hosts = new WeakMap();
-  consumer[HOSTS] = hosts;
-  consumer.intercept = function (interceptors, args, instance, method, next, ...rest) {
+  if (
+    !PATCHES.requests.override<Consumer['intercept']>(consumer, 'intercept', (original) =>
+      observeRequests(original, hosts),
+    )
+  )
+    return undefined;
+  Reflect.set(consumer, HOSTS, hosts);
+  return hosts;
+}
+
+/**
+ * Wraps the consumer's `intercept`, which Nest calls for every request. The wrapper opens a request scope if the
+ * handler needs one, and lets the guards see when the handler ends and when its result is dropped.
+ */
+function observeRequests(intercept: Consumer['intercept'], hosts: Hosts): Consumer['intercept'] {
+  return function (interceptors, args, instance, method, next, ...rest) {
     const [type] = rest;
     const prototype = (Object.getPrototypeOf(instance ?? {}) ?? Object.prototype) as object;
     const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
@@ -234,7 +244,6 @@ function patch(consumer: Consumer): Hosts {
     };
     return request ? request.start(handler, follow) : confine(() => follow(interceptors, handler));
   };
-  return hosts;
 }
 
 /**

@@ -1,27 +1,25 @@
 /** Observes the instances that Nest creates after the startup, by wrapping `instantiateClass` of its private Injector. */
 import { ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { classOf, isObject } from '../../common/reflection.js';
+import { PATCHES } from '../patching/patches.js';
 import type { Wrapper } from './dependency-graph.js';
 import { providerIdentity } from './instrumented-providers.js';
 
 /** Returns whether it wants the provider's later instances too. They are usually like the first. */
 type Listener = (instances: readonly unknown[]) => boolean;
 
-interface Injector {
-  instantiateClass?: (
-    this: Injector,
-    dependencies: unknown,
-    wrapper: Wrapper,
-    ...rest: unknown[]
-  ) => Promise<unknown>;
-}
+type Instantiate = (
+  this: object,
+  dependencies: unknown,
+  wrapper: Wrapper,
+  ...rest: unknown[]
+) => Promise<unknown>;
 
 interface ModuleInternals {
   readonly container?: { getModules(): ModulesContainer };
 }
 
 const listeners = new WeakMap<ModulesContainer, Listener>();
-const injectorClasses = new WeakSet<Injector>();
 /** The providers whose instances are no longer observed. */
 const finished = new WeakSet<Wrapper>();
 
@@ -32,11 +30,12 @@ const finished = new WeakSet<Wrapper>();
 export function onLateInstances(modules: ModulesContainer, listener: Listener): void {
   listeners.set(providerIdentity(modules), listener);
   const moduleRef: unknown = modules.values().next().value?.providers.get(ModuleRef)?.instance;
-  const injector: Injector | undefined = classOf((moduleRef as { injector?: object } | undefined)?.injector);
-  const instantiate = injector?.instantiateClass;
-  if (!instantiate || injectorClasses.has(injector)) return;
-  injectorClasses.add(injector);
-  injector.instantiateClass = function (dependencies, wrapper, ...rest) {
+  const injector = classOf((moduleRef as { injector?: object } | undefined)?.injector);
+  PATCHES.injector.wrapRequired(injector, 'instantiateClass', reportInstances);
+}
+
+function reportInstances(instantiate: Instantiate): Instantiate {
+  return function (dependencies, wrapper, ...rest) {
     const creating = instantiate.call(this, dependencies, wrapper, ...rest);
     const notify = finished.has(wrapper) ? undefined : listenerOf(wrapper);
     return notify ? creating.then((instance) => report(wrapper, instance, notify)) : creating;

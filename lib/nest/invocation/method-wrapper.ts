@@ -8,6 +8,8 @@ const shared = globalThis as { [SHARED]?: WeakMap<object, Method> };
 /** Maps wrappers to wrapped methods. Shared by all loaded copies of this package. */
 const originals = (shared[SHARED] ??= new WeakMap());
 
+export type CallListener = (...args: unknown[]) => void;
+
 type Around = (self: object, args: unknown[]) => unknown;
 
 /** Wraps a method for a decorator, and reports its calls to the job run around them. */
@@ -44,16 +46,22 @@ export function originalOf(method: Method): Method {
   return original;
 }
 
-/** Reports each call of an object's method, before it or once it has returned. Ignores a method that is missing. */
+/** Reports each call of a short-lived object's method. Ignores a method that is missing. */
 export function watchCalls(
   target: object,
   when: 'before' | 'after',
   name: string,
-  listener: (...args: unknown[]) => void,
+  listener: CallListener,
 ): void {
   const method: unknown = Reflect.get(target, name);
   if (typeof method !== 'function') return;
-  const value = new Proxy(method, {
+  const value = reportingCalls(method as Method, when, listener);
+  Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
+}
+
+/** Returns a wrapper that reports each call of a method, before it or once it has returned. */
+export function reportingCalls(method: Method, when: 'before' | 'after', listener: CallListener): Method {
+  return new Proxy(method, {
     apply: (original, self, args: unknown[]) => {
       if (when === 'before') listener(...args);
       const result: unknown = Reflect.apply(original, self, args);
@@ -61,5 +69,4 @@ export function watchCalls(
       return result;
     },
   });
-  Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
 }

@@ -1,7 +1,8 @@
 /** Observes whether a RabbitMQ message is acknowledged or rejected. It never does either itself. */
 import { classOf, hasMethods, isObject } from '../../common/reflection.js';
 import { isManualConsumer } from '../internals/rpc-servers.js';
-import { watchCalls } from '../invocation/method-wrapper.js';
+import { reportingCalls, type CallListener, type Method } from '../invocation/method-wrapper.js';
+import { PATCHES, type MemberOf } from '../patching/patches.js';
 import type { HandlerCall } from './handler-call.js';
 import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 
@@ -79,12 +80,18 @@ class ChannelWatcher {
 
   constructor(channel: object) {
     this.isManual = isManualConsumer(channel);
+    const watch = (name: MemberOf<'rabbitMq'>, listener: CallListener): void => {
+      if (typeof Reflect.get(channel, name) === 'function')
+        PATCHES.rabbitMq.override<Method>(channel, name, (method) =>
+          reportingCalls(method, 'before', listener),
+        );
+    };
     // A verdict also counts if it cannot be sent, because the connection is lost.
-    watchCalls(channel, 'before', 'ack', (message, allUpTo) => this.settle('acknowledged', message, allUpTo));
-    watchCalls(channel, 'before', 'nack', (message, allUpTo) => this.settle('rejected', message, allUpTo));
-    watchCalls(channel, 'before', 'reject', (message) => this.settle('rejected', message, false));
-    watchCalls(channel, 'before', 'ackAll', () => this.settleUpTo('acknowledged', Infinity));
-    watchCalls(channel, 'before', 'nackAll', () => this.settleUpTo('rejected', Infinity));
+    watch('ack', (message, allUpTo) => this.settle('acknowledged', message, allUpTo));
+    watch('nack', (message, allUpTo) => this.settle('rejected', message, allUpTo));
+    watch('reject', (message) => this.settle('rejected', message, false));
+    watch('ackAll', () => this.settleUpTo('acknowledged', Infinity));
+    watch('nackAll', () => this.settleUpTo('rejected', Infinity));
   }
 
   deliveryOf(message: Message): RabbitMqDelivery {

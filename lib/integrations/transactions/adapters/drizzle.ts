@@ -1,6 +1,6 @@
 /** Tracks Drizzle. A database passes its transactions and statements to a session, whose class depends on the driver. */
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClasses } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
@@ -58,8 +58,8 @@ function trackSessionClass(prototype: object): Tracking {
   // The transaction is a lazy value, which runs in a context of its own.
   if (kindOf(prototype).includes('Effect')) return 'unsupported';
   return trackingOf(
-    patchMethod(prototype, 'prepareQuery', trackStatement),
-    patchMethod(prototype, 'transaction', trackCallback),
+    PATCHES.drizzle.wrap(prototype, 'prepareQuery', trackStatement),
+    PATCHES.drizzle.wrap(prototype, 'transaction', trackCallback),
   );
 }
 
@@ -86,7 +86,7 @@ function trackCallback(original: Transact<Session>): Transact<Session> {
 function bind(tx: Tx, transaction: SqlTransaction): void {
   transactions.set(tx.session, transaction);
   registerTransactionObject(tx, transaction.tracked);
-  patchMethod(classOf(tx), 'transaction', trackSavepoint);
+  PATCHES.drizzle.wrapOnce(classOf(tx), 'transaction', trackSavepoint);
 }
 
 /** Some drivers create savepoints themselves, and give each a new session. */

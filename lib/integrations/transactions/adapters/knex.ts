@@ -6,7 +6,7 @@ import { onSettled } from '../../../common/on-settled.js';
 import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
@@ -54,11 +54,11 @@ export const knex: TransactionLibrary = {
 
 function trackClientClass(prototype: object | undefined): Tracking | undefined {
   if (!hasRealMethods(prototype, 'transaction', 'acquireConnection', 'queryCompiler')) return undefined;
-  patchMethod(prototype, 'initializePool', trackNewClients);
+  PATCHES.knex.wrap(prototype, 'initializePool', trackNewClients);
   return trackingOf(
-    patchMethod(prototype, 'query', trackStatement),
-    patchMethod(prototype, 'stream', trackStatement),
-    patchMethod(prototype, 'transaction', trackBegin),
+    PATCHES.knex.wrap(prototype, 'query', trackStatement),
+    PATCHES.knex.wrap(prototype, 'stream', trackStatement),
+    PATCHES.knex.wrap(prototype, 'transaction', trackBegin),
   );
 }
 

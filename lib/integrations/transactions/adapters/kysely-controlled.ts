@@ -1,7 +1,7 @@
 /** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
 import { onSettled } from '../../../common/on-settled.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import type { SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf } from '../../../common/reflection.js';
 import type { Method } from '../transaction-library.js';
@@ -13,8 +13,8 @@ interface Command {
 
 type Around = (execute: () => Promise<object>, transaction: SqlTransaction) => Promise<object>;
 
-const DERIVING_METHODS = ['withPlugin', 'withoutPlugins', 'withSchema', 'withTables'];
-const DERIVING_COMMANDS = ['savepoint', 'rollbackToSavepoint', 'releaseSavepoint'];
+const DERIVING_METHODS = ['withPlugin', 'withoutPlugins', 'withSchema', 'withTables'] as const;
+const DERIVING_COMMANDS = ['savepoint', 'rollbackToSavepoint', 'releaseSavepoint'] as const;
 
 const transactions = new WeakMap<object, SqlTransaction>();
 const classes = new WeakSet<object>();
@@ -25,10 +25,10 @@ export function trackTransactionObject(trx: object, transaction: SqlTransaction)
   const prototype = classOf(trx);
   if (!prototype || classes.has(prototype)) return;
   classes.add(prototype);
-  for (const name of DERIVING_METHODS) patchMethod(prototype, name, trackDerived);
-  for (const name of DERIVING_COMMANDS) patchMethod(prototype, name, trackCommand(derive));
-  patchMethod(prototype, 'commit', trackCommand(commit));
-  patchMethod(prototype, 'rollback', trackCommand(end));
+  for (const name of DERIVING_METHODS) PATCHES.kysely.wrap(prototype, name, trackDerived);
+  for (const name of DERIVING_COMMANDS) PATCHES.kysely.wrap(prototype, name, trackCommand(derive));
+  PATCHES.kysely.wrap(prototype, 'commit', trackCommand(commit));
+  PATCHES.kysely.wrap(prototype, 'rollback', trackCommand(end));
 }
 
 function trackDerived(original: Method<object, object>): Method<object, object> {

@@ -1,7 +1,7 @@
 /** Tracks Kysely. Its classes keep everything in private fields, and are reachable only through their instances. */
 import { onSettled } from '../../../common/on-settled.js';
 import { beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { findConnection, isBegin } from '../drivers.js';
 import type { Dialect } from '../sql/dialects.js';
@@ -48,8 +48,8 @@ export const kysely: TransactionLibrary = {
     if (!hasRealMethods(prototype, 'transaction', 'selectFrom', 'withoutPlugins')) return undefined;
     if (!hasRealMethods(prototype, 'getExecutor')) return 'unsupported';
     // Manual transactions came with 0.28.
-    patchMethod(prototype, 'startTransaction', trackBuilder);
-    return trackingOf(patchMethod(prototype, 'transaction', trackBuilder));
+    PATCHES.kysely.wrap(prototype, 'startTransaction', trackBuilder);
+    return trackingOf(PATCHES.kysely.wrap(prototype, 'transaction', trackBuilder));
   },
   files: /\/dist\/(?:cjs\/)?kysely\.js$|\/kysely[^/]*\/dist\/index\.js$/,
   trackExports: (exports) =>
@@ -61,10 +61,10 @@ function trackBuilder(original: Method<Kysely, object>): Method<Kysely, object> 
     const builder = original.apply(this, args);
     const executor = this.getExecutor();
     databases.set(builder, { connection: executor.adapter, dialect: dialectOf(executor) });
-    patchMethod(classOf(executor), 'provideConnection', trackConnections);
-    patchMethod(classOf(builder), 'execute', trackBegin);
-    patchMethod(classOf(builder), 'setAccessMode', trackSetting(false));
-    patchMethod(classOf(builder), 'setIsolationLevel', trackSetting(true));
+    PATCHES.kysely.wrapOnce(classOf(executor), 'provideConnection', trackConnections);
+    PATCHES.kysely.wrapOnce(classOf(builder), 'execute', trackBegin);
+    PATCHES.kysely.wrapOnce(classOf(builder), 'setAccessMode', trackSetting(false));
+    PATCHES.kysely.wrapOnce(classOf(builder), 'setIsolationLevel', trackSetting(true));
     return builder;
   };
 }
@@ -134,8 +134,8 @@ function stateOf(connection: Connection): ConnectionState {
   connections.set(connection, state);
   // Wrapped on the instance, as Kysely's own logging does.
   for (const name of ['executeQuery', 'streamQuery'] as const) {
-    const original = connection[name];
-    connection[name] = (query, ...rest) => {
+    if (typeof connection[name] !== 'function') continue;
+    PATCHES.kysely.override<Send>(connection, name, (original) => (query, ...rest) => {
       const send = (): unknown => original.call(connection, query, ...rest);
       if (state.transaction?.tracked.isOpen)
         return name === 'streamQuery'
@@ -145,7 +145,7 @@ function stateOf(connection: Connection): ConnectionState {
       const { result, connection: found } = findConnection(send);
       state.driverConnection = found ?? null;
       return result;
-    };
+    });
   }
   return state;
 }

@@ -9,7 +9,7 @@ import {
   runTransaction,
 } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClasses } from '../loaded-modules.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
 import {
@@ -36,6 +36,8 @@ type End = (this: Connection, context: object, ...rest: unknown[]) => unknown;
 
 /** By the transaction object of the library beneath. */
 const transactions = new WeakMap<object, Transaction>();
+/** The connections whose library beneath is tracked. */
+const followed = new WeakSet<Connection>();
 
 export const mikroOrm: TransactionLibrary = {
   name: 'MikroORM',
@@ -52,10 +54,10 @@ export const mikroOrm: TransactionLibrary = {
 
 function trackConnectionClass(prototype: object | undefined): Tracking {
   return trackingOf(
-    patchMethod(prototype, 'transactional', trackCallback),
-    patchMethod(prototype, 'begin', trackBegin),
-    patchMethod(prototype, 'commit', trackCommit),
-    patchMethod(prototype, 'rollback', trackRollback),
+    PATCHES.mikroOrm.wrap(prototype, 'transactional', trackCallback),
+    PATCHES.mikroOrm.wrap(prototype, 'begin', trackBegin),
+    PATCHES.mikroOrm.wrap(prototype, 'commit', trackCommit),
+    PATCHES.mikroOrm.wrap(prototype, 'rollback', trackRollback),
   );
 }
 
@@ -85,6 +87,7 @@ function trackBegin(original: Begin): Begin {
 }
 
 function trackLibraryBeneath(connection: Connection): void {
+  if (followed.has(connection)) return;
   let instance: unknown;
   try {
     instance = connection.getKnex?.() ?? connection.getClient?.();
@@ -92,7 +95,8 @@ function trackLibraryBeneath(connection: Connection): void {
     // It has not connected yet. This transaction is tracked without the details, and the next one with them.
     return;
   }
-  for (const library of [knex, kysely, mongodb]) library.track({ instance, prototype: classOf(instance) });
+  for (const library of [knex, kysely, mongodb])
+    if (library.track({ instance, prototype: classOf(instance) })) followed.add(connection);
 }
 
 /** After a failure, such as that of a `beforeTransactionCommit` hook, the transaction may still be open. */

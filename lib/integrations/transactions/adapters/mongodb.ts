@@ -4,7 +4,7 @@ import { callerContext, type Opening } from '../../../core/boundaries/caller-con
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { classOf } from '../../../common/reflection.js';
 import {
@@ -35,7 +35,7 @@ export const mongodb: TransactionLibrary = {
   hasManualForm: true,
   track({ prototype }) {
     if (!hasRealMethods(prototype, 'startSession', 'withSession', 'db', 'watch')) return undefined;
-    return trackingOf(patchMethod(prototype, 'startSession', trackSessions));
+    return trackingOf(PATCHES.mongodb.wrap(prototype, 'startSession', trackSessions));
   },
   files: /\/lib\/mongo_client\.js$/,
   trackExports: (exports) =>
@@ -48,11 +48,12 @@ function trackSessions(original: Method): Method {
     const prototype = classOf(session);
     if (!prototype || sessionClasses.has(prototype)) return session;
     sessionClasses.add(prototype);
-    patchMethod(prototype, 'withTransaction', trackCallback);
-    patchMethod(prototype, 'startTransaction', trackBegin);
-    patchMethod(prototype, 'inTransaction', trackOperation);
-    patchMethod(prototype, 'commitTransaction', trackCommit);
-    for (const name of ['abortTransaction', 'endSession']) patchMethod(prototype, name, trackAbort);
+    PATCHES.mongodb.wrap(prototype, 'withTransaction', trackCallback);
+    PATCHES.mongodb.wrap(prototype, 'startTransaction', trackBegin);
+    PATCHES.mongodb.wrap(prototype, 'inTransaction', trackOperation);
+    PATCHES.mongodb.wrap(prototype, 'commitTransaction', trackCommit);
+    for (const name of ['abortTransaction', 'endSession'] as const)
+      PATCHES.mongodb.wrap(prototype, name, trackAbort);
     return session;
   };
 }

@@ -5,7 +5,7 @@
 import { onSettled } from '../../../common/on-settled.js';
 import { activeTransactions, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { hasRealMethods, trackingOf, type Method, type TransactionLibrary } from '../transaction-library.js';
 
 /** There is one per named connection. */
@@ -22,9 +22,9 @@ export const nestjsCls: TransactionLibrary = {
     const methods = ['withTransaction', 'withoutTransaction', 'isTransactionActive', 'setTxInstance'];
     if (!hasRealMethods(prototype, ...methods)) return undefined;
     // Older versions have no savepoints.
-    patchMethod(prototype, 'runInNestedTransaction', trackSavepoint);
+    PATCHES.nestjsCls.wrap(prototype, 'runInNestedTransaction', trackSavepoint);
     // Only a new transaction passes this method, so the propagation modes need no handling.
-    return trackingOf(patchMethod(prototype, 'runWithTransaction', trackCallback));
+    return trackingOf(PATCHES.nestjsCls.wrap(prototype, 'runWithTransaction', trackCallback));
   },
 };
 

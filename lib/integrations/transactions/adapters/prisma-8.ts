@@ -1,6 +1,6 @@
 /** Tracks Prisma 8, whose clients are plain objects. */
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
 import { fieldOf, isObject } from '../../../common/reflection.js';
@@ -42,14 +42,14 @@ export const prisma8: TransactionLibrary = {
           return original.call(this, callback, options);
         });
       };
-    return trackingOf(patchMethod(proxy ?? client, 'transaction', trackCallback));
+    return trackingOf(PATCHES.prisma.wrap(proxy ?? client, 'transaction', trackCallback));
   },
 };
 
 function trackContext(tx: object, transaction: SqlTransaction): object {
   registerTransactionObject(tx, transaction.tracked);
   // The ORM and the SQL builder run their statements through these.
-  patchMethod<Method>(
+  PATCHES.prisma.wrap<Method>(
     tx,
     'execute',
     (original) =>
@@ -57,7 +57,7 @@ function trackContext(tx: object, transaction: SqlTransaction): object {
         return transaction.observe(sqlOf(args[0]), () => original.apply(this, args));
       },
   );
-  patchMethod<Method<object, Rows>>(
+  PATCHES.prisma.wrap<Method<object, Rows>>(
     tx,
     'query',
     (original) =>
@@ -66,7 +66,7 @@ function trackContext(tx: object, transaction: SqlTransaction): object {
         return new rows.constructor(transaction.observeRows(sqlOf(args[0]), rows));
       },
   );
-  patchMethod<Transact>(
+  PATCHES.prisma.wrap<Transact>(
     tx,
     'transaction',
     (original) =>

@@ -5,7 +5,7 @@
 import { isProxy } from 'node:util/types';
 import { onSettled } from '../../../common/on-settled.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
@@ -55,9 +55,9 @@ export const prisma: TransactionLibrary = {
     if (!hasRealMethods(prototype, '$transaction', '$executeRawUnsafe', '_request')) return undefined;
     // Applications and extensions often override or bind `$transaction`, but never these.
     return trackingOf(
-      patchMethod(prototype, '_createItxClient', recordId),
-      patchMethod(prototype, '_executeRequest', trackStatement),
-      patchMethod(prototype, '_transactionWithCallback', trackCallback),
+      PATCHES.prisma.wrap(prototype, '_createItxClient', recordId),
+      PATCHES.prisma.wrap(prototype, '_executeRequest', trackStatement),
+      PATCHES.prisma.wrap(prototype, '_transactionWithCallback', trackCallback),
     );
   },
   // The application chooses the folder of the generated class.

@@ -2,7 +2,7 @@
 import { onSettled } from '../../../common/on-settled.js';
 import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
 import { confine } from '../../../core/context/scope-storage.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import type { SqlTransaction } from '../sql/sql-transaction.js';
 import type { Method } from '../transaction-library.js';
 
@@ -16,7 +16,7 @@ const calls: FindOrCreateCall[] = [];
 /** Wraps each class from the model upwards, because sequelize-typescript keeps a reference to the original method. */
 export function trackModel(model: unknown): void {
   for (let type = model; isObject(type); type = classOf(type))
-    if (fieldOf(type, 'findOrCreate')) patchMethod(type, 'findOrCreate', trackFindOrCreate);
+    if (fieldOf(type, 'findOrCreate')) PATCHES.sequelize.wrap(type, 'findOrCreate', trackFindOrCreate);
 }
 
 /** Wraps `runHooks`, through which Sequelize announces each new model. */

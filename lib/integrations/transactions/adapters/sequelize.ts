@@ -6,7 +6,7 @@ import { callerStorage, requestStorage, scopeStorage } from '../../../core/conte
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
 import { classOf, fieldOf, hasMethods } from '../../../common/reflection.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { runSqlTransaction, SqlTransaction } from '../sql/sql-transaction.js';
@@ -49,10 +49,10 @@ export const sequelize: TransactionLibrary = {
     if (hasMethods(prototype, 'startUnmanagedTransaction')) return 'unsupported';
     trackModel(Reflect.get(type, 'Model'));
     Object.values(fieldOf(instance, 'models') ?? {}).forEach(trackModel);
-    patchMethod(prototype, 'runHooks', trackNewModels);
+    PATCHES.sequelize.wrap(prototype, 'runHooks', trackNewModels);
     return trackingOf(
-      patchMethod(prototype, 'query', trackStatement),
-      patchMethod(prototype, 'transaction', trackBegin),
+      PATCHES.sequelize.wrap(prototype, 'query', trackStatement),
+      PATCHES.sequelize.wrap(prototype, 'transaction', trackBegin),
     );
   },
   files: /\/sequelize[^/]*\/(?:lib\/sequelize|dist\/model\/model\/model)\.js$/,
@@ -109,7 +109,8 @@ function registerSavepoint(savepoint: Tx): Tx {
 function beginManually(transaction: SqlTransaction, begin: () => Promise<Tx>): Promise<Tx> {
   const begun = onSettled(begin, (failure) => failure && transaction.end(failure));
   return begun.then((tx) => {
-    for (const name of ['commit', 'rollback']) patchMethod(classOf(tx), name, awaitRelease);
+    for (const name of ['commit', 'rollback'] as const)
+      PATCHES.sequelize.wrapOnce(classOf(tx), name, awaitRelease);
     if (transaction.tracked.isOpen) transaction.tracked.client = tx;
     return bind(tx, transaction);
   });

@@ -2,7 +2,7 @@
 import { onSettled } from '../../../common/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import type { Method } from '../transaction-library.js';
 
 /** The methods that call `startTransaction`, by class. All others, such as a repository's, go through these. */
@@ -23,7 +23,7 @@ const OPERATIONS = {
   UpdateQueryBuilder: ['execute'],
   DeleteQueryBuilder: ['execute'],
   SoftDeleteQueryBuilder: ['execute'],
-};
+} as const;
 
 export const CLASS_NAMES = Object.keys(OPERATIONS);
 
@@ -51,7 +51,8 @@ interface Operation {
 
 export function trackOperations(classes: TypeOrmClasses): void {
   for (const [type, names] of Object.entries(OPERATIONS))
-    for (const name of names) patchMethod(classes[type as keyof TypeOrmClasses], name, trackOperation);
+    for (const name of names)
+      PATCHES.typeOrm.wrap(classes[type as keyof TypeOrmClasses], name, trackOperation);
 }
 
 /** Call for each new runner, in the async context that creates it. */

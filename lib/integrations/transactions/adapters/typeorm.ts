@@ -6,7 +6,7 @@ import {
   runTransaction,
 } from '../../../core/boundaries/transaction-tracking.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
-import { patchMethod } from '../../patch-method.js';
+import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
 import { SqlTransaction } from '../sql/sql-transaction.js';
@@ -90,8 +90,8 @@ function isDataSourceClass(prototype: object | undefined): boolean {
 function trackClasses(classes: TypeOrmClasses): Tracking {
   trackOperations(classes);
   return trackingOf(
-    patchMethod(classes.DataSource, 'createQueryRunner', trackRunners),
-    patchMethod(classes.EntityManager, 'transaction', trackCallback),
+    PATCHES.typeOrm.wrap(classes.DataSource, 'createQueryRunner', trackRunners),
+    PATCHES.typeOrm.wrap(classes.EntityManager, 'transaction', trackCallback),
   );
 }
 
@@ -130,11 +130,12 @@ function trackRunners(original: Method<DataSource, QueryRunner>): Method<DataSou
     if (!prototype || runnerClasses.has(prototype)) return runner;
     runnerClasses.add(prototype);
     trackOperations({ QueryRunner: prototype });
-    patchMethod(prototype, 'startTransaction', trackBegin);
-    for (const name of ['query', 'stream']) patchMethod(prototype, name, trackStatement);
-    for (const name of ['commitTransaction', 'rollbackTransaction']) patchMethod(prototype, name, trackEnd);
-    patchMethod(prototype, 'release', trackRelease);
-    patchMethod(classOf(runner.broadcaster), 'broadcast', trackHooks);
+    PATCHES.typeOrm.wrap(prototype, 'startTransaction', trackBegin);
+    for (const name of ['query', 'stream'] as const) PATCHES.typeOrm.wrap(prototype, name, trackStatement);
+    for (const name of ['commitTransaction', 'rollbackTransaction'] as const)
+      PATCHES.typeOrm.wrap(prototype, name, trackEnd);
+    PATCHES.typeOrm.wrap(prototype, 'release', trackRelease);
+    PATCHES.typeOrm.wrap(classOf(runner.broadcaster), 'broadcast', trackHooks);
     return runner;
   };
 }
