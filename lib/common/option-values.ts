@@ -33,7 +33,7 @@ export function namesIn(list: string): string[] {
 /** The options of all features and backends that can be configured. Keys, IDs and payloads are never altered. */
 const NAMES_BY_KIND = {
   boolean: `candidate changeStream create durable fenced global keys metrics nodes once open queues records reentrant
-    renew requestScope spans startWithoutServer strict strictPayloads tls write`,
+    renew requestScope spans startWithoutServer strict strictPayloads tls trackTransactions write`,
   integer: `concurrency count limit max maxDead maxDeliveries maxLength parties permits prefetch replicas
     shards take times`,
   duration: `atMost backoff callTimeout delay every failoverTime keep keepDead localHandoff lockDelay maxAge maxBackoff

@@ -36,6 +36,7 @@ export interface CompanionSettings {
   readonly leadership: LeadershipSettings | undefined;
   readonly records?: boolean | undefined;
   readonly requestScope?: boolean | undefined;
+  readonly trackTransactions?: boolean | undefined;
   readonly version?: string | undefined;
 }
 
@@ -69,9 +70,12 @@ export function companionProviders(
     },
     {
       provide: LIBRARY_HOOKS,
-      inject: [ModulesContainer, locks],
-      useFactory: (modules: ModulesContainer, service: LockService) =>
-        new LibraryHooks(new NestProviders(modules), hasRuntime(service) && service.isStrict),
+      inject: [ModulesContainer, locks, source],
+      useFactory: (modules: ModulesContainer, service: LockService, settings: CompanionSettings) =>
+        new LibraryHooks(new NestProviders(modules), {
+          isStrict: hasRuntime(service) && service.isStrict,
+          tracksTransactions: settings.trackTransactions ?? true,
+        }),
     },
     {
       provide: jobRuntime,

@@ -19,6 +19,11 @@ export interface LockModuleOptions extends LockSettings {
    */
   readonly requestScope?: boolean;
   /**
+   * Whether to find the application's database libraries and wrap their transaction methods. Default true. If every lock
+   * service sets it to false, only the transactions of `trackTransaction` and `trackTransactionsOf` keep their locks.
+   */
+  readonly trackTransactions?: boolean;
+  /**
    * The application version shown for this instance, 1 to 50 characters. Default: the package.json version, if
    * npm started the process.
    */
@@ -47,6 +52,7 @@ const SETTINGS: ReadonlySet<string> = new Set([
   'records',
   'version',
   'requestScope',
+  'trackTransactions',
 ]);
 export const ROOT_SETTINGS: ReadonlySet<string> = new Set([...SETTINGS, 'name', 'global']);
 
@@ -65,8 +71,9 @@ export function checkOptions(options: LockModuleOptions): LockSettings {
     );
   }
   assertKnownKeys('setting', options, SETTINGS);
-  const { backend, leadership, records, version, requestScope, ...settings } = options;
+  const { backend, leadership, records, version, requestScope, trackTransactions, ...settings } = options;
   flag('requestScope', requestScope, true);
+  flag('trackTransactions', trackTransactions, true);
   flag('records', records, true);
   const isVersion = typeof version === 'string' && version.length > 0 && version.length <= MAX_VERSION_LENGTH;
   if (version !== undefined && !isVersion)

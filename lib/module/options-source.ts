@@ -40,6 +40,10 @@ export class OptionsSource implements CompanionSettings {
     return this.options?.requestScope;
   }
 
+  get trackTransactions(): boolean | undefined {
+    return this.options?.trackTransactions;
+  }
+
   get version(): string | undefined {
     return (
       this.options?.version ?? (process.env['npm_package_version']?.slice(0, MAX_VERSION_LENGTH) || undefined)

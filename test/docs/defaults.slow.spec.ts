@@ -50,7 +50,7 @@ const SECTIONS: readonly (readonly [string, Resolve, readonly string[]])[] = [
   [
     'Module',
     (options) => ({ ...resolveSettings(options), hasDefaultShutdownTimeout: true }),
-    ['requestScope', 'records', 'global'],
+    ['requestScope', 'trackTransactions', 'records', 'global'],
   ],
   [
     'Locks',
