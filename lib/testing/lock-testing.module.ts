@@ -56,12 +56,12 @@ export class LockTestingModule {
     options: Omit<LockModuleOptions, 'backend' | 'clock'> & LockTestingOptions = {},
   ): DynamicModule {
     const { name, ...moduleOptions } = coerceOptions(options);
-    const { leadership, records, requestScope, version, ...settings } = moduleOptions;
+    const { leadership, records, requestScope, trackTransactions, version, ...settings } = moduleOptions;
     // Unlike the module's check, this one refuses `backend`.
     resolveSettings(settings);
     checkOptions(moduleOptions);
     const driver = lockDriverToken(name);
-    return moduleOf(name, { leadership, records, requestScope, version }, [
+    return moduleOf(name, { leadership, records, requestScope, trackTransactions, version }, [
       // A factory, so that each application gets its own driver.
       { provide: driver, useFactory: () => new LockDriver(settings, name) },
       { provide: lockServiceToken(name), inject: [driver], useFactory: ({ locks }: LockDriver) => locks },
