@@ -24,7 +24,9 @@ export function fieldsOf(value: unknown): unknown[] {
   const names = Array.isArray(value)
     ? Array.from({ length: Math.min(value.length, MAX_FIELDS) }, (_, index) => String(index))
     : Object.keys(value).slice(0, MAX_FIELDS);
-  return [...firstValueOf(value), ...names.map((name) => fieldOf(value, name))];
+  const fields = firstValueOf(value);
+  for (const name of names) fields.push(Reflect.getOwnPropertyDescriptor(value, name)?.value);
+  return fields;
 }
 
 /** The values of a collection are alike, and it may be large. */
@@ -35,10 +37,16 @@ function firstValueOf(value: object): unknown[] {
 
 /** Whether a class has all these methods. Names of classes do not survive minifiers, and instances may be proxies. */
 export function hasMethods(prototype: object | undefined, ...names: readonly string[]): prototype is object {
-  // The traps of a proxy in the prototype chain may throw.
-  for (let level: object | null = prototype ?? null; level; level = Reflect.getPrototypeOf(level))
-    if (isProxy(level)) return false;
-  return names.every((name) => ownerOf(prototype, name) !== undefined);
+  if (!prototype || inheritsFromProxy(prototype)) return false;
+  for (const name of names) if (!(name in prototype) || !ownerOf(prototype, name)) return false;
+  return true;
+}
+
+/** Whether the object or one of its prototypes is a proxy, whose traps may throw. */
+export function inheritsFromProxy(object: object): boolean {
+  for (let level: object | null = object; level; level = Reflect.getPrototypeOf(level))
+    if (isProxy(level)) return true;
+  return false;
 }
 
 /** The object in the prototype chain that defines a method. */

@@ -4,6 +4,7 @@
  */
 import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
+import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
 import { asTick } from '../nest/invocation/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
@@ -74,17 +75,9 @@ function trackBullMqWorker(prototype: object | undefined): void {
 }
 
 function markedMethodsOf(prototype: object): string[] {
-  const names: string[] = [];
-  for (
-    let level: object | null = prototype;
-    level && level !== Object.prototype;
-    level = Reflect.getPrototypeOf(level)
-  )
-    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(level))) {
-      const marks: unknown[] = typeof value === 'function' ? Reflect.getOwnMetadataKeys(value as Method) : [];
-      if (name !== 'constructor' && marks.some((mark) => METHOD_MARKS.has(mark))) names.push(name);
-    }
-  return names;
+  return annotatedMethodsOf(prototype)
+    .filter(([, method]) => Reflect.getOwnMetadataKeys(method).some((mark) => METHOD_MARKS.has(mark)))
+    .map(([name]) => name);
 }
 
 function asHandler(method: Method): Method {

@@ -14,7 +14,7 @@ import { prisma8 } from './adapters/prisma-8.js';
 import { prisma } from './adapters/prisma.js';
 import { sequelize } from './adapters/sequelize.js';
 import { typeOrm } from './adapters/typeorm.js';
-import { classOf, fieldsOf, isObject } from '../../common/reflection.js';
+import { classOf, fieldsOf, inheritsFromProxy, isObject } from '../../common/reflection.js';
 import { watchLoadedModules } from './loaded-modules.js';
 import { copyOfTarget, forwardedClient } from './proxied-clients.js';
 import { noteTracked } from './tracking-log.js';
@@ -33,6 +33,13 @@ const LIBRARIES = [
   mongoose,
   mongodb,
 ];
+
+const SIGNATURE_METHODS = LIBRARIES.flatMap(({ signature }) =>
+  'method' in signature ? signature.method : [],
+);
+const SIGNATURE_FIELDS = LIBRARIES.flatMap(({ signature }) => ('field' in signature ? signature.field : []));
+/** The prototypes that have none of those methods. */
+const otherClasses = new WeakSet<object>();
 
 /** Reaches `service.db`, `service.db.client` and `service.clients.get(tenant)`. */
 const FIELD_DEPTH = 2;
@@ -64,10 +71,9 @@ export function trackTransactionsOf<Client extends object>(client: Client): Clie
  * not reported, because the application may not use it.
  */
 export function trackLoadedLibraries(): void {
-  for (const module of newModules())
+  for (const { path, module } of newModules())
     for (const library of LIBRARIES)
-      if (library.files?.test(module.path) && library.trackExports?.(module.exports) === 'tracked')
-        enable(library);
+      if (library.files?.test(path) && library.trackExports?.(module.exports) === 'tracked') enable(library);
 }
 
 export function candidateOf(instance: unknown): Candidate {
@@ -88,11 +94,8 @@ export function trackClients(roots: Iterable<Candidate>): Map<string, Tracking> 
       if (track(candidate, found)) continue;
       const target = isProxy(candidate.instance) ? copyOfTarget(candidate.instance as object) : undefined;
       if ((target && track(target, found)) || depth === FIELD_DEPTH) continue;
-      next.push(
-        ...fieldsOf((target ?? candidate).instance)
-          .filter(isObject)
-          .map(candidateOf),
-      );
+      for (const field of fieldsOf((target ?? candidate).instance))
+        if (isObject(field) && !seen.has(field)) next.push(candidateOf(field));
     }
     candidates = next;
   }
@@ -100,6 +103,7 @@ export function trackClients(roots: Iterable<Candidate>): Map<string, Tracking> 
 }
 
 function track(candidate: Candidate, found: Map<string, Tracking>): boolean {
+  if (!hasSignature(candidate)) return false;
   for (const library of LIBRARIES) {
     const tracking = library.track(candidate);
     if (!tracking) continue;
@@ -107,6 +111,19 @@ function track(candidate: Candidate, found: Map<string, Tracking>): boolean {
     if (found.get(library.name) !== 'unsupported') found.set(library.name, tracking);
     return true;
   }
+  return false;
+}
+
+/** A quick test that spares the adapters nearly all objects of an application. A proxy may hide its signature. */
+function hasSignature({ prototype, instance }: Candidate): boolean {
+  if (
+    isObject(instance) &&
+    (isProxy(instance) || SIGNATURE_FIELDS.some((name) => Object.hasOwn(instance, name)))
+  )
+    return true;
+  if (!prototype || otherClasses.has(prototype)) return false;
+  if (!inheritsFromProxy(prototype) && SIGNATURE_METHODS.some((name) => name in prototype)) return true;
+  otherClasses.add(prototype);
   return false;
 }
 

@@ -14,8 +14,8 @@ const listeners = new Set<BeginListener>();
 
 /** Calls the listener at least once, on the sender's stack, when a driver that is loaded by now begins a transaction. */
 export function onDriverBegin(listener: BeginListener): void {
-  for (const module of newModules())
-    if (CONNECTION_FILES.test(module.path)) connectionClasses.push(exportedClass(module.exports));
+  for (const { path, module } of newModules())
+    if (CONNECTION_FILES.test(path)) connectionClasses.push(exportedClass(module.exports));
   // Every time, because instrumentation such as @nestjs/observe restores the original method when it starts again.
   for (const prototype of connectionClasses) PATCHES.sqlDrivers.wrap(prototype, 'query', observeQuery);
   listeners.add(listener);

@@ -5,7 +5,7 @@ import { fieldOf, isObject } from '../../common/reflection.js';
 export interface LoadedModule {
   /** With forward slashes on every system. */
   readonly path: string;
-  readonly exports: unknown;
+  readonly module: { readonly exports: unknown };
 }
 
 /** Returns a function that lists the modules which have finished loading since its previous call. Loads nothing. */
@@ -15,14 +15,14 @@ export function watchLoadedModules(): () => LoadedModule[] {
     // A bundler would try to follow a named import of this function.
     const { createRequire } = nodeModule;
     const { cache } = createRequire(process.execPath);
-    const added = Object.keys(cache).filter((path) => !listed.has(path) && cache[path]?.loaded);
-    for (const path of added) listed.add(path);
-    return added.map((path) => ({
-      path: path.replaceAll('\\', '/'),
-      get exports(): unknown {
-        return cache[path]?.exports as unknown;
-      },
-    }));
+    const added: LoadedModule[] = [];
+    for (const path of Object.keys(cache)) {
+      const module = listed.has(path) ? undefined : cache[path];
+      if (!module?.loaded) continue;
+      listed.add(path);
+      added.push({ path: path.replaceAll('\\', '/'), module });
+    }
+    return added;
   };
 }
 

@@ -15,6 +15,8 @@ export type Tracking = 'tracked' | 'unsupported';
 
 export interface TransactionLibrary {
   readonly name: string;
+  /** A method of every client's class, or an own field of every client. The search skips objects with no signature. */
+  readonly signature: { readonly method: string } | { readonly field: string };
   /** Whether a transaction can begin and end with separate calls. Following those adds some work to requests. */
   readonly hasManualForm?: true;
   /**

@@ -5,10 +5,13 @@ import { prototypeOf, type NestProviders } from '../../nest/discovery/nest-provi
 import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
 import { pathsOf, prefixesOf } from '../../nest/internals/route-paths.js';
 
-/** The prototypes of all providers, controllers and enhancers. */
+/** The prototypes of the decorated providers and controllers, and of all enhancers. */
 export function declaringPrototypes(providers: NestProviders): ReadonlySet<object> {
   const enhancers = [...providers.modules.values()].flatMap(({ injectables }) => [...injectables.values()]);
-  const prototypes = [...[...providers].map(({ prototype }) => prototype), ...enhancers.map(prototypeOf)];
+  const prototypes = [
+    ...providers.decorated().map(({ prototype }) => prototype),
+    ...enhancers.map(prototypeOf),
+  ];
   return new Set(prototypes.filter((prototype) => prototype !== undefined));
 }
 

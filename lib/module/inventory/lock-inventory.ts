@@ -86,7 +86,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   supplyServices(only?: ReadonlySet<unknown>): void {
     const home = [...this.providers].find(({ instance }) => this.isSelf(instance))?.module;
     if (!home) return;
-    for (const provider of this.providers) {
+    for (const provider of this.providers.decorated()) {
       const { module, instance } = provider;
       const canInject = module === home || module.imports.has(home);
       if (only?.has(instance) === false || !canInject || !isObject(instance)) continue;
@@ -205,7 +205,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
 
   private *classes(): Iterable<GuardedClass> {
     const classes = new Map<unknown, GuardedClass>();
-    for (const provider of this.providers) {
+    for (const provider of this.providers.decorated()) {
       const { prototype, instance, isStatic } = provider;
       const type: unknown = prototype && Reflect.get(prototype, 'constructor');
       if (typeof type !== 'function') continue;

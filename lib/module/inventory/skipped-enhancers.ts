@@ -7,6 +7,7 @@ import { LockInterceptor } from '../../locks/lock.interceptor.js';
 import { Locked } from '../../locks/locked.decorator.js';
 import { OncePerKey } from '../../locks/once/once-per-key.decorator.js';
 import { OncePerKeyInterceptor } from '../../locks/once/once-per-key.interceptor.js';
+import { annotatedMethodsOf } from '../../nest/discovery/annotated-methods.js';
 import { guardsOf, type GuardKind } from '../../nest/discovery/guard-record.js';
 import { markingDecoratorOf } from '../../nest/discovery/marked-method.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
@@ -53,8 +54,19 @@ function isKindOf(base: (typeof ENHANCERS)[number]['base'], one: unknown): boole
 export function* skippedEnhancerWarnings(providers: NestProviders): Iterable<string> {
   const scanner = new MetadataScanner();
   for (const { prototype } of providers)
-    if (typeof prototype?.constructor === 'function')
+    if (typeof prototype?.constructor === 'function' && mayHaveEnhancers(prototype))
       yield* warningsOf(prototype, scanner.getAllMethodNames(prototype));
+}
+
+function mayHaveEnhancers(prototype: object): boolean {
+  return (
+    hasEnhancers(prototype.constructor) ||
+    annotatedMethodsOf(prototype).some(([, method]) => hasEnhancers(method))
+  );
+}
+
+function hasEnhancers(target: object): boolean {
+  return nestGuardsOf(target).length > 0 || interceptorsOf(target).length > 0;
 }
 
 function* warningsOf(prototype: object, properties: readonly string[]): Iterable<string> {

@@ -84,7 +84,7 @@ export function markingDecoratorOf(prototype: object, method: string): string | 
  */
 export function* markedMethods<T>(feature: symbol, providers: NestProviders): Iterable<MarkedMethod<T>> {
   const seen = new Set<unknown>();
-  for (const provider of providers) {
+  for (const provider of providers.decorated()) {
     const { prototype, instance, isStatic } = provider;
     const host = isStatic ? instance : prototype;
     if (!prototype || typeof host !== 'object' || host === null) continue;

@@ -3,8 +3,25 @@ interface MethodRecord {
   readonly property: string | symbol;
 }
 
+/** The prototypes that are known to have no metadata, own or inherited. */
+let undecorated = new WeakSet<object>();
+
 export function addRecord(key: symbol, prototype: object, record: MethodRecord): void {
+  undecorated = new WeakSet();
   Reflect.defineMetadata(key, [...ownRecords(key, prototype), record], prototype);
+}
+
+/**
+ * False if a prototype and its ancestors have no metadata at all. The result is cached until this copy of the package
+ * adds a record, so call it only for finished classes, such as those of providers.
+ */
+export function mayHaveRecords(prototype: object): boolean {
+  if (undecorated.has(prototype)) return false;
+  if (Reflect.getOwnMetadataKeys(prototype).length > 0) return true;
+  const parent = Reflect.getPrototypeOf(prototype);
+  if (parent && mayHaveRecords(parent)) return true;
+  undecorated.add(prototype);
+  return false;
 }
 
 /**

@@ -1,8 +1,10 @@
 /** Enumerates the providers and controllers of an application. */
 import type { InjectionToken } from '@nestjs/common';
-import { DiscoveryService, type ModulesContainer } from '@nestjs/core';
+import type { ModulesContainer } from '@nestjs/core';
+import type { Wrapper } from '../internals/dependency-graph.js';
 import type { NestModule } from '../internals/module-order.js';
 import { isFiredBy, type Schedule } from '../internals/schedule.js';
+import { mayHaveRecords } from './method-records.js';
 
 /** A provider or controller. */
 export interface NestProvider {
@@ -15,28 +17,43 @@ export interface NestProvider {
   readonly token: InjectionToken;
 }
 
+/** A class, because object literals with a getter are slow to create in the thousands. */
+class ProviderView implements NestProvider {
+  readonly prototype: object | undefined;
+  readonly instance: unknown;
+
+  constructor(
+    readonly module: NestModule,
+    private readonly wrapper: Wrapper,
+  ) {
+    this.prototype = prototypeOf(wrapper);
+    this.instance = wrapper.instance;
+  }
+
+  get isStatic(): boolean {
+    return this.wrapper.isDependencyTreeStatic() && !this.wrapper.isTransient;
+  }
+
+  get token(): InjectionToken {
+    return this.wrapper.token;
+  }
+}
+
 /** A live view, module by module. `DiscoveryService` would move all controllers last, which reorders their handlers. */
 export class NestProviders {
   constructor(readonly modules: ModulesContainer) {}
 
-  *[Symbol.iterator](): Iterator<NestProvider> {
-    for (const module of this.modules.values()) {
-      for (const wrapper of [...module.providers.values(), ...module.controllers.values()]) {
-        yield {
-          module,
-          token: wrapper.token,
-          prototype: prototypeOf(wrapper),
-          instance: wrapper.instance,
-          get isStatic() {
-            return wrapper.isDependencyTreeStatic() && !wrapper.isTransient;
-          },
-        };
-      }
-    }
+  [Symbol.iterator](): Iterator<NestProvider> {
+    return this.all().values();
   }
 
-  *instances(): Iterable<unknown> {
-    for (const { instance } of this) yield instance;
+  /** Those that may have a decorator of this package. Most providers have none, and need no further inspection. */
+  decorated(): NestProvider[] {
+    return this.all().filter(({ prototype }) => prototype && mayHaveRecords(prototype));
+  }
+
+  instances(): unknown[] {
+    return this.all().map(({ instance }) => instance);
   }
 
   /** The instance of the first provider with that token, in any module. */
@@ -47,7 +64,7 @@ export class NestProviders {
   }
 
   tokens(): unknown[] {
-    return new DiscoveryService(this.modules).getProviders().map(({ token }) => token);
+    return [...this.modules.values()].flatMap(({ providers }) => [...providers.keys()]);
   }
 
   /** Whether a `ScheduleModule` in this application runs methods with this schedule. */
@@ -58,6 +75,16 @@ export class NestProviders {
   /** The number of `ScheduleModule` instances that run methods with this schedule. */
   schedulersOf(schedule: Schedule): number {
     return [...this.modules.values()].filter((module) => isFiredBy(module, schedule)).length;
+  }
+
+  private all(): NestProvider[] {
+    const all: NestProvider[] = [];
+    for (const module of this.modules.values()) {
+      const add = (wrapper: Wrapper): unknown => all.push(new ProviderView(module, wrapper));
+      module.providers.forEach(add);
+      module.controllers.forEach(add);
+    }
+    return all;
   }
 }
 

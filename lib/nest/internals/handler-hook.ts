@@ -107,7 +107,7 @@ export class HandlerHook {
 
   private get isNeeded(): boolean {
     if (this.scoped !== 'none' || hasLockInterceptors() || tracksManualTransactions()) return true;
-    return [...this.providers].some(({ prototype }) => prototype && needsHandlerCall(prototype));
+    return this.providers.decorated().some(({ prototype }) => prototype && needsHandlerCall(prototype));
   }
 
   /**

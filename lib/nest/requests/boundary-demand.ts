@@ -3,6 +3,7 @@ import { Scope } from '@nestjs/common';
 import { LazyModuleLoader, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { guardsOf } from '../discovery/guard-record.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
+import { mayHaveRecords } from '../discovery/method-records.js';
 import { prototypeOf } from '../discovery/nest-providers.js';
 import { dependenciesOf, globalEnhancersOf, type Wrapper } from '../internals/dependency-graph.js';
 import { isLockServiceToken } from '../tokens/lock.tokens.js';
@@ -31,9 +32,10 @@ export function prototypesReaching(
   // Both loops also visit the entries that they add.
   const all = new Set([...hosts, ...globals]);
   for (const wrapper of all) {
-    if (isSource(wrapper, wanted)) needing.add(wrapper);
+    const prototype = decoratedPrototypeOf(wrapper);
+    if (isSource(wrapper, prototype, wanted)) needing.add(wrapper);
     // A lock interceptor uses its service only with the options that it declares.
-    if (lockInterceptorOptions(prototypeOf(wrapper))) continue;
+    if (prototype && lockInterceptorOptions(prototype)) continue;
     for (const dependency of dependenciesOf(wrapper)) {
       all.add(dependency);
       if (!dependents.get(dependency)?.push(wrapper)) dependents.set(dependency, [wrapper]);
@@ -44,11 +46,15 @@ export function prototypesReaching(
   return new Set((globals.some((one) => needing.has(one)) ? hosts : [...needing]).map(prototypeOf));
 }
 
-function isSource(wrapper: Wrapper, wanted: Wanted): boolean {
+function decoratedPrototypeOf(wrapper: Wrapper): object | undefined {
+  const prototype = prototypeOf(wrapper);
+  return prototype && mayHaveRecords(prototype) ? prototype : undefined;
+}
+
+function isSource(wrapper: Wrapper, prototype: object | undefined, wanted: Wanted): boolean {
   if (isLockServiceToken(wrapper.token) || LOCATORS.has(wrapper.token)) return true;
   // Nest 11 resolves the dependencies of a request-scoped provider only on its first request.
   if (wrapper.scope === Scope.REQUEST) return true;
-  const prototype = prototypeOf(wrapper);
   if (!prototype) return false;
   const declared = [lockInterceptorOptions(prototype), ...guardsOf(prototype).map(({ lock }) => lock)];
   return declared.some((options) => options && (options.holdUntil === 'request' || wanted === 'any-lock'));

@@ -34,6 +34,7 @@ const transactions = new WeakMap<Session, SqlTransaction>();
 
 export const drizzle: TransactionLibrary = {
   name: 'Drizzle',
+  signature: { field: 'session' },
   track({ instance }) {
     const prototype = classOf(fieldOf(instance, 'session'));
     if (!isSessionClass(prototype)) return undefined;

@@ -46,6 +46,7 @@ const byClient = new WeakMap<Client, Transaction>();
 
 export const knex: TransactionLibrary = {
   name: 'Knex',
+  signature: { field: 'context' },
   hasManualForm: true,
   track: ({ instance }) => trackClientClass(classOf(fieldOf(fieldOf(instance, 'context'), 'client'))),
   files: /\/knex[^/]*\/lib\/(?:client|dialects\/[^/]+\/index)\.js$/,

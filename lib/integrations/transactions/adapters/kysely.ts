@@ -43,6 +43,7 @@ const connections = new WeakMap<Connection, ConnectionState>();
 
 export const kysely: TransactionLibrary = {
   name: 'Kysely',
+  signature: { method: 'selectFrom' },
   hasManualForm: true,
   track({ prototype }) {
     if (!hasRealMethods(prototype, 'transaction', 'selectFrom', 'withoutPlugins')) return undefined;

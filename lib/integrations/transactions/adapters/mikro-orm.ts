@@ -41,6 +41,7 @@ const followed = new WeakSet<Connection>();
 
 export const mikroOrm: TransactionLibrary = {
   name: 'MikroORM',
+  signature: { method: 'discoverEntity' },
   hasManualForm: true,
   track({ prototype, instance }) {
     if (!hasRealMethods(prototype, 'discoverEntity', 'isConnected', 'getMetadata')) return undefined;

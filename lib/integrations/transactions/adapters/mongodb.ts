@@ -32,6 +32,7 @@ const sessionClasses = new WeakSet<object>();
 
 export const mongodb: TransactionLibrary = {
   name: 'MongoDB',
+  signature: { method: 'withSession' },
   hasManualForm: true,
   track({ prototype }) {
     if (!hasRealMethods(prototype, 'startSession', 'withSession', 'db', 'watch')) return undefined;

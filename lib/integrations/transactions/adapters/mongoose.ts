@@ -9,6 +9,7 @@ interface Mongoose {
 
 export const mongoose: TransactionLibrary = {
   name: 'Mongoose',
+  signature: { method: 'deleteModel' },
   hasManualForm: true,
   track({ prototype, instance }) {
     // a connection, or Mongoose itself

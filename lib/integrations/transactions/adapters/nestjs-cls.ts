@@ -18,6 +18,7 @@ type Run = (this: Host, options: unknown, work: () => unknown) => unknown;
 
 export const nestjsCls: TransactionLibrary = {
   name: '@nestjs-cls/transactional',
+  signature: { method: 'setTxInstance' },
   track({ prototype }) {
     const methods = ['withTransaction', 'withoutTransaction', 'isTransactionActive', 'setTxInstance'];
     if (!hasRealMethods(prototype, ...methods)) return undefined;

@@ -28,6 +28,7 @@ export function hasClasslessClients(): boolean {
 
 export const prisma8: TransactionLibrary = {
   name: 'Prisma',
+  signature: { field: 'contract' },
   track({ instance: client, proxy }) {
     const contract = fieldOf(client, 'contract');
     if (!isObject(client) || !contract || !fieldOf(client, 'orm')) return undefined;

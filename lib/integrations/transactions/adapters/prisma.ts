@@ -50,6 +50,7 @@ const transactions = new Map<unknown, SqlTransaction>();
 
 export const prisma: TransactionLibrary = {
   name: 'Prisma',
+  signature: { method: '$transaction' },
   track(candidate) {
     const prototype = clientClassOf(candidate);
     if (!hasRealMethods(prototype, '$transaction', '$executeRawUnsafe', '_request')) return undefined;

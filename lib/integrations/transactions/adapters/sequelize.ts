@@ -40,6 +40,7 @@ const endedByFindOrCreate = new WeakSet<SqlTransaction>();
 
 export const sequelize: TransactionLibrary = {
   name: 'Sequelize',
+  signature: { method: 'getQueryInterface' },
   hasManualForm: true,
   track({ prototype, instance }) {
     const methods = ['transaction', 'query', 'getDialect', 'getQueryInterface', 'authenticate'];

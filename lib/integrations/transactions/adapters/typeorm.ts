@@ -58,6 +58,7 @@ const runnerClasses = new WeakSet<object>();
 
 export const typeOrm: TransactionLibrary = {
   name: 'TypeORM',
+  signature: { method: 'createQueryRunner' },
   hasManualForm: true,
   track({ prototype, instance }) {
     if (!isDataSourceClass(prototype)) return undefined;
