@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { run } from '../../scripts/run.mjs';
+import { build } from '../harness/built-package.js';
 import { libraries } from '../libraries/index.js';
 import { extraColumn, spreadColumns } from './columns.js';
 import { entriesOf, type Scenario, type Entry, type Measurement } from './scenario.js';
@@ -79,13 +79,6 @@ async function importOf(specifiers: readonly string[]): Promise<Measurement> {
   const addedMs = await importMs(THERE, specifiers);
   const aloneMs = await importMs([], specifiers);
   return { values: [addedMs], calls: 0, acquisitions: 0, extra: { [ALONE]: aloneMs } };
-}
-
-let building: Promise<unknown> | undefined;
-
-/** Measures the built package; loading the sources would time the compiler. */
-function build(): Promise<unknown> {
-  return (building ??= run('node', ['scripts/build/main.mjs']));
 }
 
 function ours(...files: readonly string[]): string[] {

@@ -26,6 +26,7 @@ import { keysInTurn, sequential } from './sequential.js';
 import { sharedKeys } from './shared-key.js';
 import { signal } from './signal.js';
 import { start, startNest } from './start.js';
+import { startupCpu } from './startup-cpu.js';
 import { telemetry } from './telemetry.js';
 import { onZookeeper } from './zookeeper.js';
 
@@ -47,6 +48,7 @@ export const scenarios: readonly Scenario[] = [
   telemetry,
   start,
   startNest,
+  startupCpu,
   imports,
   ownImports,
   safety,
