@@ -14,6 +14,7 @@ import {
   lastValueFrom,
   map,
   NEVER,
+  Observable,
   of,
   repeat,
   retry,
@@ -22,7 +23,6 @@ import {
   take,
   timeout,
   toArray,
-  type Observable,
   type ObservableInput,
 } from 'rxjs';
 import {
@@ -270,5 +270,26 @@ describe('the checks of a method run again under the new lock', () => {
     await locks.forceRelease('k');
     await nextTurn();
     expect(await lastValueFrom(result)).toBe(2);
+  });
+});
+
+describe('the watch on the inputs of RxJS', () => {
+  const isHooked = (): boolean => Object.hasOwn(Observable, Symbol.hasInstance);
+
+  test('ends with the call, and pauses while a method returns no Observable', async () => {
+    const results: Result[] = [Promise.resolve(), Promise.resolve(), of(1), of(1)];
+    const watched: boolean[] = [];
+    const { call } = await start([Locked('k')], () => results[watched.push(isHooked()) - 1] ?? EMPTY);
+    for (const _ of results) {
+      await lastValueFrom(from(call()));
+      expect(isHooked()).toBe(false);
+    }
+    expect(watched).toEqual([true, false, false, true]);
+  });
+
+  test('covers a callback of once(), whatever the previous one has returned', async () => {
+    const { locks } = await start([], () => EMPTY);
+    await locks.once('first', { within: '1h' }, () => Promise.resolve());
+    expect(await locks.once('second', { within: '1h' }, isHooked)).toBe(true);
   });
 });
