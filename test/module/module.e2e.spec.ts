@@ -84,7 +84,7 @@ describe('forRoot', () => {
     [
       'an unknown setting',
       { tll: '5s' },
-      'There is no setting "tll"; expected one of: backend, prefix, identity, ttl, wait, localHandoff, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, strict, failoverTime, startWithoutServer, leadership, records, version, requestScope, name, global.',
+      'There is no setting "tll"; expected one of: backend, prefix, identity, ttl, wait, localHandoff, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, strict, failoverTime, startWithoutServer, leadership, records, version, requestScope, trackTransactions, name, global.',
     ],
     [
       'a prefix with a colon',
