@@ -30,6 +30,7 @@ const REWORDED = {
   'in unit tests use provideLocks()': 'in unit tests use LockTestingModule or provideLocks()',
   'provideLocks() from nestjs-interlock/testing. Nothing':
     'provideLocks() from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing',
+  'requestScope, name, global.': 'requestScope, trackTransactions, name, global.',
   'is lost unless it is sent again': 'is retried only if its broker or sender delivers it again',
 };
 
