@@ -69,6 +69,32 @@ describe('a job with a dependency', () => {
     expect(ran).toEqual(['report']);
   });
 
+  it.each([1, 2])('waits for attempt %i of an earlier tick that is being caught up', async (slowAttempt) => {
+    const register = async () => {
+      const replica = await apps.start();
+      const jobs = jobsOf(replica);
+      const options = { cron: '0,10 0 3 * * *', timeZone: 'UTC', misfire: 'all' } as const;
+      await jobs.register('load', { ...options, retry: { times: 1, backoff: '1s' } }, async () => {
+        if (jobs.current?.tick.getUTCSeconds() !== 0) return;
+        if (jobs.current.attempt < slowAttempt) throw new Error('no disk');
+        ran.push('load');
+        await loads.opened;
+      });
+      await jobs.register('report', { cron: '0 1 3 * * *', timeZone: 'UTC', after: 'load' }, () =>
+        ran.push('report'),
+      );
+      return replica;
+    };
+    await apps.stop(await register());
+    await apps.leapTo('2026-06-01T03:00:30Z');
+    await register();
+    await apps.passUntil('2026-06-01T03:01:10Z');
+    const early = [...ran];
+    loads.open();
+    await apps.pass(5_000);
+    expect([early, ran]).toEqual([['load'], ['load', 'report']]);
+  });
+
   it('raises no alert for a tick during a pause, while its records are unreachable', async () => {
     const one = await apps.start(Imports, Reports);
     await jobsOf(one).pause('Reports.nightly');

@@ -1,17 +1,32 @@
 import type { JobPlan } from '../../definitions/job-plan.js';
 import type { TickFinder } from '../../schedule/latest-tick.js';
 import { latestTickOf, RETAINED_RUNS, type JobState } from '../state/job-state.js';
-import { isTriggered } from '../state/run-id.js';
+import { firstAttemptId, isCatchUp, isTriggered } from '../state/run-id.js';
+
+type DependencyStatus = 'open' | 'done' | 'failed';
+type TimelineOf = (plan: JobPlan) => TickFinder;
 
 /**
  * Returns the status of the job named in `after`: that of its latest tick up to `tickMs`, with all shards and attempts.
- * It is `open` while that tick is running, or while it or an earlier one is pending.
+ * It is `open` while that tick is running, or while it or an earlier one is pending or being caught up.
  */
-export function dependencyStatus(
-  state: JobState,
-  tickMs: number,
-  timelineOf: (plan: JobPlan) => TickFinder,
-): 'open' | 'done' | 'failed' {
+export function dependencyStatus(state: JobState, tickMs: number, timelineOf: TimelineOf): DependencyStatus {
+  const status = latestTickStatus(state, tickMs, timelineOf);
+  // a failure does not wait for the catch-up, because it may leave the history meanwhile
+  return status === 'done' && isCatchingUp(state, tickMs) ? 'open' : status;
+}
+
+/** Whether an attempt at a missed tick up to `tickMs` is running. */
+function isCatchingUp(state: JobState, tickMs: number): boolean {
+  return state.data.runs.some(
+    (run) =>
+      run.outcome === undefined &&
+      run.tickMs <= tickMs &&
+      isCatchUp(state.run(firstAttemptId(run.id)) ?? run),
+  );
+}
+
+function latestTickStatus(state: JobState, tickMs: number, timelineOf: TimelineOf): DependencyStatus {
   const { plan, nextMs, runs, orders, unrecordedMs = -Infinity } = state.data;
   // the job is not registered yet, or its tick has not started
   if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
