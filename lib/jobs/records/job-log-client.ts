@@ -57,6 +57,8 @@ const HEAD_LENGTH = 40;
 /** Keeps local copies of the logs up to date and compacts long ones. Out-of-order responses never roll a copy back. */
 export class JobLogClient {
   private readonly jobs = new Map<string, CachedLog<JobState>>();
+  /** The last copy of each job log that the server has since lost or deleted. */
+  private readonly erasedJobs = new WeakMap<CachedLog<JobState>, JobState>();
   private readonly outputs = new Map<string, CachedLog<OutputState>>();
   private readonly controls = new Map<string, CachedLog<ControlState>>();
   private readonly replicaLog = emptyLog(REPLICA_LOG, new ReplicaState(undefined));
@@ -109,6 +111,11 @@ export class JobLogClient {
 
   job(name: string): JobState {
     return this.jobLogOf(name).state;
+  }
+
+  /** The job's state as last read before its log began anew, if it ever has. */
+  erasedJob(name: string): JobState | undefined {
+    return this.erasedJobs.get(this.jobLogOf(name));
   }
 
   /** Whether a live instance has the job, as last read. */
@@ -344,8 +351,18 @@ export class JobLogClient {
         this.applyPage(sequence, logIn(this.outputs, log, OutputState), page, OutputState);
       else if (log.startsWith(CONTROL))
         this.applyPage(sequence, logIn(this.controls, log, ControlState), page, ControlState);
-      else this.applyPage(sequence, logIn(this.jobs, log, JobState), page, JobState);
+      else this.applyJobPage(sequence, page);
     }
+  }
+
+  private applyJobPage(sequence: number, page: LogPage): void {
+    const cached = logIn(this.jobs, page.log, JobState);
+    const { state: before } = cached;
+    this.applyPage(sequence, cached, page, JobState);
+    // a compaction also replaces the state, but keeps the start of the audit
+    const sinceMs = before.data.plan?.auditedSinceMs;
+    if (sinceMs !== undefined && sinceMs !== cached.state.data.plan?.auditedSinceMs)
+      this.erasedJobs.set(cached, before);
   }
 
   /** Applies a page, unless a newer response has overtaken it. */

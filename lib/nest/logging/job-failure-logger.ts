@@ -43,6 +43,7 @@ export class JobFailureLogger {
 function describe({ job, run, outcome, reason, attempt }: JobFailure): string {
   if (reason === 'blocked') return `${job} is blocked`;
   if (reason === 'backlog') return `${job} is overdue`;
+  if (reason === 'data-lost') return `${run} was due and may not have run`;
   if (outcome === 'missed') return `${run} was due but did not run`;
   return `${job} did not succeed (${textOf(outcome)}, attempt ${attempt})`;
 }

@@ -15,6 +15,8 @@ export type JobReason =
   | 'crashed'
   /** `missed`: no instance started it in time. */
   | 'not-started'
+  /** `missed`: the lock server lost its data around the time of the tick. It may have run. */
+  | 'data-lost'
   /** `missed`: no live instance has its handler. It stays due. */
   | 'no-handler'
   /** `missed`: no live instance has registered the job. */
@@ -151,6 +153,15 @@ export function explainCancelled(by: string): Explanation {
 export function explainMissed(ticks: MissedTicks): Explanation & MissedRange {
   const { lost, latestMs, firstMs = latestMs } = ticks;
   return { reason: 'not-started', error: missedText(ticks), missedTicks: lost, missedSinceMs: firstMs };
+}
+
+/** For ticks that were unaccounted for when the lock server lost its data. */
+export function explainErased(ticks: MissedTicks): Explanation & MissedRange {
+  const { lost, isPartial, latestMs, firstMs = latestMs } = ticks;
+  const count = `${isPartial ? 'at least ' : ''}${lost}`;
+  const others = lost === 1 ? '' : ` That applies to ${count} ticks, starting at ${dateOf(firstMs)}.`;
+  const error = `The lock server has lost its data, and has no record of this tick. Check whether it ran before you repeat it.${others}`;
+  return { ...explainMissed(ticks), reason: 'data-lost', error };
 }
 
 /** Whether a run is a `missed` record for whole ticks that includes this one. Those of 0.2 may include any earlier one. */

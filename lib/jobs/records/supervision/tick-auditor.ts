@@ -5,10 +5,11 @@ import { RESERVED_MS, TAKEOVER_MS } from '../../rules/handoff-rule.js';
 import { applyMisfire } from '../../rules/misfire-rule.js';
 import type { StoredRun, TimeRange } from '../state/job-data.js';
 import type { Entry } from '../state/job-entry.js';
-import { latestTickOf, RETAINED_RUNS } from '../state/job-state.js';
+import { latestTickOf, RETAINED_RUNS, type JobState } from '../state/job-state.js';
 import { runId } from '../state/run-id.js';
-import { dateOf, explainMissed, type MissedTicks } from '../state/run-reasons.js';
+import { dateOf, explainErased, explainMissed, type MissedTicks } from '../state/run-reasons.js';
 import type { DetectedFailures } from './detected-failures.js';
+import { ErasedTicks } from './erased-ticks.js';
 import { accountOf, GRACE_MS, type TickAccount } from './missed-ticks.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { CheckedTicks, UnrecordedRuns } from './unrecorded-runs.js';
@@ -30,6 +31,7 @@ export class TickAuditor {
    * range is due, so they are collected at each heartbeat, if that began in time.
    */
   private readonly recordedTicks = new WeakMap<JobDefinition, ReadonlyMap<number, ReadonlySet<number>>>();
+  private readonly erasedTicks = new WeakMap<JobDefinition, ErasedTicks>();
 
   constructor(
     private readonly host: SupervisorHost,
@@ -43,6 +45,7 @@ export class TickAuditor {
   async audit(job: JobDefinition): Promise<void> {
     const { logs, membership, schedules } = this.recorder;
     this.collectRecordedTicks(job);
+    await this.auditErased(job);
     for (const range of logs.job(job.name).data.unaudited ?? [])
       if (range.untilMs <= this.auditTimeMs(job) - GRACE_MS && membership.isNewest(job.name))
         await this.auditRange(job, range);
@@ -149,28 +152,59 @@ export class TickAuditor {
       );
     const checked = recorded ? await this.withoutRun(job, unrecorded) : NO_TICKS;
     if (!checked || checked.open.length > 0) return;
-    const { missed } = checked;
-    const tickMs = missed.at(-1);
-    if (tickMs !== undefined) {
-      const id = runId(job.name, tickMs);
-      const atMs = Math.floor(logs.nowMs);
-      const write = logs.add(job.name, {
-        type: 'late',
-        order: { id, tickMs, cause: 'cron', attempt: 1, foundBy: replica },
-        replica: '',
-        outcome: 'missed',
-        ...explainMissed(summaryOf(missed, account)),
-        beganMs: atMs,
-        endedMs: atMs,
-      });
-      await this.failures.reportAfter(write, job.name, { id, outcome: 'missed' });
-    }
+    await this.reportMissed(job, summaryOf(checked.missed, account), explainMissed);
     await logs.add(job.name, { type: 'audited', untilMs: range.untilMs, by: replica });
   }
 
-  private accountOf(job: JobDefinition, range: TimeRange): TickAccount {
-    const { logs, schedules, membership } = this.recorder;
-    const state = logs.job(job.name);
+  /** Reports the ticks whose records the server may have lost. They are not caught up, because they may have run. */
+  private async auditErased(job: JobDefinition): Promise<void> {
+    const erased =
+      this.erasedTicks.get(job) ??
+      new ErasedTicks((state, untilMs) =>
+        this.accountOf(job, { afterMs: state.cursorMs, untilMs }, state, Infinity),
+      );
+    this.erasedTicks.set(job, erased);
+    const { logs } = this.recorder;
+    erased.observe(logs.job(job.name), logs.erasedJob(job.name));
+    const account = erased.oldest;
+    if (!account || Math.max(...account.missed) > this.auditTimeMs(job) - GRACE_MS) return;
+    // The list of instances was lost too, so a leader that it lacked may have been mistaken for a legacy instance.
+    const { missed } = account;
+    const checked = job.isOncePerTick ? await this.withoutRun(job, missed) : { missed, open: [] };
+    if (!checked || checked.open.length > 0) return;
+    await this.reportMissed(job, summaryOf(checked.missed, account), explainErased);
+    erased.forgetOldest();
+  }
+
+  /** Writes one record for ticks behind the cursor, if there are any. */
+  private async reportMissed(
+    job: JobDefinition,
+    ticks: MissedTicks,
+    explain: typeof explainMissed,
+  ): Promise<void> {
+    if (ticks.lost === 0) return;
+    const { logs, replica } = this.recorder;
+    const id = runId(job.name, ticks.latestMs);
+    const atMs = Math.floor(logs.nowMs);
+    const write = logs.add(job.name, {
+      type: 'late',
+      order: { id, tickMs: ticks.latestMs, cause: 'cron', attempt: 1, foundBy: replica },
+      replica: '',
+      outcome: 'missed',
+      ...explain(ticks),
+      beganMs: atMs,
+      endedMs: atMs,
+    });
+    await this.failures.reportAfter(write, job.name, { id, outcome: 'missed' });
+  }
+
+  private accountOf(
+    job: JobDefinition,
+    range: TimeRange,
+    state: JobState = this.recorder.logs.job(job.name),
+    nowMs = this.auditTimeMs(job),
+  ): TickAccount {
+    const { schedules, membership } = this.recorder;
     const { plan, runs } = state.data;
     // older releases did not account for the ticks of other decorators
     const afterMs = Math.max(range.afterMs, plan?.isOncePerTick ? 0 : (plan?.auditedSinceMs ?? 0));
@@ -180,7 +214,7 @@ export class TickAuditor {
     const isExcused = (tickMs: number): boolean =>
       this.stops.isExcused(job, tickMs) ||
       blocking.some(({ beganMs, endedMs = Infinity }) => beganMs <= tickMs && tickMs <= endedMs);
-    return accountOf(state, schedules.timeline(job), { ...range, afterMs }, this.auditTimeMs(job), isExcused);
+    return accountOf(state, schedules.timelineOf(plan ?? job.plan), { ...range, afterMs }, nowMs, isExcused);
   }
 
   /** The record of a crashed run lasts until the crash is detected, which may be long after its end. */

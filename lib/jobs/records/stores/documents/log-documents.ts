@@ -107,7 +107,7 @@ export class LogDocuments {
             batch.map(({ append }) => append),
           );
         });
-        for (const { positions, resolve } of batch) resolve(this.changesIn(result, positions));
+        for (const { positions, resolve } of batch) resolve(this.changesIn(result, positions, log));
       } catch (error) {
         for (const { reject } of batch) reject(error);
       }
@@ -165,13 +165,18 @@ export class LogDocuments {
     return this.cache.read([...new Set(positions.map(({ log }) => this.scope + log))]);
   }
 
+  /**
+   * @param appended a log that is returned as empty if it is missing. An entry may have had no effect because the server
+   *   has lost the log, and its writer would otherwise keep acting on its outdated copy.
+   */
   private changesIn(
     { nowMs, documents }: CachedSnapshot<StoredLog>,
     positions: readonly LogPosition[],
+    appended?: string,
   ): ExchangeResult {
     const pages = positions.flatMap((position) => {
       const { log } = position;
-      const stored = documents.get(this.scope + log)?.value;
+      const stored = documents.get(this.scope + log)?.value ?? (log === appended ? EMPTY : undefined);
       if (!stored) return [];
       const { generation, base, tail } = stored;
       if (!hasChanged({ generation, length: tail.length }, position)) return [];
