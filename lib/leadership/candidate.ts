@@ -52,6 +52,8 @@ export class Candidate {
   private readonly decided = new AbortController();
   /** Whether the shutdown has ended a term. */
   hasResignedForShutdown = false;
+  /** The term that has ended with the loss of its lock, until this instance leads again or waits behind a successor. */
+  lostTerm: bigint | undefined;
   private firstWait: Promise<void> | undefined;
   private readonly acquirer: LeaderLockAcquirer;
 
@@ -63,7 +65,7 @@ export class Candidate {
     private readonly callbacks: ElectionCallbacks,
     isIdle: () => boolean,
   ) {
-    this.acquirer = new LeaderLockAcquirer(group, host, election, name, isIdle, () => this.decided.abort());
+    this.acquirer = new LeaderLockAcquirer(group, host, election, name, isIdle, () => this.onDecided());
   }
 
   /** The current term; undefined on a follower. */
@@ -145,15 +147,22 @@ export class Candidate {
     }
   }
 
+  /** This instance has been elected, or has joined the wait queue. */
+  private onDecided(): void {
+    this.lostTerm = undefined;
+    this.decided.abort();
+  }
+
   private async lead(lease: HeldLease): Promise<void> {
     const term = new Term(this.group, lease, this.host, this.election);
     try {
       // granted just as the candidacy or lease ended; no listener has been notified
       if (this.retiring.signal.aborted || !term.isActive) return;
       this.currentTerm = term;
-      this.decided.abort();
+      this.onDecided();
       void term.run(() => this.callbacks.elected(term));
       await term.ended;
+      if (!term.isRenewed) this.lostTerm = term.term;
       await this.stepDown(term);
     } finally {
       term.end(

@@ -32,6 +32,8 @@ export interface LeaderCall {
  */
 export class LeaderRunner {
   private readonly warned = new WarnOnce();
+  /** By method and term. */
+  private readonly warnedAfterLoss = new WarnOnce('forget-oldest');
   private readonly hangs: HangDetector;
 
   constructor(
@@ -139,12 +141,24 @@ export class LeaderRunner {
         : 'starts only at application bootstrap. Use @OnElected for startup work';
       this.context.log.warn(`${site} was skipped: the first election of "${group}" ${cause}.`);
     }
+    // a cron tick that no instance runs is reported as missed instead
+    if (!isTimed) this.warnIfLockLost(site, group);
     return skipCall(this.context, this.jobs, {
       site,
       key: leaderKey(group),
       // a run that this instance took just before it resigned is then passed on to the next leader
       ...(this.elections.isOpen ? { why: 'this instance does not lead' } : CLOSING),
     });
+  }
+
+  /** A skip is normal on a follower, but after the loss of the leader lock there may be no leader at all. */
+  private warnIfLockLost(site: string, group: string): void {
+    const term = this.elections.group(group).candidate?.lostTerm;
+    if (term === undefined || !this.elections.isOpen || !this.warnedAfterLoss.admit(`${site} ${term}`))
+      return;
+    this.context.log.warn(
+      `${site} was skipped: this instance has lost the leader lock of "${group}", and has not been elected again. If a test resets the lock server, await LeaderService.waitForLeadership({ group: '${group}' }) before the call.`,
+    );
   }
 }
 
