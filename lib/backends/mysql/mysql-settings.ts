@@ -5,12 +5,14 @@ import { mysqlNames, type MysqlNames } from './mysql-names.js';
 
 /** Lock settings for MySQL and MariaDB. */
 export interface MysqlLockSettings extends SqlLockSettings {
-  /** Database of the lock tables; must exist. Default: the database of the connection. */
+  /** Database of the lock tables; created if it is missing. Default: the database of the connection. */
   readonly schema?: string;
 }
 
 export interface ResolvedMysqlSettings {
   readonly names: MysqlNames;
+  /** Whether the `schema` option has named the database of the lock tables. */
+  readonly isSchemaGiven: boolean;
   readonly create: boolean;
   readonly lockDelayMs: number;
 }
@@ -20,6 +22,7 @@ export function lockSettingsOf(options: MysqlLockSettings = {}): ResolvedMysqlSe
   const given = coerceOptions(options);
   return {
     names: mysqlNames(given.schema, given.name),
+    isSchemaGiven: given.schema !== undefined,
     create: createOf(given),
     lockDelayMs: lockDelayMsOf(given),
   };

@@ -1,6 +1,7 @@
 /** Verifies a MySQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { createDatabase, hasDatabase, missingDatabase } from './lock-database.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
@@ -13,17 +14,22 @@ const MIN_VERSIONS = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
 /** How long to wait for another process that is creating the schema. */
 const MIGRATION_LOCK_TIMEOUT_S = 10;
 
+/** The names to use, qualified with their database, and the findings of the check. */
+export interface CheckedDatabase extends MysqlNames {
+  readonly isMariadb: boolean;
+  /** Whether a lock table had existed before, and had to be created again. */
+  readonly wasDropped: boolean;
+}
+
 /**
- * Throws a descriptive error if the database cannot store locks, and creates missing tables. Falls back to older
- * procedures if the current ones can be neither used nor installed.
- *
- * @returns the names to use, qualified with their database, and the kind of server
+ * Throws a descriptive error if the database cannot store locks, and creates a missing schema or tables. Falls back to
+ * older procedures if the current ones can be neither used nor installed.
  */
 export async function checkDatabase(
   connection: Queryable,
   server: string,
-  { names, create }: ResolvedMysqlSettings,
-): Promise<MysqlNames & { readonly isMariadb: boolean }> {
+  { names, isSchemaGiven, create }: ResolvedMysqlSettings,
+): Promise<CheckedDatabase> {
   const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
     throw new BackendError(`${server} cannot be used: ${why}.`, certainty, { code });
   };
@@ -49,7 +55,15 @@ export async function checkDatabase(
     refuse(
       'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
     );
-  const usable = await usableNames(connection, namesIn(names.schema, names.name), where, create);
+  const current = namesIn(names.schema, names.name);
+  const isCurrent = await isComplete(connection, current, where);
+  // The connection's own database belongs to the application, which may be about to create it again.
+  if (!isCurrent && isSchemaGiven && where !== schema && !(await hasDatabase(connection, where))) {
+    if (!create || !(await createDatabase(connection, where)))
+      throw await missingDatabase(connection, server, where, create);
+  }
+  const wasDropped = !isCurrent && (await isDropped(connection, current, where));
+  const usable = isCurrent ? current : await usableNames(connection, current, where, create);
   if (!usable) {
     const problem = (await hasTables(connection, names, where))
       ? `the lock routines are missing in the database "${where}", as after a mysqldump without --routines, or the user lacks EXECUTE on them`
@@ -66,17 +80,19 @@ export async function checkDatabase(
     throw error;
   });
   await checkPrivileges(connection, names);
-  return { ...namesIn(where, names.name, usable.version), isMariadb: kind === 'MariaDB' };
+  return { ...namesIn(where, names.name, usable.version), isMariadb: kind === 'MariaDB', wasDropped };
 }
 
-/** Undefined if no version is complete and `create` is false. A user sees only the procedures that it may execute. */
+/**
+ * Completes the current version, or finds an older one. Undefined if none is complete and `create` is false. A user sees
+ * only the procedures that it may execute.
+ */
 async function usableNames(
   connection: Queryable,
   names: MysqlNames,
   schema: string,
   create: boolean,
 ): Promise<MysqlNames | undefined> {
-  if (await isComplete(connection, names, schema)) return names;
   if (!create) return previousNames(connection, names, schema);
   try {
     await createSchema(connection, migrationOf(names), `${schema}.${names.name}`);
@@ -121,6 +137,16 @@ async function hasTables(connection: Queryable, names: MysqlNames, schema: strin
   const tables = TABLES.map((table) => unqualified(names[table]));
   const sql = 'SELECT 1 FROM information_schema.tables WHERE table_schema = ? AND table_name IN (?)';
   return (await rowsOf(connection, sql, [schema, tables])).length === tables.length;
+}
+
+/**
+ * Tells a loss from a first start: schema tools drop tables, but leave the procedures of any release. It looks for those
+ * first, because another process that is creating the schema adds them after the tables.
+ */
+async function isDropped(connection: Queryable, names: MysqlNames, schema: string): Promise<boolean> {
+  const sql = 'SELECT 1 FROM information_schema.routines WHERE routine_schema = ? AND routine_name REGEXP ?';
+  const found = await rowsOf(connection, sql, [schema, `^${names.name}_sweep_v[0-9]+$`]);
+  return found.length > 0 && !(await hasTables(connection, names, schema));
 }
 
 /** Safe to run concurrently: a named lock serializes the processes. */

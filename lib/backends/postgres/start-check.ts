@@ -24,6 +24,7 @@ interface DatabaseState {
   readonly hasTables: boolean;
   /** Whether the functions exist too. */
   readonly complete: boolean;
+  readonly wasDropped: boolean;
   readonly due: readonly TableChange[];
 }
 
@@ -34,6 +35,8 @@ export interface ConnectionTraits {
   readonly names: PostgresNames;
   /** The table changes that remain pending. Locks are exclusive without them. */
   readonly skipped: readonly TableChange[];
+  /** Whether the lock table had existed before, and had to be created again. */
+  readonly wasDropped: boolean;
 }
 
 /**
@@ -116,6 +119,7 @@ async function checkVersion(
   return {
     names,
     skipped,
+    wasDropped: state.wasDropped,
     relayed: typeof connection.processID === 'number' && connection.processID !== state.process,
   };
 }
@@ -140,7 +144,8 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
        'version', current_setting('server_version_num')::integer, 'process', pg_backend_pid(),
        'isolation', current_setting('transaction_isolation'), 'recovering', pg_is_in_recovery(),
        'readOnly', current_setting('transaction_read_only')::boolean,
-       'hasTables', ${hasTables(names)}, 'complete', ${isComplete(names)}, 'due', ${pendingChanges(names)})::text`,
+       'hasTables', ${hasTables(names)}, 'complete', ${isComplete(names)}, 'wasDropped', ${wasDropped(names)},
+       'due', ${pendingChanges(names)})::text`,
   )) as DatabaseState;
 }
 
@@ -148,6 +153,17 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
 function isComplete(names: PostgresNames): string {
   // Reading a catalog table refreshes the cache with other sessions' DDL.
   return `${hasTables(names)} AND EXISTS (SELECT FROM pg_proc WHERE oid = ${lastOf(names)})`;
+}
+
+/**
+ * An SQL condition that tells a loss from a first start: schema tools drop tables, but leave the functions of any
+ * release, or at least the trigger functions. It reads both from one snapshot, because another process may commit the
+ * whole schema between two lookups.
+ */
+function wasDropped({ schema, name }: PostgresNames): string {
+  const namespace = `to_regnamespace('"${schema}"')`;
+  return `EXISTS (SELECT FROM pg_proc WHERE pronamespace = ${namespace} AND proname ~ '^${name}_(sweep|delete_orphans)_v[0-9]+$')
+    AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = ${namespace} AND relname = '${name}_lock')`;
 }
 
 function hasTables(names: PostgresNames): string {

@@ -13,11 +13,13 @@ import { findProgram } from '../../../scripts/servers/programs.mjs';
 import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { busy, failureOf, granted, until } from '../../support/backends/redis-fixture.js';
+import { untilReady } from '../../support/until.js';
 
 /** Names that are unlikely to exist on an external server. */
 const ANN = 'interlock_ann';
 const BOB = 'interlock_bob';
 const APP = 'interlock_app';
+const SCHEMA = 'interlock_own';
 
 describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
   let trial: MysqlFixture;
@@ -178,6 +180,33 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
     await trial.connect();
     return (password) => trial.server.urlOf(`${APP}:${password}`);
   }
+
+  it('creates a missing schema, also concurrently and after it was dropped', async () => {
+    const backend = (create = true): LockBackend => mysql(trial.server.url, { schema: SCHEMA, create });
+    const locks = new Locks(backend(), { ttl: 300, callTimeout: '5s' });
+    const work = (): Promise<boolean> => locks.using('a', { ttl: '30s', wait: 0 }, () => true);
+    try {
+      expect(await refusal(backend(false))).toMatch(/CREATE DATABASE .* Then run the migration/);
+      await Promise.all([locks.start(), trial.connect(backend())]);
+      await trial.server.query(`DROP DATABASE ${SCHEMA}`);
+      await expect(work()).rejects.toThrow('before the missing objects are recreated');
+      await untilReady(() => work().catch(() => false), 'a lock is granted');
+    } finally {
+      await locks.stop();
+      await trial.server.query(`DROP DATABASE IF EXISTS ${SCHEMA}`);
+    }
+  });
+
+  it('gives the statements for a schema that the user may not create', async () => {
+    const backend = (): LockBackend => mysql(trial.server.urlOf(`${ANN}:right`, ''), { schema: SCHEMA });
+    const [, statements = ''] = (await refusal(backend())).split('Have an administrator run: ');
+    try {
+      for (const sql of statements.split(';').slice(0, -1)) await trial.server.query(sql);
+      await granted((await trial.connect(backend())).backend, trial.claim());
+    } finally {
+      await trial.server.query(`DROP DATABASE IF EXISTS ${SCHEMA}`);
+    }
+  });
 
   it('names a password function as the cause of a failed login', async () => {
     const urlWith = await createApp();

@@ -3,6 +3,7 @@ import type { Timer } from '../../../common/clock.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { RecoveringLink, SchemaCheck } from '../../../storage/sql/schema/feature-table.js';
+import { recreatedWhileRunning, refusedUntilRecreated } from './dropped-tables.js';
 import { messageOf } from './sql-error.js';
 import type { SqlSession } from './sql-session.js';
 
@@ -38,10 +39,9 @@ export class SchemaRecovery {
     return { ...link, ask, maintain: (name, check) => this.maintain(name, check) };
   }
 
-  /** Starts a recovery if the statement finds a table or routine missing. Returns the same promise. */
+  /** Starts a recovery if the statement finds a table or routine missing, and explains that in its error. */
   watch<T>(statement: Promise<T>): Promise<T> {
-    statement.catch(this.onError);
-    return statement;
+    return statement.catch(this.onError);
   }
 
   close(): void {
@@ -59,8 +59,10 @@ export class SchemaRecovery {
     }
   }
 
-  private readonly onError = (error: unknown): void => {
-    if (!this.timer && isMissing(error)) this.schedule(this.context.clock.now() + this.delayMs);
+  private readonly onError = (error: unknown): never => {
+    if (!isMissing(error)) throw error;
+    if (!this.timer) this.schedule(this.context.clock.now() + this.delayMs);
+    throw refusedUntilRecreated(error, this.delayMs);
   };
 
   private schedule(createAtMs: number): void {
@@ -75,18 +77,13 @@ export class SchemaRecovery {
       if (!(await this.isComplete())) {
         if (context.clock.now() < createAtMs || this.isClosed) return this.schedule(createAtMs);
         await this.check(true);
-        this.report(
-          `Tables or routines were missing in the database at ${session.address} and have been recreated. The data of dropped tables is lost.`,
-          'SQL_SCHEMA_RECREATED',
-        );
+        this.report(recreatedWhileRunning(session.address));
       }
       // Also when another process or a restore brought them back.
       context.revalidate();
     } catch (error) {
-      this.report(
-        `Could not recreate the missing tables or routines in the database at ${session.address} (${messageOf(error)}). Run the migration.`,
-        'SQL_TABLES_MISSING',
-      );
+      const message = `Could not recreate the missing tables or routines in the database at ${session.address} (${messageOf(error)}). Run the migration.`;
+      this.report(new BackendError(message, 'denied', { code: 'SQL_TABLES_MISSING' }));
     }
     this.timer = undefined;
   }
@@ -106,11 +103,11 @@ export class SchemaRecovery {
     for (const check of this.features.values()) if (!this.isClosed) await check(create);
   }
 
-  private report(message: string, code: string): void {
-    if (!this.isClosed) this.context.report(new BackendError(message, 'denied', { code }));
+  private report(error: BackendError): void {
+    if (!this.isClosed) this.context.report(error);
   }
 }
 
-function isMissing(error: unknown): boolean {
+function isMissing(error: unknown): error is BackendError {
   return error instanceof BackendError && ['SQL_TABLES_MISSING', 'SQL_SCHEMA_MISSING'].includes(error.code);
 }

@@ -6,6 +6,8 @@ import type { SqlKind } from '../../../storage/sql/dialect.js';
 import { BLOCKED_REFUSAL, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { loginProblemOf, PASSWORD_FUNCTION_FAILED } from './login-error.js';
 
+const CREATE_SCHEMA_REMEDY = `create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`;
+
 /** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
   ...TRANSIENT_REFUSALS,
@@ -22,7 +24,7 @@ export const REFUSALS = {
   pooler: 'a connection pooler lost the prepared statement',
   readOnly: 'it is read-only, possibly a replica: connect to the primary',
   routines: `the lock routines are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
-  schema: `there is no such schema: create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`,
+  schema: `there is no such schema: ${CREATE_SCHEMA_REMEDY}`,
   tables: `the lock tables are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   transaction:
     'a pooled connection had a transaction open and was closed: commit or roll back before returning a connection to the pool',
@@ -49,6 +51,11 @@ const ERROR_CODES: Partial<Record<Refusal | 'other', RemedyCode>> = {
   tables: 'SQL_TABLES_MISSING',
 };
 
+/** Removes the advice to create a missing schema, table or routine from a message. */
+export function withoutCreationRemedy(message: string): string {
+  return message.replace(`: ${REMEDIES.SQL_TABLES_MISSING}`, '').replace(`: ${CREATE_SCHEMA_REMEDY}`, '');
+}
+
 /** No connection was available, so the statement was never sent. */
 export class NotSent extends Error {
   constructor(override readonly cause: unknown) {
@@ -74,15 +81,17 @@ export function messageOf(reason: unknown): string {
  *
  * @param server such as "PostgreSQL at localhost:5432"
  * @param what the operation, such as "release lock:a"
- * @param refusal the reason, if the server rejected the statement without effect
+ * @param reason why the server rejected the statement, if it did so without effect
  */
 function sqlError(
   server: string,
   what: string,
   cause: unknown,
-  refusal: Refusal | 'other' | undefined,
+  reason: Refusal | 'other' | undefined,
 ): BackendError {
   const message = messageOf(cause);
+  // MySQL has one error for the database of a login and for the schema that a statement names.
+  const refusal = reason === 'database' && !(cause instanceof NotSent) ? 'schema' : reason;
   if (cause instanceof NotSent && POOL_CLOSED.test(message)) return closedClient(server, what, cause);
   const options = { cause, code: refusal && ERROR_CODES[refusal], serverMessage: serverMessageOf(cause) };
   if (refusal !== undefined && refusal !== 'other')
