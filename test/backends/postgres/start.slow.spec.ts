@@ -313,6 +313,13 @@ describe('startup on PostgreSQL', () => {
     await granted((await trial.connect(backend())).backend, trial.claim());
   });
 
+  it('warns of dropped tables if only the trigger functions remain, as after MikroORM', async () => {
+    const backend = (): LockBackend => postgres(trial.server.url, { name: 'updated' });
+    await trial.connect(backend());
+    await trial.server.query('DROP TABLE updated_lock CASCADE; DROP FUNCTION updated_sweep_v8');
+    expect((await trial.connect(backend())).reports).toMatchObject([{ code: 'SQL_SCHEMA_RECREATED' }]);
+  });
+
   it('completes the warm-up if a table is locked only briefly', async () => {
     await trial.connect();
     await trial.stopAll();

@@ -16,7 +16,7 @@ Logger.overrideLogger(false);
 interface Database {
   readonly name: string;
   readonly start: () => Promise<PostgresServer | MariadbServer>;
-  readonly backend: (url: string, options?: { create?: boolean }) => LockBackend;
+  readonly backend: (url: string, options?: { create?: boolean; name?: string }) => LockBackend;
   readonly dropAll: string;
 }
 
@@ -90,6 +90,30 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
 
     await server.query('DROP TABLE interlock_cell_v1');
     await eventually('one feature table is recreated', () => latches.open('import', { count: 1 }));
+  });
+
+  it('says how long requests are refused after a reset, and how to prevent that', async () => {
+    const [creating, migrated] = [await service(20_000), await service(20_000, false)];
+    await server.query(dropAll);
+    const failure = String(await work(creating).catch((error: unknown) => error));
+    expect(failure).toMatch(/refused for about 20 s .* earlier leases expire .* the `schema` option/);
+    expect(failure).not.toContain('create: true');
+    await expect(work(migrated)).rejects.toThrow('run the migration');
+  });
+
+  it('warns at startup of dropped tables, but not at a first start or a restart', async () => {
+    const warningsOfStart = async (): Promise<string[]> => {
+      const locks = new LockService(backend(server.url, { name: 'pushed' }), { callTimeout: '5s' });
+      closers.push(() => locks.stop());
+      const logged: string[] = [];
+      locks.events$.subscribe((event) => event.type === 'backend-error' && logged.push(event.error.message));
+      await locks.start();
+      return logged;
+    };
+    expect(await Promise.all([1, 2, 3].map(warningsOfStart))).toEqual([[], [], []]);
+    await server.query('DROP TABLE pushed_holder, pushed_waiter, pushed_lock, pushed_gone, pushed_floor');
+    expect(await warningsOfStart()).toEqual([expect.stringMatching(/were dropped.* the `schema` option/)]);
+    expect(await warningsOfStart()).toEqual([]);
   });
 
   it('creates nothing while leases may be valid or with create: false, and is down until a migration', async () => {
