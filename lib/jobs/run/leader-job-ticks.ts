@@ -74,7 +74,11 @@ export class LeaderJobTicks {
     this.afterMs = handoff.afterMs;
     // without `@OncePerTick`, an instance follows its own timer, whatever schedule is on record
     if (!job.isOncePerTick && !isSameSchedule(plan, job.plan)) return;
-    void this.host.scheduler.inBackground(() => this.catchUp(recorder, handoff.atMs + RESERVED_MS));
+    const start = (): void =>
+      void this.host.scheduler.inBackground(() => this.catchUp(recorder, handoff.atMs + RESERVED_MS));
+    // A starting instance can be elected before the scheduler's bootstrap hook has started the job's timer.
+    if (job.isStarted()) start();
+    else this.host.context.startup.afterBootstrap(start);
   }
 
   /**
