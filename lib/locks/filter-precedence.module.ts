@@ -24,6 +24,8 @@ export class FilterPrecedenceModule implements NestModule {
 
   /** Nest calls this after `useGlobalFilters`, and before it binds the routes and resolvers. */
   configure(): void {
+    // In preview mode, Nest calls this without having called the constructor.
+    if (!this.config) return;
     const filters = this.config.getGlobalFilters().filter((filter) => isObject(filter) && 'catch' in filter);
     const first = filters.findIndex(isLockExceptionFilter);
     if (first < 0 || first === filters.length - 1) return;

@@ -12,8 +12,8 @@ import { companionOf } from './provide-locks.js';
 const IS_REAL: Readonly<Record<ServiceKind, (service: object) => boolean>> = {
   locks: (service) => hasRuntime(service as LockService),
   leaders: (service) => 'runner' in service,
-  shards: (service) => 'run' in service,
-  jobs: (service) => 'context' in service,
+  shards: (service) => 'run' in service && 'owned' in service,
+  jobs: (service) => 'runTick' in service,
 };
 
 /** By guarded instance, so that a call which one test leaves running cannot affect the next test. */

@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Global, Injectable, Module, type ModuleMetadata, type Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { Locked, LockModule } from 'nestjs-interlock';
+import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { LastModule } from '../../lib/module/last.module.js';
 import { setModuleRank } from '../../lib/nest/internals/module-order.js';
 
@@ -69,6 +69,28 @@ describe('a guarded method works in the first and the last lifecycle hook', () =
     expect(await run([DatabaseModule, LockModule.forRoot()])).toEqual([]);
     expect(calls).toEqual(BOTH_HOOKS);
   });
+});
+
+test('a factory that sees a local and a global lock service keeps the global one', async () => {
+  class Seats {
+    @Locked('seat')
+    async isLockedIn(locks: LockService): Promise<boolean> {
+      return (await locks.inspect('seat')) !== null;
+    }
+  }
+  @Module({
+    imports: [LockModule.forRoot({ global: false, prefix: 'local' })],
+    providers: [{ provide: Seats, useFactory: () => new Seats() }],
+  })
+  class FeatureModule {}
+  const globalLocks = LockModule.forRoot();
+  @Module({ providers: [{ provide: 'global', useExisting: LockService }] })
+  class OtherModule {}
+  const { module } = await compile([FeatureModule, globalLocks, OtherModule]);
+  await module.init();
+  const isLocked = await module.get(Seats).isLockedIn(module.get('global'));
+  await module.close();
+  expect(isLocked).toBe(true);
 });
 
 describe('if Nest ignores the order of the hooks', () => {

@@ -1,4 +1,5 @@
 /** Type tests for the backend factories. Checked by `npm run typecheck`, and never run. */
+import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
@@ -13,3 +14,13 @@ export const lastOverloadTakesOptions: [
   Parameters<typeof postgres>,
   Parameters<typeof redis>,
 ] = [[{ port }], [{ port }], [{ port }]];
+
+/** Like `ConfigService.getOrThrow`, whose type the compiler infers from the first overload. */
+declare function setting<T>(name: string): T;
+
+export const withUrlFromConfig = [
+  mongodb(setting('URL'), { tls: true }),
+  mysql(setting('URL'), { connectionLimit: 2 }),
+  postgres(setting('URL'), { ssl: true }),
+  redis(setting('URL'), { password: 'secret' }),
+];

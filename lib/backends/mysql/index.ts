@@ -42,14 +42,6 @@ import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
-// The compiler reports the error of the last overload, so this one comes first.
-/**
- * Creates a backend for MySQL or MariaDB on the application's own pool.
- *
- * @param pool an application-owned pool, which stays open at shutdown. It needs spare connections: leases can
- *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
- */
-export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
  *
@@ -61,6 +53,14 @@ export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockS
  * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }) })
  */
 export function mysql(url: string | URL, options?: WithStringPort<MysqlOptions>): LockBackend;
+/**
+ * Creates a backend for MySQL or MariaDB on the application's own pool.
+ *
+ * @param pool an application-owned pool, which stays open at shutdown. It needs spare connections: leases can
+ *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
+ */
+export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
+// The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for MySQL or MariaDB from connection options.
  *

@@ -34,14 +34,6 @@ import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
-// The compiler reports the error of the last overload, so this one comes first.
-/**
- * Creates a backend for PostgreSQL on the application's own pool.
- *
- * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
- *   opens up to two extra connections with the same options
- */
-export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
@@ -53,6 +45,14 @@ export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): L
  * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }) })
  */
 export function postgres(url: string | URL, options?: WithStringPort<PostgresOptions>): LockBackend;
+/**
+ * Creates a backend for PostgreSQL on the application's own pool.
+ *
+ * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
+ *   opens up to two extra connections with the same options
+ */
+export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
+// The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for PostgreSQL from connection options.
  *

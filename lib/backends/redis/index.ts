@@ -31,13 +31,6 @@ export type { RedisLockSettings } from './redis-settings.js';
 export type { RedlockNode, RedlockOptions } from '../redlock/quorum-settings.js';
 export { redlock } from '../redlock/redlock.js';
 
-// The compiler reports the error of the last overload, so this one comes first.
-/**
- * Creates a backend for Redis or Valkey on the application's own client.
- *
- * @param client an application-owned client, which stays open at shutdown
- */
-export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
 /**
  * Creates a backend for Redis or Valkey 6.2 or newer. Connects with `ioredis` 5 or 6, or with `redis` (node-redis) 5.1
  * or newer if only that is installed.
@@ -51,6 +44,13 @@ export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLoc
  * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
  */
 export function redis(url: string | URL, options?: WithStringPort<RedisOptions>): LockBackend;
+/**
+ * Creates a backend for Redis or Valkey on the application's own client.
+ *
+ * @param client an application-owned client, which stays open at shutdown
+ */
+export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
+// The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for Redis or Valkey from connection options.
  *

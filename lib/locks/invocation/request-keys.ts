@@ -41,7 +41,7 @@ function fill(templates: readonly KeyTemplate[], context: ExecutionContext, warn
     );
   } catch (error) {
     // The pipes that would have refused the request run only after the interceptors.
-    if (error instanceof LockKeyError && current && isClientInput(current, input)) {
+    if (error instanceof LockKeyError && current && isClientInput(current, lookup(current), input)) {
       markInvalidInput(error);
       warn(
         `${handlerName(context)} refused a request without a valid ${current.text}. If valid requests are refused too, correct that placeholder of the key, or use a key function for an optional value.`,

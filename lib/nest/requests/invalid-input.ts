@@ -5,6 +5,6 @@ export function markInvalidInput(error: Error): void {
   Object.defineProperty(error, INVALID_INPUT, { value: true });
 }
 
-export function isInvalidInput(error: Error): boolean {
-  return INVALID_INPUT in error;
+export function isInvalidInput(error: unknown): boolean {
+  return INVALID_INPUT in Object(error);
 }

@@ -48,9 +48,13 @@ export function requestFields(context: ExecutionContext, warn: Warn): RequestFie
   return { input: 'data', lookup: messageFields(context, warn) };
 }
 
-/** Whether the client supplies the value of a placeholder. */
-export function isClientInput({ head }: Placeholder, input: RequestFields['input']): boolean {
-  return head === input || (input !== 'data' && CLIENT_FIELDS.has(head));
+/**
+ * Whether the client supplies the value of a placeholder.
+ *
+ * @param field the value of its head. Only a body is optional; without `cookies`, the application lacks their parser
+ */
+export function isClientInput({ head }: Placeholder, field: unknown, input: RequestFields['input']): boolean {
+  return head === input || (input !== 'data' && field !== undefined && CLIENT_FIELDS.has(head));
 }
 
 /** A bare name that the request lacks reads the route parameter. A request counter counts as lacking. */

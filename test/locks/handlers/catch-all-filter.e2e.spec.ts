@@ -6,6 +6,7 @@ import {
   ForbiddenException,
   Module,
   Post,
+  UseInterceptors,
   type ArgumentsHost,
   type Provider,
   type Type,
@@ -14,6 +15,7 @@ import { APP_FILTER, HttpAdapterHost } from '@nestjs/core';
 import {
   LockError,
   LockExceptionFilter,
+  LockInterceptor,
   LockModule,
   LockTimeoutError,
   LockUnavailableError,
@@ -90,6 +92,19 @@ describe('lock errors reach LockExceptionFilter, and other errors the catch-all'
 
 test('without LockExceptionFilter, the catch-all gets every error', async () => {
   expect(await statusesWith(answering(423, LockError), CatchAll)).toEqual([418, 418, 418]);
+});
+
+test('a key that reads a cookie fails with 500 if the application has no cookie parser', async () => {
+  @Controller()
+  class Sessions {
+    @Post() @UseInterceptors(LockInterceptor.on('session:<cookies.id>')) run(): void {}
+  }
+  const { post } = await serve({
+    imports: [LockModule.forRoot()],
+    controllers: [Sessions],
+    providers: [global(LockExceptionFilter)],
+  });
+  expect((await post('/', {}, { cookie: 'id=7' })).status).toBe(500);
 });
 
 test('a subclass gets the lock errors that it names', async () => {
