@@ -35,15 +35,6 @@ test('a method that other instrumentation has restored is wrapped again', () => 
   expect(library.run()).toBe(1);
 });
 
-test('wrapOnce does not answer the wrapper of a release that sets no marks', () => {
-  const patch = patchOf();
-  const library: { run: Run } = { run: () => 0 };
-  patch.wrapOnce(library, 'run', counted);
-  library.run = counted(library.run);
-  patch.wrapOnce(library, 'run', counted);
-  expect(library.run()).toBe(2);
-});
-
 test('a library that refuses gets one warning, with the consequence', () => {
   const patch = patchOf();
   const library = Object.freeze({ run: () => 0, stop: () => 0 });

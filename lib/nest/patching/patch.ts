@@ -15,8 +15,6 @@ const THIS_COPY = Symbol('copy of nestjs-interlock');
 
 /** The changes to one library that serve one purpose. */
 export class Patch<Member extends string> {
-  /** The members that `wrapOnce` has wrapped, by their owner. */
-  private readonly wrapped = new WeakMap<object, readonly Member[]>();
   private hasWarned = false;
 
   /**
@@ -44,22 +42,12 @@ export class Patch<Member extends string> {
     const original = Reflect.get(owner, name) as M;
     // The spies of Jest and Vitest must keep their identity.
     if (marks.get(original)?.includes(THIS_COPY) || '_isMockFunction' in original) return true;
-    this.wrapped.set(owner, [...new Set(this.wrapped.get(owner)).add(name)]);
     return this.override(owner, name, wrap);
   }
 
   /** Like {@link wrap}, for a method without which the library is not observed at all. Warns if it is missing. */
   wrapRequired<M extends Method>(target: object | undefined, name: Member, wrap: (original: M) => M): void {
     if (!this.wrap(target, name, wrap)) this.warn(name, 'this version does not have it');
-  }
-
-  /**
-   * Like {@link wrap}, for code that runs in every transaction. It never wraps a method again, because a copy of 0.8 or
-   * older sets no marks, and the two would wrap each other until the stack overflows.
-   */
-  wrapOnce<M extends Method>(target: object | undefined, name: Member, wrap: (original: M) => M): void {
-    const owner = ownerOf(target, name);
-    if (owner && !this.wrapped.get(owner)?.includes(name)) this.wrap(owner, name, wrap);
   }
 
   /** Gives the object itself a wrapper of its method, whatever that is. Returns false if the library refuses. */

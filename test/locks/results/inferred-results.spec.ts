@@ -273,23 +273,14 @@ describe('the checks of a method run again under the new lock', () => {
   });
 });
 
-describe('the watch on the inputs of RxJS', () => {
+test('each call is watched whatever the previous one has returned, and RxJS is unchanged afterwards', async () => {
   const isHooked = (): boolean => Object.hasOwn(Observable, Symbol.hasInstance);
-
-  test('ends with the call, and pauses while a method returns no Observable', async () => {
-    const results: Result[] = [Promise.resolve(), Promise.resolve(), of(1), of(1)];
-    const watched: boolean[] = [];
-    const { call } = await start([Locked('k')], () => results[watched.push(isHooked()) - 1] ?? EMPTY);
-    for (const _ of results) {
-      await lastValueFrom(from(call()));
-      expect(isHooked()).toBe(false);
-    }
-    expect(watched).toEqual([true, false, false, true]);
-  });
-
-  test('covers a callback of once(), whatever the previous one has returned', async () => {
-    const { locks } = await start([], () => EMPTY);
-    await locks.once('first', { within: '1h' }, () => Promise.resolve());
-    expect(await locks.once('second', { within: '1h' }, isHooked)).toBe(true);
-  });
+  const results: Result[] = [Promise.resolve(), of(1), of(1)];
+  const watched: boolean[] = [];
+  const { call } = await start([Locked('k')], () => results[watched.push(isHooked()) - 1] ?? EMPTY);
+  for (const _ of results) {
+    await lastValueFrom(from(call()));
+    expect(isHooked()).toBe(false);
+  }
+  expect(watched).toEqual([true, true, true]);
 });

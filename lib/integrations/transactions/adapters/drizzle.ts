@@ -87,7 +87,7 @@ function trackCallback(original: Transact<Session>): Transact<Session> {
 function bind(tx: Tx, transaction: SqlTransaction): void {
   transactions.set(tx.session, transaction);
   registerTransactionObject(tx, transaction.tracked);
-  PATCHES.drizzle.wrapOnce(classOf(tx), 'transaction', trackSavepoint);
+  PATCHES.drizzle.wrap(classOf(tx), 'transaction', trackSavepoint);
 }
 
 /** Some drivers create savepoints themselves, and give each a new session. */

@@ -62,10 +62,10 @@ function trackBuilder(original: Method<Kysely, object>): Method<Kysely, object> 
     const builder = original.apply(this, args);
     const executor = this.getExecutor();
     databases.set(builder, { connection: executor.adapter, dialect: dialectOf(executor) });
-    PATCHES.kysely.wrapOnce(classOf(executor), 'provideConnection', trackConnections);
-    PATCHES.kysely.wrapOnce(classOf(builder), 'execute', trackBegin);
-    PATCHES.kysely.wrapOnce(classOf(builder), 'setAccessMode', trackSetting(false));
-    PATCHES.kysely.wrapOnce(classOf(builder), 'setIsolationLevel', trackSetting(true));
+    PATCHES.kysely.wrap(classOf(executor), 'provideConnection', trackConnections);
+    PATCHES.kysely.wrap(classOf(builder), 'execute', trackBegin);
+    PATCHES.kysely.wrap(classOf(builder), 'setAccessMode', trackSetting(false));
+    PATCHES.kysely.wrap(classOf(builder), 'setIsolationLevel', trackSetting(true));
     return builder;
   };
 }

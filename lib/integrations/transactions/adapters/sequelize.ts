@@ -111,7 +111,7 @@ function beginManually(transaction: SqlTransaction, begin: () => Promise<Tx>): P
   const begun = onSettled(begin, (failure) => failure && transaction.end(failure));
   return begun.then((tx) => {
     for (const name of ['commit', 'rollback'] as const)
-      PATCHES.sequelize.wrapOnce(classOf(tx), name, awaitRelease);
+      PATCHES.sequelize.wrap(classOf(tx), name, awaitRelease);
     if (transaction.tracked.isOpen) transaction.tracked.client = tx;
     return bind(tx, transaction);
   });
