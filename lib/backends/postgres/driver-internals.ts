@@ -91,10 +91,10 @@ export function abortConnect(client: PostgresClient, reason: Error): void {
   else destroyClient(client);
 }
 
-/** Requests a connection. `withdraw` removes the request from the pool's queue, if it is still waiting there. */
+/** Requests a connection. `withdraw` removes the request from the pool's queue, and returns whether it was still waiting there. */
 export function requestConnection(pool: PostgresPool): {
   readonly connecting: Promise<PostgresPoolClient>;
-  readonly withdraw: () => void;
+  readonly withdraw: () => boolean;
 } {
   const { _pendingQueue: queue = [] } = pool as { readonly _pendingQueue?: object[] };
   const before = queue.length;
@@ -105,6 +105,7 @@ export function requestConnection(pool: PostgresPool): {
     withdraw() {
       const at = request ? queue.indexOf(request) : -1;
       if (at >= 0) queue.splice(at, 1);
+      return at >= 0;
     },
   };
 }

@@ -152,6 +152,11 @@ export class HeldLockRegistry implements LeaseHost {
     return this.releaser.releaseAll(holds);
   }
 
+  /** Resolves when the releases that are in flight now have settled. */
+  awaitReleases(): Promise<void> {
+    return this.releaser.currentSettled();
+  }
+
   leaveAll(holds: readonly HeldLock[]): boolean {
     return holds.map((hold) => this.releaser.leave(hold)).every(Boolean);
   }

@@ -1,4 +1,5 @@
 /** Releases held locks, with retries and a background cleanup as the fallback. */
+import { firstValueFrom, skip, Subject } from 'rxjs';
 import { backoffMs } from '../../common/backoff.js';
 import { sleep } from '../../common/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
@@ -121,6 +122,7 @@ export class Releaser implements ReleaseHost {
   /** Pending releases whose first attempt failed. Their callers may no longer be waiting. */
   retrying = 0;
   private onSettled: (() => void) | undefined;
+  private readonly settlements = new Subject<void>();
 
   constructor(
     readonly backend: LockBackend,
@@ -184,6 +186,11 @@ export class Releaser implements ReleaseHost {
     });
   }
 
+  /** Resolves when as many releases have settled as are pending now, so that later ones cannot prolong the wait. */
+  async currentSettled(): Promise<void> {
+    if (this.pending > 0) await firstValueFrom(this.settlements.pipe(skip(this.pending - 1)));
+  }
+
   /** Cleans up a lost lock that the server may still hold, preserving the rest of its `minHold`. */
   scheduleLossCleanup(hold: HeldLock): void {
     if (hold.lingerMs === 0) return this.scheduleAbandon(hold);
@@ -242,6 +249,7 @@ export class Releaser implements ReleaseHost {
   }
 
   private noteSettled(): void {
+    if (this.settlements.observed) this.settlements.next();
     if (--this.pending === 0) this.onSettled?.();
   }
 

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import {
   Controller,
@@ -261,6 +262,58 @@ describe('a user-supplied client closed', () => {
     const lease = await locks.acquire('seat');
     await close();
     expect([await released, warnings]).toEqual([true, []]);
+  });
+
+  test('in the tick of a release lets that release succeed, although pg abandons its request', async () => {
+    const pool = new pg.Pool({ connectionString: urlOf('postgres') });
+    let released: Promise<boolean> | undefined;
+    const end = async (): Promise<void> => {
+      const connect = pool.connect.bind(pool);
+      const ended = new Promise((resolve) => {
+        jest.spyOn(pool, 'connect').mockImplementationOnce((() => {
+          const connecting = connect();
+          resolve(pool.end());
+          return connecting;
+        }) as never);
+      });
+      released = lease.release();
+      await Promise.all([ended, released]);
+    };
+    const { locks, close } = await startWithClient({ backend: postgres(pool), close: end });
+    const lease = await locks.acquire('seat');
+    await close();
+    expect([await released, warnings]).toEqual([true, []]);
+  });
+
+  test('only after the application needs no new connection of its pg pool', async () => {
+    const pool = new pg.Pool({ connectionString: urlOf('postgres') });
+    const { locks, close } = await startWithClient({
+      backend: postgres(pool),
+      close: async () => refuseConnections(),
+    });
+    const lease = await locks.acquire('seat');
+    await close();
+    await pool.end();
+    expect([lease.held, warnings]).toEqual([false, [expect.stringContaining('the service was shut down')]]);
+  });
+
+  test('in onApplicationShutdown does not interrupt a release that is in flight', async () => {
+    const { backend, close } = clients.redis();
+    const events: string[] = [];
+    const release = backend.release.bind(backend);
+    jest.spyOn(backend, 'release').mockImplementation(async (...args) => {
+      await delay(100);
+      return release(...args).finally(() => events.push('released'));
+    });
+    const client = {
+      provide: 'client',
+      useValue: { onApplicationShutdown: () => (events.push('closed'), close()) },
+    };
+    const imports = [LockModule.forRoot({ backend, prefix: 'in-flight', ...FOR_EVER })];
+    const app = await (await Test.createTestingModule({ imports, providers: [client] }).compile()).init();
+    const lease = await app.get(LockService).acquire('seat');
+    await Promise.all([lease.release(), app.close()]);
+    expect(events).toEqual(['released', 'closed']);
   });
 
   test.each(names)('in onApplicationShutdown lets the last lock be released: %s', async (name) => {
