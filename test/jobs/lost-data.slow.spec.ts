@@ -54,6 +54,17 @@ describe('a tick that is due while the server restarts empty', () => {
     ]);
   });
 
+  it('does not fail a job that depends on it, because it may have run', async () => {
+    const dependent = fixture.job('summary', '0 1 3 * * *', { after: 'invoices' });
+    const replica = await fixture.apps.start(fixture.job('invoices', DAILY), dependent);
+    await restartEmpty('03:00:02', replica);
+    await fixture.until('03:01:00');
+    await fixture.apps.tick('summary', replica);
+    await fixture.until('03:01:20');
+    expect(fixture.alerts).toContainEqual(expect.objectContaining({ reason: 'data-lost' }));
+    expect(fixture.ran).toEqual(['summary 03:01:00']);
+  });
+
   it('shares one report with the other ticks of the outage', async () => {
     await restartEmpty('03:00:22', await fixture.apps.start(leaderJob('0,10,20 0 3 * * *')));
     await fixture.until('03:01:00');

@@ -1,6 +1,5 @@
 /** Creates the database that the `schema` option names. Its name has been validated, so it needs no escaping. */
 import { BackendError } from '../../spi/backend-error.js';
-import { REMEDIES } from '../shared/connection/remedies.js';
 import { rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 
@@ -32,7 +31,7 @@ export async function missingDatabase(
   const account = user.replace(/^(.*)@(.*)$/s, "'$1'@'$2'");
   const privileges = `SELECT, INSERT, UPDATE, DELETE, EXECUTE${create ? ', CREATE, CREATE ROUTINE, REFERENCES' : ''}`;
   const statements = `${creationOf(schema)}; GRANT ${privileges} ON \`${schema}\`.* TO ${account};`;
-  const nextStep = create ? '' : ` Then ${REMEDIES.SQL_TABLES_MISSING}.`;
+  const nextStep = create ? '' : ' Then run the migration.';
   return new BackendError(
     `${server} cannot be used: the lock tables are missing, because the database "${schema}" does not exist or the user lacks the privileges for it. Have an administrator run: ${statements}${nextStep}`,
     'denied',

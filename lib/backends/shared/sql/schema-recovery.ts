@@ -22,6 +22,8 @@ export class SchemaRecovery {
   private timer: Timer | undefined;
   /** The number of features in startup, where a missing table is expected. */
   private starting = 0;
+  /** Whether the latest recovery has failed, so that an error must not promise another. */
+  private hasFailed = false;
   private isClosed = false;
 
   constructor(
@@ -62,7 +64,7 @@ export class SchemaRecovery {
   private readonly onError = (error: unknown): never => {
     if (!isMissing(error)) throw error;
     if (!this.timer) this.schedule(this.context.clock.now() + this.delayMs);
-    throw refusedUntilRecreated(error, this.delayMs);
+    throw this.hasFailed ? error : refusedUntilRecreated(error, this.delayMs);
   };
 
   private schedule(createAtMs: number): void {
@@ -81,7 +83,9 @@ export class SchemaRecovery {
       }
       // Also when another process or a restore brought them back.
       context.revalidate();
+      this.hasFailed = false;
     } catch (error) {
+      this.hasFailed = true;
       const message = `Could not recreate the missing tables or routines in the database at ${session.address} (${messageOf(error)}). Run the migration.`;
       this.report(new BackendError(message, 'denied', { code: 'SQL_TABLES_MISSING' }));
     }

@@ -42,6 +42,8 @@ function latestTickStatus(state: JobState, tickMs: number, timelineOf: TimelineO
   // place of a later tick that succeeded.
   const isOld = !runs.slice(-RETAINED_RUNS).some((run) => parts.includes(run));
   if (isOld && (timelineOf(plan)(lastMs) ?? Infinity) <= tickMs) return 'done';
+  // the outcome is unknown, and has been reported
+  if (parts.every(({ reason }) => reason === 'data-lost')) return 'done';
   const isRerun = parts.some(({ rerunMs, outcome }) => rerunMs !== undefined && outcome === 'done');
   if (isRerun || parts.at(-1)?.resolvedBy !== undefined) return 'done';
   return state.shardOutcome(lastMs) ?? (parts.at(-1)?.outcome === 'done' ? 'done' : 'failed');
