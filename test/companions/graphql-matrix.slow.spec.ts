@@ -192,9 +192,11 @@ describe('the key of LockInterceptor', () => {
     await execute(schema, `{ run${args} }`, context);
     const { data, errors } = await execute(schema, `{ run${args} }`, context);
     expect(data?.['run'] ?? errors?.[0]?.message).toContain(expected);
-    expect(warnings).toEqual(
-      Array(warningCount).fill(expect.stringContaining(`write <args.${template.slice(1)}`)),
-    );
+    const isClientMistake = expected === 'has no key' && /^<(args|headers)\./.test(template);
+    expect(warnings).toEqual([
+      ...Array<unknown>(warningCount).fill(expect.stringContaining(`write <args.${template.slice(1)}`)),
+      ...(isClientMistake ? [expect.stringContaining(`without a valid ${template}`)] : []),
+    ]);
   });
 
   test.each(['<parent.id>', '<data.id>'])('%s reads the parent of a field', async (template) => {

@@ -256,8 +256,10 @@ describe('ticks that are held up by one run', () => {
     ],
     ['@JobHandler and @Locked', stored(Locked('key', { wait: 0, onBusy: 'skip' }))],
   ])('raise one alert under %s', async (_kind, start) => {
-    await start(atFirstTick(hang));
-    await start(atFirstTick(hang));
+    // It ends after the test, because the scheduler delays a shutdown for a `waitForCompletion` run.
+    const work = atFirstTick((_, instance) => sleep(instance, 120_000));
+    await start(work);
+    await start(work);
     await fixture.until('03:00:29');
     expect(fixture.alerts).toEqual([]);
     await fixture.until('03:00:46');

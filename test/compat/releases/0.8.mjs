@@ -12,6 +12,16 @@ export default {
   replacements: previous.replacements,
   changes: [
     {
+      file: 'companions/graphql-matrix.slow.spec.ts',
+      titles: ['has no key'],
+      note: 'The first one on each route logs a warning',
+    },
+    {
+      file: 'jobs/user-code.slow.spec.ts',
+      titles: ['raise one alert under waitForCompletion'],
+      internal: 'a shutdown beside a hung run, for which @nestjs/schedule 12.0.4 waits',
+    },
+    {
       file: 'backends/connection/closed-client.e2e.slow.spec.ts',
       titles: ['in onModuleDestroy during a request is reported'],
       note: 'the locks finish on a connection of their own',
