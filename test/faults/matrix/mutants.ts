@@ -156,8 +156,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'backends/redis/client/redis-connection.ts',
-        find: 'if (!isMissingScript(failure)) throw',
-        replace: 'if (failure) throw',
+        find: 'if (!isMissingScript(failure))',
+        replace: 'if (failure)',
       },
     ],
   },
