@@ -152,7 +152,15 @@ function prepareTests(release, willRun) {
       if (!text.includes(before)) throw new Error(`${file} of ${version} does not contain: ${before}`);
       return text.replaceAll(before, () => now);
     });
-  for (const source of sources) edit(source, (text) => reword(renameTerms(text)));
+  for (const source of sources) edit(source, (text) => reword(renameTerms(typeInlineDecorator(text))));
+}
+
+/** Nest's `applyDecorators` no longer lets the compiler infer the parameters of an inline decorator. @param {string} source */
+function typeInlineDecorator(source) {
+  return source.replace(
+    "'two'), (_target, _key, descriptor) =>",
+    "'two'), (_target: object, _key: unknown, descriptor: PropertyDescriptor) =>",
+  );
 }
 
 /**
