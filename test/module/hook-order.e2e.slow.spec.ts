@@ -7,6 +7,8 @@ import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { LastModule } from '../../lib/module/last.module.js';
 import { setModuleRank } from '../../lib/nest/internals/module-order.js';
 
+declare const NEST_MAJOR: number;
+
 type Imports = NonNullable<ModuleMetadata['imports']>;
 
 /** Creates new classes, because `forRootAsync` changes their metadata. */
@@ -71,7 +73,7 @@ describe('a guarded method works in the first and the last lifecycle hook', () =
   });
 });
 
-test('a factory that sees a local and a global lock service keeps the global one', async () => {
+test('a factory that sees a local and a global lock service gets the one that starts first', async () => {
   class Seats {
     @Locked('seat')
     async isLockedIn(locks: LockService): Promise<boolean> {
@@ -90,7 +92,8 @@ test('a factory that sees a local and a global lock service keeps the global one
   await module.init();
   const isLocked = await module.get(Seats).isLockedIn(module.get('global'));
   await module.close();
-  expect(isLocked).toBe(true);
+  // On Nest 10, they start in the order of their imports.
+  expect(isLocked).toBe(NEST_MAJOR > 10);
 });
 
 describe('if Nest ignores the order of the hooks', () => {
