@@ -1,7 +1,8 @@
 /** Current server versions that Debian lacks, installed from conda-forge into `.tmp/conda` with micromamba. */
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root, run } from '../run.mjs';
+import { run } from '../run.mjs';
+import { downloadFolder } from './download-folder.mjs';
 
 const TIMEOUT_MS = 600_000;
 
@@ -20,7 +21,7 @@ const PACKAGES = {
 /** @typedef {keyof typeof PACKAGES} CondaServer */
 
 /** @param {CondaServer} name */
-const prefixOf = (name) => join(root, '.tmp/conda', name);
+const prefixOf = (name) => join(downloadFolder('conda'), name);
 
 /**
  * The folder of a server; undefined until it is completely installed.

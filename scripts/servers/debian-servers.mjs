@@ -1,5 +1,6 @@
 /** Unpacks Debian's servers into `.tmp/servers`, with a launcher for each program that sets its library path. */
 import {
+  copyFileSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -10,9 +11,9 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { unpack, unpackFromRelease } from './debian-packages.mjs';
-import { root } from '../run.mjs';
+import { downloadFolder } from './download-folder.mjs';
 
-const FOLDER = join(root, '.tmp', 'servers');
+const FOLDER = downloadFolder('servers');
 /** Where the launchers are. */
 export const LAUNCHERS = join(FOLDER, 'bin');
 
@@ -23,14 +24,29 @@ export const PROMTOOL = join(FOLDER, 'root', 'usr', 'bin', 'promtool');
 export const JARS = join(FOLDER, 'root', 'usr', 'share', 'java');
 
 /**
+ * Redis and MariaDB expect these programs beside their own. They belong to the client packages, which apt does not
+ * download if the machine has them.
+ */
+const CLIENT_PROGRAMS = ['redis-check-rdb', 'my_print_defaults'];
+
+/**
  * Adds to what was unpacked before.
  * @param {readonly (readonly string[])[]} groups the packages of each program
  * @param {(error: unknown) => void} onFailure
  */
 export async function unpackServers(groups, onFailure) {
   await unpack(join(FOLDER, 'root'), groups, onFailure);
-  mkdirSync(LAUNCHERS, { recursive: true });
+  writeLaunchers();
+}
+
+/** @param {string} installed the folder of the machine's own programs */
+export function writeLaunchers(installed = '/usr/bin') {
   const usr = join(FOLDER, 'root', 'usr');
+  for (const folder of [LAUNCHERS, join(usr, 'bin')]) mkdirSync(folder, { recursive: true });
+  for (const program of CLIENT_PROGRAMS) {
+    const [source, copy] = [join(installed, program), join(usr, 'bin', program)];
+    if (existsSync(source) && !existsSync(copy)) copyFileSync(source, copy);
+  }
   launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin', 'prometheus', 'wrk']);
   // the client loads MySQL's default authentication plugin from this folder
   const plugins = namesIn(join(usr, 'lib'))
