@@ -58,6 +58,7 @@ export class MongodbBackend
       failoverMs: FAILOVER_MS,
       maxConcurrency: settings.maxConcurrency,
       lockDelayMs: settings.lockDelayMs,
+      hasSuppliedClient: settings.source.isSupplied,
     });
   }
 

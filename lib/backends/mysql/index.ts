@@ -38,7 +38,6 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
-import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -78,8 +77,7 @@ export function mysql(...given: unknown[]): LockBackend {
   if (strange !== undefined) refuseTarget('mysql', strange);
   if (isPool(target)) {
     const warnings = ignoredBesideClient('mysql', more, withoutLockSettings(more));
-    const pool = toPromisePool(target);
-    return withSuppliedClient(backendOf({ pool, warnings }, more));
+    return backendOf({ pool: toPromisePool(target), warnings }, more);
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);
@@ -89,13 +87,13 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
   const settings = lockSettingsOf(given);
   const { lockDelayMs } = settings;
   const options: KnownMysqlOptions = 'pool' in target ? optionsOf(coreOf(target.pool)) : target.options;
-  const maxConcurrency = concurrencyOf(options.connectionLimit);
   const traits = {
     name: 'mysql',
     wakeUp: 'queue',
     maxLingerMs: MAX_LINGER_MS,
     lockDelayMs,
-    maxConcurrency,
+    maxConcurrency: concurrencyOf(options.connectionLimit),
+    hasSuppliedClient: 'pool' in target,
   } as const;
   const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });

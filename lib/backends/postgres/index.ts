@@ -30,7 +30,6 @@ import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
-import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -69,7 +68,7 @@ export function postgres(...given: unknown[]): LockBackend {
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
   if (isPool(target)) {
     const warnings = ignoredBesideClient('postgres', more, withoutLockSettings(more));
-    return withSuppliedClient(backendOf({ pool: target, warnings }, more));
+    return backendOf({ pool: target, warnings }, more);
   }
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(postgresConfig(target, more), settings);
@@ -85,6 +84,7 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
     lockDelayMs,
     maxLingerMs: MAX_LINGER_MS,
     maxConcurrency: concurrencyOf(max),
+    hasSuppliedClient: 'pool' in target,
   } as const;
   const backend = new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });

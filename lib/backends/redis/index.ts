@@ -15,7 +15,6 @@ import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
 import { assertSupportedVersion, isSuppliedClient, type SuppliedClient } from './client/supplied-client.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
 import { lockSettingsOf, withoutLockSettings, type RedisLockSettings } from './redis-settings.js';
-import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { parametersOf } from '../shared/connection/connection-string.js';
 
@@ -71,7 +70,7 @@ export function redis(...given: unknown[]): LockBackend {
         (problem) => `The supplied client's ${problem}.`,
       ),
     ];
-    const backend = withSuppliedClient(new RedisBackend({ client: target, warnings }, lockSettingsOf(more)));
+    const backend = new RedisBackend({ client: target, warnings }, lockSettingsOf(more));
     return withWrittenOptions(backend, { lockDelay: more?.lockDelay, replicaTimeout: more?.replicaTimeout });
   }
   assertNoClient(target);

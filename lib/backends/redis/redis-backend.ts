@@ -85,6 +85,7 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
       remote: true,
       failoverMs: failoverMsOf(target),
       lockDelayMs: settings.lockDelayMs,
+      hasSuppliedClient: 'client' in target,
     };
   }
 

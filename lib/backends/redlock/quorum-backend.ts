@@ -65,7 +65,10 @@ export class QuorumBackend implements LockBackend {
   private opening: Promise<Running> | undefined;
   private running: Running | undefined;
 
-  constructor(private readonly provider: NodeProvider) {
+  constructor(
+    private readonly provider: NodeProvider,
+    hasSuppliedClient = false,
+  ) {
     this.traits = {
       name: 'redlock',
       modes: ['exclusive'],
@@ -77,6 +80,7 @@ export class QuorumBackend implements LockBackend {
       pollMs: POLL_MS,
       standbyPollMs: STANDBY_POLL_MS,
       remote: true,
+      hasSuppliedClient,
     };
   }
 

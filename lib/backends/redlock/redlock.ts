@@ -2,7 +2,6 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import { QuorumBackend } from './quorum-backend.js';
 import { resolveRedlock, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';
-import { withSuppliedClient } from '../../spi/supplied-clients.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 
 /**
@@ -17,6 +16,6 @@ import { withWrittenOptions } from '../../spi/written-options.js';
 export function redlock(options: RedlockOptions): LockBackend {
   const settings = resolveRedlock(options);
   const isSupplied = settings.nodes.some(({ target }) => 'client' in target);
-  const backend = withSuppliedClient(new QuorumBackend(new RedisNodes(settings)), isSupplied);
+  const backend = new QuorumBackend(new RedisNodes(settings), isSupplied);
   return withWrittenOptions(backend, { maxTtl: options.maxTtl });
 }

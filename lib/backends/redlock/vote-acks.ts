@@ -2,6 +2,7 @@ import { keyPrefixOf, type RedisNode } from '../redis/client/redis-client.js';
 import type { RedisConnection } from '../redis/client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis/redis-settings.js';
 import { ReplicaAcks } from '../redis/servers/replica-acks.js';
+import { carrierOf } from '../redis/servers/replication.js';
 import { voteName } from './vote-names.js';
 
 /** Confirms that a vote has reached enough of its node's replicas to survive a failover. */
@@ -18,7 +19,7 @@ export class VoteAcks {
   /** Call immediately before requesting the vote. The result rejects with `unknown` if the vote is unconfirmed. */
   prepare(what: string, key: string, owner: string): () => Promise<void> {
     const { servers, client } = this.connection;
-    const carrier = this.connection.carrierOf(key);
+    const carrier = carrierOf(this.connection, key);
     const limitMs = this.settings.replicaTimeoutMs;
     return async () => {
       const { node, stream } = carrier;

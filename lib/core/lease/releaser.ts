@@ -121,7 +121,6 @@ export class Releaser implements ReleaseHost {
   private hasReportedRevokeFailure = false;
   /** Pending releases whose first attempt failed. Their callers may no longer be waiting. */
   retrying = 0;
-  private onSettled: (() => void) | undefined;
   private readonly settlements = new Subject<void>();
 
   constructor(
@@ -179,11 +178,8 @@ export class Releaser implements ReleaseHost {
   }
 
   /** Resolves when all pending releases have settled. */
-  settled(): Promise<void> {
-    if (this.pending === 0) return Promise.resolve();
-    return new Promise((resolve) => {
-      this.onSettled = resolve;
-    });
+  async settled(): Promise<void> {
+    while (this.pending > 0) await this.currentSettled();
   }
 
   /** Resolves when as many releases have settled as are pending now, so that later ones cannot prolong the wait. */
@@ -249,8 +245,8 @@ export class Releaser implements ReleaseHost {
   }
 
   private noteSettled(): void {
+    this.pending--;
     if (this.settlements.observed) this.settlements.next();
-    if (--this.pending === 0) this.onSettled?.();
   }
 
   /** A renewal in flight could arrive after the release and revive the key. */

@@ -35,7 +35,7 @@ export async function* scanNames(
 ): AsyncGenerator<string[]> {
   const clientPrefix = keyPrefixOf(connection.client);
   const pattern = namePattern(clientPrefix + prefix, suffix);
-  const current = (await connection.successor()) ?? connection;
+  const current = (await connection.successor?.get()) ?? connection;
   for (const node of current.servers.primaries()) {
     let cursor = '0';
     let count = page;

@@ -2,9 +2,15 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import { lockName } from '../operations/key-names.js';
 import { keyPrefixOf, type RedisNode } from '../client/redis-client.js';
-import type { Carrier, RedisConnection } from '../client/redis-connection.js';
+import type { RedisConnection } from '../client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis-settings.js';
 import { ReplicaAcks, type Confirmation } from './replica-acks.js';
+
+/** The connection and socket that carry a write. */
+export interface Carrier {
+  readonly node: RedisNode | undefined;
+  readonly stream: unknown;
+}
 
 /**
  * Confirms that writes reached enough replicas. A release is exempt unless the key lingers, because its loss only leaves
@@ -47,7 +53,7 @@ export class ReplicatedWrite {
     private readonly timeoutMs: number,
     key: string,
   ) {
-    this.carrier = connection.carrierOf(key);
+    this.carrier = carrierOf(connection, key);
   }
 
   /** @throws BackendError `unknown` when too few replicas have the grant */
@@ -114,6 +120,21 @@ export class ReplicatedWrite {
     const name = (keyPrefixOf(node) ? '' : keyPrefixOf(client)) + ownName;
     return { what, node, stream, limitMs, isOnNode: () => hasWrite(node, name) };
   }
+}
+
+/** Call immediately before sending a write. The result is final once the write has been sent. */
+export function carrierOf(connection: RedisConnection, key: string): Carrier {
+  const current = (): Carrier => {
+    const node = connection.servers.nodeOf(key);
+    return { node, stream: node?.stream };
+  };
+  const carrier = current();
+  // The write reports a failure.
+  void connection.successor?.get()?.then(
+    () => Object.assign(carrier, current()),
+    () => undefined,
+  );
+  return carrier;
 }
 
 async function isHolder(node: RedisNode, name: string, { mode, owner }: Claim): Promise<boolean> {
