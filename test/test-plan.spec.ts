@@ -93,7 +93,7 @@ describe('test:changed', () => {
   it.each([
     ['lib/backends/redis/scripts/claim.lua', 'test/conformance/redis.spec.ts'],
     ['lib/backends/postgres/routines/renew.sql', 'test/conformance/postgres.spec.ts'],
-    ['lib/jobs/rules/crash-rule.ts', 'test/jobs/model/model.slow.spec.ts'],
+    ['lib/jobs/rules/crash-rule.ts', 'test/models/jobs/model.slow.spec.ts'],
     ['monitoring/alerts.yml', 'test/monitoring/prometheus.slow.spec.ts'],
     ['README.md', 'test/docs/links.slow.spec.ts'],
     ['test/core/soak.exhaustive.spec.ts', 'test/core/soak.exhaustive.spec.ts'],

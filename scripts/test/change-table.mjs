@@ -67,6 +67,10 @@ export const TABLE = [
   { ...source('compat/**', 'module/copies.e2e'), scripts: ['compat'] },
   { paths: 'lib/{common,spi}/**', tests: ['**/*'] },
 
+  // the models that run it
+  source('{core,locks,backends/memory}/**', 'models/sharing/*'),
+  source('{jobs,leadership,sharding,locks,nest,runtime,storage}/**', 'models/jobs/*'),
+
   // documents, alert rules and tools
   {
     paths: '{*.md,docs/**}',
@@ -85,5 +89,5 @@ export const TABLE = [
   { paths: 'test/compat/**', tests: [], scripts: ['compat'] },
   { paths: 'test/package/**', tests: ['test/package/*'], scripts: ['smoke'] },
   // the static checks cover these
-  { paths: 'test/types/**', tests: [] },
+  { paths: 'test/{types/**,models/README.md}', tests: [] },
 ];

@@ -48,7 +48,7 @@ export function checksInternals(project, file) {
 
 /** The selection of `npm run coverage`: the tests of the library, without those of backends, documents and tools. */
 export const countsForCoverage = picomatch(
-  ['lib/**', 'test/{core,jobs,leadership,sharding,testing}/*', 'test/{locks,jobs/model}/**', '**/*.e2e.*'],
+  ['lib/**', 'test/{core,jobs,leadership,sharding,testing}/*', 'test/{locks,models/jobs}/**', '**/*.e2e.*'],
   {
     ignore: [
       '**/*.exhaustive.*',

@@ -56,7 +56,7 @@ const CURRENT_PATHS = [
 /** The subject of these specs is the repository: its manual, its tools or the text of its source. */
 const REPOSITORY_SPECS = [
   '*',
-  '{bench,compat,docs,faults/{checkers,matrix,simulator},monitoring,package,sample,support}/**',
+  '{bench,compat,docs,faults/{checkers,matrix,simulator},models/simulator,monitoring,package,sample,support}/**',
   '**/{mutants,patches,matrix,call-cost}.*',
 ];
 

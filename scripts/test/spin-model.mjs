@@ -1,5 +1,5 @@
 /**
- * `npm run model`: checks the model of the lease protocol (test/faults/model/lease.pml) with Spin, over all interleavings
+ * `npm run model`: checks the model of the lease protocol (test/models/spin/lease.pml) with Spin, over all interleavings
  * within its bounds, and that its mutants fail. It needs Spin and a C compiler, and fails without them.
  * With `--if-changed`, it checks only a model that differs from the one of the newest release.
  */
@@ -11,7 +11,7 @@ import { ensure } from '../servers/prerequisites.mjs';
 import { root, run, script } from '../run.mjs';
 import { findCompiler, findProgram } from '../servers/programs.mjs';
 
-const MODEL = join(root, 'test/faults/model/lease.pml');
+const MODEL = join(root, 'test/models/spin/lease.pml');
 
 /** @type {readonly { title: string, claim: string, define?: string, holds: boolean }[]} */
 const CHECKS = [

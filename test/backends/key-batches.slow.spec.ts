@@ -11,7 +11,7 @@ import { BackendError } from '../../lib/spi/backend-error.js';
 import type { KeyBatching } from '../../lib/spi/contended-batch.js';
 import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { fenceRegressions, overlapsOf, type PerceivedHold } from '../faults/checkers/overlaps.js';
-import { Random } from '../faults/simulator/random.js';
+import { Random } from '../models/simulator/random.js';
 import { contendedBatch, contendedOutcomes, times, type ContendedItem } from '../support/backends/batches.js';
 import { busy, granted, listenTo, RedisFixture, until } from '../support/backends/redis-fixture.js';
 import { SQL_DATABASES, type SqlDatabase } from '../support/backends/sql-databases.js';

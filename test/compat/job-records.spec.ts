@@ -9,7 +9,7 @@ import { JobState } from '../../lib/jobs/records/state/job-state.js';
 import { RedisJobLogStore } from '../../lib/jobs/records/stores/redis/redis-job-log-store.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { simulate } from '../jobs/model/simulation.js';
+import { simulate } from '../models/jobs/simulation.js';
 import { until } from '../support/until.js';
 import { AppProcess } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';

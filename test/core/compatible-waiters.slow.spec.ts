@@ -4,7 +4,7 @@ import { LockTimeoutError } from '../../lib/common/errors.js';
 import type { LockOptions } from '../../lib/core/input/options.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { isGrant, type Claim, type Grant, type PendingClaim } from '../../lib/spi/lock-backend.js';
-import { Random } from '../faults/simulator/random.js';
+import { Random } from '../models/simulator/random.js';
 import { changed, count, Rig, type Replica } from '../support/apps/rig.js';
 import { times } from '../support/backends/batches.js';
 

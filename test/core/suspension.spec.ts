@@ -2,9 +2,9 @@ import { expect, it } from '@jest/globals';
 import { memory } from '../../lib/backends/memory/index.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../lib/core/locks.js';
-import { Host } from '../faults/simulator/host.js';
-import { Random } from '../faults/simulator/random.js';
-import { VirtualTime } from '../faults/simulator/virtual-time.js';
+import { Host } from '../models/simulator/host.js';
+import { Random } from '../models/simulator/random.js';
+import { VirtualTime } from '../models/simulator/virtual-time.js';
 
 /** Advances virtual time until the promise has settled. */
 async function settled<T>(time: VirtualTime, promise: Promise<T>): Promise<T> {

@@ -2,7 +2,7 @@
 import type { Type } from '@nestjs/common';
 import { expect, jest, test } from '@jest/globals';
 import { JobHandler, type JobContext } from 'nestjs-interlock';
-import type { Instance } from '../jobs/model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, hang, timeOf } from '../jobs/support/cluster-fixture.js';
 import { importSnippet } from './import-snippet.js';
 

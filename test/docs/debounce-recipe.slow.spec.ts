@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Type } from '@nestjs/common';
 import { afterAll, expect, test } from '@jest/globals';
 import { sleep } from '../../lib/common/timeouts.js';
-import type { Instance } from '../jobs/model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture, hang } from '../jobs/support/cluster-fixture.js';
 import { root, sectionOf } from './pages.js';
 

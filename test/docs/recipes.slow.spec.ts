@@ -7,7 +7,7 @@ import { JobService, LockModule, LockService, trackTransaction } from 'nestjs-in
 import { redis } from 'nestjs-interlock/redis';
 import { LockDriver, provideLocks } from 'nestjs-interlock/testing';
 import { sleep } from '../../lib/common/timeouts.js';
-import type { Instance } from '../jobs/model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';

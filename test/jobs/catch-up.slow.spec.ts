@@ -3,7 +3,7 @@ import { Cron, Interval } from '@nestjs/schedule';
 import { JobHandler, Locked, OncePerTick, type OncePerTickOptions } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { currentRunScope } from '../../lib/jobs/run-scope.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

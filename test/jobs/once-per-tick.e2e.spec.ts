@@ -14,7 +14,7 @@ import {
   Sharded,
   type Shard,
 } from 'nestjs-interlock';
-import { Random } from '../faults/simulator/random.js';
+import { Random } from '../models/simulator/random.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { Gate } from '../support/gate.js';
 import { failureOf, turns } from '../support/apps/guarded-app.js';

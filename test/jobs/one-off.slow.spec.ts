@@ -4,7 +4,7 @@ import { JobHandler, Locked, OncePerTick, type JobContext, type ScheduleOptions 
 import { sleep } from '../../lib/common/timeouts.js';
 import { MemoryScheduleStore } from '../../lib/jobs/stored/stores/memory/memory-schedule-store.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, hang, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

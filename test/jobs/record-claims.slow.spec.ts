@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
-import type { Instance } from './model/cluster.js';
-import { NO_RESPONSES, type Conditions } from './model/network.js';
+import type { Instance } from '../models/jobs/cluster.js';
+import { NO_RESPONSES, type Conditions } from '../models/jobs/network.js';
 import { ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

@@ -2,8 +2,8 @@ import { expect, it } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { BackendError, LeaderOnly, LeaderService } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
-import type { Instance } from './model/cluster.js';
-import type { Conditions } from './model/network.js';
+import type { Instance } from '../models/jobs/cluster.js';
+import type { Conditions } from '../models/jobs/network.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Cron, Interval } from '@nestjs/schedule';
 import { JobHandler, LeaderOnly, OncePerTick } from 'nestjs-interlock';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

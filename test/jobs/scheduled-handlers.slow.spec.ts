@@ -28,7 +28,7 @@ import {
 import { sleep } from '../../lib/common/timeouts.js';
 import { wrapTransparently } from '../../lib/nest/invocation/method-wrapper.js';
 import { until } from '../support/until.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

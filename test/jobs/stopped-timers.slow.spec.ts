@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

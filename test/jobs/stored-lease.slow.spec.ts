@@ -3,7 +3,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { JobHandler, type JobContext } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

@@ -8,7 +8,7 @@ import { runnerOf } from '../../lib/compat/guard-runner.js';
 import { JobRuntime } from '../../lib/jobs/job-runtime.js';
 import { StoredJobRunner } from '../../lib/jobs/stored/index.js';
 import type { JobHooks } from '../../lib/nest/invocation/shared-jobs.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

@@ -16,7 +16,7 @@ import { once } from 'node:events';
 import { sleep } from '../../lib/common/timeouts.js';
 import { Gate } from '../support/gate.js';
 import { IS_SAMPLED, variants } from '../support/variants.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

@@ -17,7 +17,7 @@ import {
 import { sleep } from '../../lib/common/timeouts.js';
 import { isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { Gate } from '../support/gate.js';
-import type { Instance } from './model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, hang } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
 

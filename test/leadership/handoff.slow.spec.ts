@@ -12,7 +12,7 @@ import {
 } from 'nestjs-interlock';
 import { sleep } from '../../lib/common/timeouts.js';
 import { variants } from '../support/variants.js';
-import type { Instance } from '../jobs/model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, timeOf } from '../jobs/support/cluster-fixture.js';
 import { providerWith } from '../jobs/support/provider-with.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Interval } from '@nestjs/schedule';
 import { Sharded } from 'nestjs-interlock';
-import type { Instance } from '../jobs/model/cluster.js';
+import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { providerWith } from '../jobs/support/provider-with.js';
 

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { expect } from '@jest/globals';
 import { addEventHandler } from 'jest-circus';
-import { Random } from '../faults/simulator/random.js';
+import { Random } from '../models/simulator/random.js';
 
 addEventHandler((event) => {
   if (event.name !== 'test_start') return;

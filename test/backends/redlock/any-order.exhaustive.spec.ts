@@ -8,7 +8,7 @@ import {
   type PendingClaim,
 } from '../../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 import { SimulatedQuorum, type SimulatedClient } from '../../support/backends/simulated-quorum.js';
 
 const TTL_MS = 1_000;

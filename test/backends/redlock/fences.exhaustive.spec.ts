@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { isGrant, type Claim } from '../../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 import { SimulatedQuorum } from '../../support/backends/simulated-quorum.js';
 
 const GRANTS = 100_000;

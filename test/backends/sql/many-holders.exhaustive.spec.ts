@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { isGrant } from '../../../lib/spi/lock-backend.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';

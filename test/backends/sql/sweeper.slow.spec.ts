@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Sweeper } from '../../../lib/backends/shared/sql/sweeper.js';
 import type { SqlSession } from '../../../lib/backends/shared/sql/sql-session.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 
 const LIVES = 6_000;
 

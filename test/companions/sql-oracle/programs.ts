@@ -1,5 +1,5 @@
 /** Generates random transactions. It predicts nothing: the database decides what each one leaves behind. */
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 
 export type Step =
   /** Inserts a row, in a once-per-key call of its own. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Random } from '../simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 import { fenceRegressions, overlapsOf, worstOverlap, type PerceivedHold } from './overlaps.js';
 import { fencedHolds, fencedViolation } from './fenced-holds.js';
 import { expiryOf, type Operation, type Result, type Verb } from './history.js';

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { timingFailure } from '../../../lib/testing/contract/overload-detector.js';
 import { until } from '../../support/until.js';
 import { LeakChecker, type Countable } from '../checkers/leaks.js';
-import { Random } from '../simulator/random.js';
+import { Random } from '../../models/simulator/random.js';
 import type { Actor, Attempt } from './actor.js';
 import type { ActorPool } from './actor-pool.js';
 import { CALL_TIMEOUT_MS, type ActorPlan } from './library-adapter.js';

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, jest } from '@jest/globals';
 import { Logger, type Provider } from '@nestjs/common';
 import { OnJobFailed, type JobRecord, type JobRun } from 'nestjs-interlock';
 import { Gate } from '../../support/gate.js';
-import { Cluster, type ClusterSettings, type Instance } from '../model/cluster.js';
+import { Cluster, type ClusterSettings, type Instance } from '../../models/jobs/cluster.js';
 
 const START_MS = Date.parse('2026-06-01T02:59:50Z');
 

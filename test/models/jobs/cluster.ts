@@ -7,10 +7,10 @@ import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testin
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import type { Clock, Timer } from '../../../lib/common/clock.js';
 import type { MemoryLink } from '../../../lib/spi/server-link.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../simulator/random.js';
 import { WallClock } from '../../support/wall-clock.js';
-import { partitionable } from '../support/partitionable.js';
-import { SimulatedDocuments } from '../support/simulated-documents.js';
+import { partitionable } from '../../jobs/support/partitionable.js';
+import { SimulatedDocuments } from '../../jobs/support/simulated-documents.js';
 import { Network, type Message } from './network.js';
 import type { Plan } from './plan.js';
 

@@ -11,7 +11,7 @@ import { dispatchDetached } from '../../../lib/core/context/event-dispatch.js';
 import type { Locks } from '../../../lib/core/locks.js';
 import { confine, detached } from '../../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../../lib/core/context/transaction.js';
-import type { Random } from '../../faults/simulator/random.js';
+import type { Random } from '../simulator/random.js';
 import { insideOwnKey } from './once-steps.js';
 import type { Position, Unit } from './oracle.js';
 import { PlannedError, type World } from './world.js';

@@ -5,7 +5,7 @@ import { sleep } from '../../../lib/common/timeouts.js';
 import { MemoryJobLogStore } from '../../../lib/jobs/records/stores/memory/memory-job-log-store.js';
 import { MemoryScheduleStore } from '../../../lib/jobs/stored/stores/memory/memory-schedule-store.js';
 import { isGrant, type Grant, type LockBackend, type PendingClaim } from '../../../lib/spi/lock-backend.js';
-import type { Random } from '../../faults/simulator/random.js';
+import type { Random } from '../simulator/random.js';
 
 export type Message = 'request' | 'response';
 /** Decides the latency of each message, in milliseconds. */

@@ -2,7 +2,7 @@
 import { SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { LockError, type JobRecord, type JobService, type PendingJobRun } from 'nestjs-interlock';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../simulator/random.js';
 import type { CronSchedule, Schedule } from './calendar.js';
 import { Cluster, type Instance } from './cluster.js';
 import { NO_RESPONSES, TROUBLES, type Conditions } from './network.js';

@@ -1,7 +1,7 @@
 /** Replaces, pauses and removes one-off jobs at random, while their handler fails, hangs and loses its instances. */
 import { JobHandler, Locked, type JobContext, type JobService } from 'nestjs-interlock';
-import { Random } from '../../../faults/simulator/random.js';
-import { providerWith } from '../../support/provider-with.js';
+import { Random } from '../../simulator/random.js';
+import { providerWith } from '../../../jobs/support/provider-with.js';
 import { timeOf } from '../calendar.js';
 import { Cluster, type Instance } from '../cluster.js';
 import { Observations, type SimulationResult } from '../observations.js';

@@ -1,4 +1,4 @@
-import { plantPatches, type Patch } from '../patching.js';
+import { plantPatches, type Patch } from '../../faults/patching.js';
 import type { Flaws } from './simulation.js';
 
 /** A plausible bug, injected to verify that the simulator detects it. */

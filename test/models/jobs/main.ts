@@ -1,6 +1,6 @@
 /**
  * Runs seeds outside Jest, prints their violations, and exits with 1 if there are any:
- * `node --import ./scripts/ts.mjs test/jobs/model/main.ts --seed 7 --trace`.
+ * `node --import ./scripts/ts.mjs test/models/jobs/main.ts --seed 7 --trace`.
  */
 import 'reflect-metadata';
 import { parseArgs } from 'node:util';

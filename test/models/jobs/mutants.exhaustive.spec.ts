@@ -10,7 +10,7 @@ const LIMIT_MS = 900_000;
 it.each(MUTANTS)(
   'the model detects the mutant: $name',
   ({ name, violation }) => {
-    const args = ['test/jobs/model/main.ts', '--seeds', String(SEEDS), '--mutant', name];
+    const args = ['test/models/jobs/main.ts', '--seeds', String(SEEDS), '--mutant', name];
     const { stdout, stderr } = spawnSync(process.execPath, ['--import', './scripts/ts.mjs', ...args], {
       cwd: root,
       env: { ...process.env, NODE_OPTIONS: '' },

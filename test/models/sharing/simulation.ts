@@ -3,7 +3,7 @@ import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { enableManualTransactions } from '../../../lib/core/boundaries/transaction-tracking.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../simulator/random.js';
 import { flightCall, onceCall, ONCE_KEY } from './once-steps.js';
 import { TOP_LEVEL } from './oracle.js';
 import { generate, lockedCall, together, type Step } from './steps.js';

@@ -11,7 +11,7 @@ const LIMIT_MS = 120_000;
 it.each(variants(MUTANTS))(
   'the model detects the mutant: $name',
   ({ name, violation }) => {
-    const args = ['test/core/sharing-model/main.ts', '--seeds', String(SEEDS), '--mutant', name];
+    const args = ['test/models/sharing/main.ts', '--seeds', String(SEEDS), '--mutant', name];
     const { stdout, stderr } = spawnSync(process.execPath, ['--import', './scripts/ts.mjs', ...args], {
       cwd: root,
       env: { ...process.env, NODE_OPTIONS: '' },

@@ -1,7 +1,7 @@
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../../lib/core/locks.js';
-import type { Share } from '../checkers/share.js';
+import type { Share } from '../../faults/checkers/share.js';
 import { LeaseRecord } from './lease-record.js';
 import type { Host } from './host.js';
 import type { Plan } from './plan.js';

@@ -1,5 +1,5 @@
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
-import type { Share } from '../checkers/share.js';
+import type { Share } from '../../faults/checkers/share.js';
 import type { Host } from './host.js';
 import type { Confirmation } from './network-link.js';
 

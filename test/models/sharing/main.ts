@@ -1,6 +1,6 @@
 /**
  * Runs seeds outside Jest, prints their violations and programs, and exits with 1 if there are any:
- * `node --import ./scripts/ts.mjs test/core/sharing-model/main.ts --seed 7`.
+ * `node --import ./scripts/ts.mjs test/models/sharing/main.ts --seed 7`.
  */
 import { parseArgs } from 'node:util';
 import { plantPatches } from '../../faults/patching.js';

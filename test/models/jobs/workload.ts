@@ -12,7 +12,7 @@ import {
   type JobRun,
   type Shard,
 } from 'nestjs-interlock';
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../simulator/random.js';
 import type { CronSchedule, Schedule } from './calendar.js';
 import type { Instance } from './cluster.js';
 import { labelOf, type Execution, type Observations } from './observations.js';

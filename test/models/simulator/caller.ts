@@ -6,7 +6,7 @@ import {
 } from '../../../lib/common/errors.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { GuardOptions } from '../../../lib/core/input/options.js';
-import { EXCLUSIVE, type Share } from '../checkers/share.js';
+import { EXCLUSIVE, type Share } from '../../faults/checkers/share.js';
 import type { Host } from './host.js';
 import type { LeaseRecord } from './lease-record.js';
 import type { Plan } from './plan.js';

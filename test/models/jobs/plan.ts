@@ -1,5 +1,5 @@
 /** Derives the jobs and the setting of a simulation from its seed. */
-import { Random } from '../../faults/simulator/random.js';
+import { Random } from '../simulator/random.js';
 import { CHANGES, HOUR_MS, ticksOf, type CronSchedule, type Schedule } from './calendar.js';
 import type { ClusterSettings } from './cluster.js';
 import type { TROUBLES } from './network.js';

@@ -1,8 +1,8 @@
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
-import { fencedViolation, type FencedHold } from '../checkers/fenced-holds.js';
-import { misreportedLosses } from '../checkers/loss-reports.js';
+import { worstOverlap, type PerceivedHold } from '../../faults/checkers/overlaps.js';
+import { fencedViolation, type FencedHold } from '../../faults/checkers/fenced-holds.js';
+import { misreportedLosses } from '../../faults/checkers/loss-reports.js';
 import { applyEntry, sumBatchCounts, type BatchCounts } from './batches.js';
 import { Caller, type CallerObserver } from './caller.js';
 import type { LeaseRecord } from './lease-record.js';
