@@ -99,15 +99,16 @@ class Jobs {
 
   @LeaderOnly('reports')
   @Locked('import')
-  async import(): Promise<string> {
+  async import(): Promise<object> {
     const lease = currentLease();
     const signal = lease?.signal;
     await gate.opened;
     try {
       lease?.assertHeld();
-      return `${lease?.key} is held`;
+      return { key: lease?.key, held: lease?.held };
     } catch (error) {
-      return `${lease?.key}, ${lease?.held}: ${(error as Error).name}, ${signal?.reason === error}`;
+      const thrown = (error as Error).name;
+      return { key: lease?.key, held: lease?.held, thrown, isAbortReason: signal?.reason === error };
     }
   }
 
@@ -304,14 +305,15 @@ describe('a leader-only method', () => {
   it.each([
     ['a resignation', 'NotLeaderError', ({ leaders }: LeaderApp) => leaders.resign('reports')],
     ['a loss', 'LockLostError', ({ locks }: LeaderApp) => locks.forceRelease('leader:reports')],
-  ])('is signalled under an inner lock when the leadership ends by %s', async (_by, name, end) => {
+  ])('is signalled under an inner lock when the leadership ends by %s', async (_by, thrown, end) => {
     const leader = await replica();
     const run = leader.app.get(Jobs).import();
     await turns();
     const ended = end(leader);
     await turns();
     gate.open();
-    expect(await run).toBe(`import, true: ${name}, true`);
+    // Only the term has ended. The inner lock is still held, but its lease throws the term's error.
+    expect(await run).toEqual({ key: 'import', held: true, thrown, isAbortReason: true });
     await ended;
   });
 
@@ -346,7 +348,7 @@ describe('a leader-only method', () => {
     await turns();
     expect(getEventListeners(signal, 'abort')).toHaveLength(before + 1);
     gate.open();
-    expect(await run).toBe('import is held');
+    expect(await run).toEqual({ key: 'import', held: true });
     expect(getEventListeners(signal, 'abort')).toHaveLength(before);
   });
 

@@ -55,7 +55,7 @@ export class PredecessorWatcher {
     const tracksDeletions = claim.mode === 'exclusive' && isComplete && at < SHORT_QUEUE;
     const isWatched = this.unwatch !== undefined && node?.name === this.blocker?.name;
     this.blocker = node;
-    // Restarting the watch could trigger another read.
+    // A new watch rereads the queue if etcd has changed since `view`, so the same blocker keeps its watch.
     if (isWatched && !tracksDeletions) return;
     this.stop();
     if (tracksDeletions) this.follow(claim, view, at);

@@ -18,7 +18,7 @@ export function endCrashedRuns(job: StoredJob, nowMs: number, instances: Instanc
     .flatMap((run) => {
       const entry = diedEntryOf(job.definition.policy, run, instances.replica);
       job.apply(nowMs, entry);
-      // the retry of a replaced run is dropped at once
+      // The history decides, not the entry: `apply` drops the retry if the run's one-off time was replaced.
       return isCrashReported(run, hasNextAttempt(job.history, run))
         ? (job.history.runToReport(run.id) ?? [])
         : [];
