@@ -103,10 +103,13 @@ it('a run executes the edited tests, except those that are listed', () => {
 });
 
 it('the upgrade notes give the reason of each listed change', () => {
-  const sections = readFileSync('docs/operations/upgrading.md', 'utf8').split(/^## /m);
+  const page = readFileSync('docs/operations/upgrading.md', 'utf8');
   const unexplained = RELEASES.flatMap(({ version, changes = [] }) => {
-    const heading = `Upgrading from ${Number.parseFloat(version)}\n`;
-    const notes = sections.find((section) => section.startsWith(heading)) ?? '';
+    const release = Number.parseFloat(version);
+    // A recent release has a section, and an older one has rows in a table.
+    const section = page.split(/^## /m).find((text) => text.startsWith(`Upgrading from ${release}\n`));
+    const rows = page.split('\n').filter((line) => line.startsWith(`| ${release} `));
+    const notes = section ?? rows.join('\n');
     return changes.filter(({ note, internal }) => (note ? !notes.includes(note) : !internal));
   });
   expect(unexplained).toEqual([]);
