@@ -49,6 +49,7 @@ export function navigation() {
     collapsed: !MAIN_FOLDERS.includes(folder),
     items: [
       ...(folder === 'docs' ? [{ text: 'Overview', link: '/' }] : []),
+      ...(folder === 'docs/contributing' ? [{ text: 'Overview', link: '/CONTRIBUTING' }] : []),
       ...pages.filter((page) => posix.dirname(page) === folder).map(itemOf),
     ],
   }));

@@ -42,7 +42,7 @@ export function sitePathOf(path) {
 export async function writePages() {
   /** @type {string[]} */
   const problems = [];
-  const paths = new Set(['README.md', 'CHANGELOG.md', ...pagesIn('docs')]);
+  const paths = new Set(['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...pagesIn('docs')]);
   // Iterating a Set also visits the entries added meanwhile.
   for (const path of paths) {
     if (IMAGE.test(path)) {

@@ -5,7 +5,7 @@ import GithubSlugger from 'github-slugger';
 import picomatch from 'picomatch';
 import { run } from '../../scripts/run.mjs';
 import { FENCED, linksLeaving, linksOf, type Link } from './links.js';
-import { pages, root, textOf } from './pages.js';
+import { isForContributors, pages, root, textOf } from './pages.js';
 
 /** The anchors that GitHub generates for a page's headings. */
 function anchorsOf(page: string): Set<string> {
@@ -38,33 +38,42 @@ it('every link points to an existing file and heading', () => {
   expect(broken).toEqual([]);
 });
 
-it('no link leaves the published package', async () => {
+/** The files of the repository that the `files` of package.json select. The smoke test checks the real package. */
+async function packedFiles(): Promise<string[]> {
   const { files } = JSON.parse(textOf('package.json')) as { files: string[] };
-  const isListed = picomatch(
-    [
-      'README.md',
-      'LICENSE',
-      'package.json',
-      ...files.filter((one) => !one.startsWith('!')).flatMap((one) => [one, `${one}/**`]),
-    ],
-    {
-      dot: true,
-      ignore: files.filter((one) => one.startsWith('!')).map((one) => one.slice(1)),
-    },
-  );
+  const withContents = (path: string): string[] => [path, `${path}/**`];
+  const included = files.filter((one) => !one.startsWith('!'));
+  const excluded = files.filter((one) => one.startsWith('!')).map((one) => one.slice(1));
+  const isListed = picomatch(['README.md', 'LICENSE', 'package.json', ...included.flatMap(withContents)], {
+    dot: true,
+    ignore: excluded.flatMap(withContents),
+  });
   const all = await run('git', ['ls-files', '--cached', '--others', '--exclude-standard']);
-  const packed = all.split('\n').filter((file) => isListed(file) && existsSync(join(root, file)));
+  return all.split('\n').filter((file) => isListed(file) && existsSync(join(root, file)));
+}
+
+it('no link leaves the published package', async () => {
+  const packed = await packedFiles();
   expect(packed).toContain('docs/getting-started.md');
   expect(linksLeaving(packed)).toEqual([]);
 });
 
-it('every page of docs can be reached from the README', () => {
-  const reached = new Set(['README.md']);
+it('the published package has no page for contributors', async () => {
+  expect((await packedFiles()).filter(isForContributors)).toEqual([]);
+});
+
+it.each([
+  { start: 'README.md', audience: 'users' },
+  { start: 'CONTRIBUTING.md', audience: 'contributors' },
+])('every page of docs for $audience can be reached from $start', ({ start }) => {
+  const reached = new Set([start]);
   // Iterating a Set also visits the entries added meanwhile.
   for (const page of reached) {
     for (const { to } of linksOf(page)) if (to.endsWith('.md') && existsSync(join(root, to))) reached.add(to);
   }
-  const docs = pages().filter((page) => /^docs[/\\]/.test(page));
+  const docs = pages().filter(
+    (page) => /^docs[/\\]/.test(page) && isForContributors(page) === isForContributors(start),
+  );
   expect(docs.filter((page) => !reached.has(page))).toEqual([]);
 });
 

@@ -18,6 +18,11 @@ export function pages(): string[] {
   ];
 }
 
+/** Whether a file is a page for contributors or a design record, which the package leaves out. */
+export function isForContributors(file: string): boolean {
+  return /^(CONTRIBUTING\.md$|docs[/\\](adr|contributing)[/\\])/.test(file);
+}
+
 export function guides(): string[] {
   return readdirSync(join(root, 'docs/guides')).map((file) => `docs/guides/${file}`);
 }

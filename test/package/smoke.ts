@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/servers/prerequisites.mjs';
 import { linksLeaving } from '../docs/links.js';
+import { isForContributors } from '../docs/pages.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
@@ -134,7 +135,7 @@ async function checkFiles(folder: string): Promise<void> {
   const expected =
     /^(dist\/[\w/.-]+\.(js|cjs|d\.ts|d\.cts)|dist\/console\/(index\.html|app\.css)|docs\/.*\.(md|png)|sample\/(?!.*(node_modules|dist)\/|.*\.(env|tgz)$).*|monitoring\/(alerts\.yml|dashboard\.json)|bench\/results\.json|[A-Z]+(\.md)?|package\.json)$/;
   assert.deepEqual(
-    files.filter((file) => !expected.test(file)),
+    files.filter((file) => !expected.test(file) || isForContributors(file)),
     [],
     'the package carries more than it should',
   );
