@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { LockService, type Lease, type LockBackend } from 'nestjs-interlock';
+import { LockService, type LockBackend } from 'nestjs-interlock';
 import { LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
@@ -99,25 +99,6 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
     expect(failure).toMatch(/refused for about 20 s .* earlier leases expire .* the `schema` option/);
     expect(failure).not.toContain('create: true');
     await expect(work(migrated)).rejects.toThrow('run the migration');
-  });
-
-  it('retries the release of a dropped lock while it runs, but not at shutdown', async () => {
-    const eventsOf = async (end: (locks: LockService, lease: Lease) => Promise<unknown>) => {
-      const locks = new LockService(backend(server.url), { ttl: '30s', shutdownTimeout: '1s' });
-      closers.push(() => locks.stop());
-      await locks.start();
-      const lease = await locks.acquire('leader');
-      const types = new Set<string>();
-      locks.events$.subscribe(({ type }) => types.add(type));
-      await server.query(dropAll);
-      await end(locks, lease);
-      return types;
-    };
-    const atShutdown = await eventsOf((locks) => locks.onApplicationShutdown());
-    expect(atShutdown).toContain('release-failed');
-    expect(atShutdown).not.toContain('cleanups-left');
-    const earlier = await eventsOf((locks, lease) => lease.release().catch(() => locks.stop()));
-    expect(earlier).toContain('cleanups-left');
   });
 
   it('warns at startup of dropped tables, but not at a first start or a restart', async () => {

@@ -28,11 +28,11 @@ export function recreatedWhileRunning(address: string): BackendError {
  * Rewrites the error of a request that has found something missing which this process is going to recreate. It names
  * the whole delay instead of the time left, because the log suppresses only identical messages.
  */
-export function refusedUntilRecreated(error: BackendError, delayMs: number, isFinal: boolean): BackendError {
+export function refusedUntilRecreated(error: BackendError, delayMs: number): BackendError {
   const { message, certainty, cause, code, serverMessage } = error;
   return new BackendError(
     `${withoutCreationRemedy(message)} Such requests are refused for about ${Math.ceil(delayMs / 1_000)} s after the first one, so that earlier leases expire before the missing objects are recreated. ${PREVENTION}`,
     certainty,
-    { cause, code, serverMessage, isFinal: isFinal || undefined },
+    { cause, code, serverMessage },
   );
 }

@@ -41,13 +41,9 @@ export class SchemaRecovery {
     return { ...link, ask, maintain: (name, check) => this.maintain(name, check) };
   }
 
-  /**
-   * Starts a recovery if the statement finds a table or routine missing, and explains that in its error.
-   *
-   * @param isRemoval whether the statement only removes a lease or a queue entry
-   */
-  watch<T>(statement: Promise<T>, isRemoval = false): Promise<T> {
-    return statement.catch(isRemoval ? this.onRemovalError : this.onError);
+  /** Starts a recovery if the statement finds a table or routine missing, and explains that in its error. */
+  watch<T>(statement: Promise<T>): Promise<T> {
+    return statement.catch(this.onError);
   }
 
   close(): void {
@@ -65,15 +61,11 @@ export class SchemaRecovery {
     }
   }
 
-  private readonly onError = (error: unknown, isFinal = false): never => {
+  private readonly onError = (error: unknown): never => {
     if (!isMissing(error)) throw error;
     if (!this.timer) this.schedule(this.context.clock.now() + this.delayMs);
-    throw this.hasFailed ? error : refusedUntilRecreated(error, this.delayMs, isFinal);
+    throw this.hasFailed ? error : refusedUntilRecreated(error, this.delayMs);
   };
-
-  /** A test may drop the tables before it closes the application. Retries would then only delay the shutdown. */
-  private readonly onRemovalError = (error: unknown): never =>
-    this.onError(error, this.context.isClosing?.());
 
   private schedule(createAtMs: number): void {
     if (this.isClosed) return;

@@ -364,12 +364,11 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   }
 
   private send(request: SqlRequest): Promise<readonly string[]> {
-    const isRemoval = request.verb === 'abandon' || (request.verb === 'release' && request.lingerMs === 0);
-    return this.watch(this.opened.execute(request), isRemoval);
+    return this.watch(this.opened.execute(request));
   }
 
-  private watch<Reply>(reply: Promise<Reply>, isRemoval?: boolean): Promise<Reply> {
-    return this.recovery?.watch(reply, isRemoval) ?? reply;
+  private watch<Reply>(reply: Promise<Reply>): Promise<Reply> {
+    return this.recovery?.watch(reply) ?? reply;
   }
 
   // These two are not bound in the constructor, because a wrapper that inherits from this object holds the session.
