@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } fr
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { writeLaunchers } from '../../../scripts/servers/debian-servers.mjs';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const UNPACKED = 'checkout/.tmp/servers/root/usr/bin';
@@ -23,7 +24,7 @@ function writeProgram(path: string, body: string): void {
 function writeLaunchersIn(tree: string): void {
   for (const part of ['package.json', 'scripts/run.mjs', 'scripts/servers'])
     cpSync(join(ROOT, part), join(scratch, tree, part), { recursive: true });
-  const code = "import('./scripts/servers/debian-servers.mjs').then((it) => it.writeLaunchers('../machine'))";
+  const code = `import('./scripts/servers/debian-servers.mjs').then((it) => it.${writeLaunchers.name}('../machine'))`;
   execFileSync(process.execPath, ['-e', code], { cwd: join(scratch, tree) });
 }
 
