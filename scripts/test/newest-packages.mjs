@@ -35,7 +35,7 @@ async function installNewest(copy) {
 }
 
 await script(async () => {
-  // A server that the copy downloaded would get launchers that point into the deleted copy.
+  // The copy links to these downloads, which outlive it.
   await ensure(['redis', 'postgres', 'pgbouncer', 'mariadb', 'zookeeper', 'etcd', 'mongodb', 'mysql']);
   const copy = mkdtempSync(join(tmpdir(), 'nestjs-interlock-newest-'));
   process.once('exit', () => rmSync(copy, { recursive: true, force: true }));
