@@ -37,7 +37,7 @@ export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
-import { coreOf, optionsOf } from './driver-internals.js';
+import { coreOf, isEnding, optionsOf } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -95,7 +95,11 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
     maxConcurrency: concurrencyOf(options.connectionLimit),
     hasSuppliedClient: 'pool' in target,
   } as const;
-  const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
+  const backend = new SqlBackend(
+    traits,
+    (context) => MysqlSession.open(target, settings, context),
+    () => 'pool' in target && isEnding(coreOf(target.pool)),
+  );
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 

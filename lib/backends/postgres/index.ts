@@ -29,7 +29,7 @@ export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
-import { isClient } from './driver-internals.js';
+import { isClient, isEnding } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -86,7 +86,11 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
     maxConcurrency: concurrencyOf(max),
     hasSuppliedClient: 'pool' in target,
   } as const;
-  const backend = new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
+  const backend = new SqlBackend(
+    traits,
+    (context) => PostgresSession.open(target, settings, context),
+    () => 'pool' in target && isEnding(target.pool),
+  );
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 

@@ -1,10 +1,26 @@
-/** The messages about tables that the application's own tools have dropped. */
+/** The errors and warnings about tables that the application's own tools have dropped. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { withoutCreationRemedy } from './sql-error.js';
 
 /** Some tools also reach into a dedicated schema, so the option alone is not always enough. */
 const PREVENTION =
   'If a schema tool or a test reset drops the lock tables, give them a schema of their own with the `schema` option, and keep the tool out of it; see "Schema tools" in docs/backends/postgres.md.';
+
+export function isMissing(error: unknown): error is BackendError {
+  return error instanceof BackendError && ['SQL_TABLES_MISSING', 'SQL_SCHEMA_MISSING'].includes(error.code);
+}
+
+/** Rethrows the error, as non-retryable if the request has found something missing. */
+export function failIfDropped(error: unknown): never {
+  if (!isMissing(error)) throw error;
+  const { message, certainty, cause, code, serverMessage } = error;
+  throw new BackendError(withoutCreationRemedy(message), certainty, {
+    cause,
+    code,
+    serverMessage,
+    isFinal: true,
+  });
+}
 
 /** The warning of a startup that has found the lock routines without their tables. */
 export function recreatedAtStartup(server: string): BackendError {

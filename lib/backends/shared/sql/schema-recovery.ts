@@ -3,7 +3,7 @@ import type { Timer } from '../../../common/clock.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { RecoveringLink, SchemaCheck } from '../../../storage/sql/schema/feature-table.js';
-import { recreatedWhileRunning, refusedUntilRecreated } from './dropped-tables.js';
+import { isMissing, recreatedWhileRunning, refusedUntilRecreated } from './dropped-tables.js';
 import { messageOf } from './sql-error.js';
 import type { SqlSession } from './sql-session.js';
 
@@ -110,8 +110,4 @@ export class SchemaRecovery {
   private report(error: BackendError): void {
     if (!this.isClosed) this.context.report(error);
   }
-}
-
-function isMissing(error: unknown): error is BackendError {
-  return error instanceof BackendError && ['SQL_TABLES_MISSING', 'SQL_SCHEMA_MISSING'].includes(error.code);
 }

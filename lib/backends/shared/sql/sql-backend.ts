@@ -32,6 +32,7 @@ import type {
 import { QueueEntry } from '../queue-entry.js';
 import { Poller } from '../polling/poller.js';
 import { BlockedClaims } from './blocked-claims.js';
+import { failIfDropped } from './dropped-tables.js';
 import { GuardedRenewals } from './guarded-renewals.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { REFUSALS } from './sql-error.js';
@@ -78,10 +79,12 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   private readonly unanswered = new WeakMap<Claim, number>();
   private readonly blocked = new BlockedClaims();
   private createdBatches: SqlBatches | undefined;
+  private hasPoolEndedEarly = false;
 
   constructor(
     traits: SqlTraits,
     private readonly open: OpenSqlSession,
+    private readonly isSuppliedPoolEnded: () => boolean,
   ) {
     const modes = ['exclusive', 'shared', 'permits'] as const;
     this.traits = withLegacyTraits({
@@ -112,6 +115,14 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
       this.users.remove();
       throw error;
     }
+  }
+
+  /**
+   * A test may drop the tables and then close an application that ends its pool in `onModuleDestroy`. Retries on the copy
+   * of the pool would make that close outlast the test's timeout. A pool that is still open now keeps its retries.
+   */
+  checkSuppliedClient(): void {
+    this.hasPoolEndedEarly = this.isSuppliedPoolEnded();
   }
 
   serverOf(): unknown {
@@ -368,6 +379,7 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   }
 
   private watch<Reply>(reply: Promise<Reply>): Promise<Reply> {
+    if (this.hasPoolEndedEarly) return reply.catch(failIfDropped);
     return this.recovery?.watch(reply) ?? reply;
   }
 
