@@ -35,6 +35,7 @@ export type {
 export type { MysqlLockSettings } from './mysql-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
+import { EarlyPoolEnd } from '../shared/sql/early-pool-end.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, isEnding, optionsOf } from './driver-internals.js';
@@ -93,13 +94,9 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
     maxLingerMs: MAX_LINGER_MS,
     lockDelayMs,
     maxConcurrency: concurrencyOf(options.connectionLimit),
-    hasSuppliedClient: 'pool' in target,
   } as const;
-  const backend = new SqlBackend(
-    traits,
-    (context) => MysqlSession.open(target, settings, context),
-    () => 'pool' in target && isEnding(coreOf(target.pool)),
-  );
+  const poolEnd = 'pool' in target ? new EarlyPoolEnd(() => isEnding(coreOf(target.pool))) : undefined;
+  const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context), poolEnd);
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 

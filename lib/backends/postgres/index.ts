@@ -27,6 +27,7 @@ export type {
 export type { PostgresLockSettings } from './postgres-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
+import { EarlyPoolEnd } from '../shared/sql/early-pool-end.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient, isEnding } from './driver-internals.js';
@@ -84,12 +85,12 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
     lockDelayMs,
     maxLingerMs: MAX_LINGER_MS,
     maxConcurrency: concurrencyOf(max),
-    hasSuppliedClient: 'pool' in target,
   } as const;
+  const poolEnd = 'pool' in target ? new EarlyPoolEnd(() => isEnding(target.pool)) : undefined;
   const backend = new SqlBackend(
     traits,
     (context) => PostgresSession.open(target, settings, context),
-    () => 'pool' in target && isEnding(target.pool),
+    poolEnd,
   );
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }

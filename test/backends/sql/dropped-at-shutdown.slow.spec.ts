@@ -1,81 +1,140 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { LockModule, LockService, type LockEvent } from 'nestjs-interlock';
+import { LockModule, LockService, type LockBackend, type LockEvent } from 'nestjs-interlock';
+import { LatchModule, LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
+import { faulty } from 'nestjs-interlock/testing';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 
+interface Pool {
+  query(sql: string): Promise<unknown>;
+  end(): Promise<void>;
+}
+
 const DATABASES = [
   {
-    database: 'PostgreSQL',
+    name: 'PostgreSQL',
     start: () => PostgresServer.start(),
-    supply: (url: string, name: string) => {
-      const pool = new pg.Pool({ connectionString: url });
-      return { backend: postgres(pool, { name }), end: () => pool.end() };
-    },
+    poolTo: (connectionString: string): Pool =>
+      new pg.Pool({ connectionString }).on('error', () => undefined),
+    backendOf: (pool: Pool) => postgres(pool as pg.Pool),
+    force: 'WITH (FORCE)',
   },
   {
-    database: 'MariaDB',
+    name: 'MariaDB',
     start: () => MariadbServer.start(),
-    supply: (url: string, name: string) => {
-      const pool = createPool(url);
-      return { backend: mysql(pool, { name }), end: () => pool.end() };
-    },
+    poolTo: (url: string): Pool => createPool(url),
+    backendOf: (pool: Pool) => mysql(pool as ReturnType<typeof createPool>),
+    force: '',
   },
 ];
 
-describe.each(DATABASES)('a shutdown without the lock table on $database', ({ start, supply }) => {
-  let server: PostgresServer | MariadbServer;
-  beforeAll(async () => {
-    server = await start();
-  });
-  afterAll(() => server.stop());
+const HIDE_TABLE = 'ALTER TABLE interlock_lock RENAME TO hidden';
+const RESTORE_TABLE = 'ALTER TABLE hidden RENAME TO interlock_lock';
 
-  /** Starts an application that holds a lock and ends its pool in `hook`, and then renames the lock table. */
-  async function startAndHideTable(hook: string) {
-    const name = hook.toLowerCase();
-    const { backend, end } = supply(server.url, name);
-    const app = await NestFactory.createApplicationContext(
-      {
-        module: class AppModule {},
-        imports: [LockModule.forRoot({ backend, callTimeout: '3s', shutdownTimeout: '20s' })],
-        providers: [{ provide: 'pool', useValue: { [hook]: end } }],
-      },
-      { logger: false, abortOnError: false },
-    );
-    const locks = app.get(LockService);
-    await locks.acquire('seat');
-    const events: LockEvent['type'][] = [];
-    locks.events$.subscribe(({ type }) => events.push(type));
-    await server.query(`ALTER TABLE ${name}_lock RENAME TO ${name}_hidden`);
-    return {
-      app,
-      events,
-      restoreTable: () => server.query(`ALTER TABLE ${name}_hidden RENAME TO ${name}_lock`),
-    };
-  }
-
-  it.each(['onModuleDestroy', 'beforeApplicationShutdown'])(
-    'reports the release without retrying it, if the pool is ended in %s',
-    async (hook) => {
-      const { app, events } = await startAndHideTable(hook);
-      await app.close();
-      expect(events).toContain('release-failed');
-      expect(events).not.toContain('cleanup-owed');
+/** Starts an application with these lifecycle hooks, which holds a lock. */
+async function startHolder(backend: LockBackend, hooks: object) {
+  const app = await NestFactory.createApplicationContext(
+    {
+      module: class AppModule {},
+      imports: [
+        LockModule.forRoot({ backend, callTimeout: '3s', shutdownTimeout: '20s' }),
+        LatchModule.forRoot(),
+      ],
+      providers: [{ provide: 'hooks', useValue: hooks }],
     },
+    { logger: false, abortOnError: false },
   );
+  const locks = app.get(LockService);
+  await locks.acquire('seat');
+  const events: LockEvent['type'][] = [];
+  locks.events$.subscribe(({ type }) => events.push(type));
+  return { app, events };
+}
 
-  it('releases the lock when the table is back, if the pool is ended in onApplicationShutdown', async () => {
-    const { app, events, restoreTable } = await startAndHideTable('onApplicationShutdown');
-    const closed = app.close();
-    await until(() => events.includes('cleanup-owed'), 'a retry of the release');
-    await restoreTable();
-    await closed;
-    expect(events).toContain('cleanup-paid');
-    expect(events).not.toContain('cleanups-left');
-  });
-});
+async function closesWithoutRetry({ app, events }: Awaited<ReturnType<typeof startHolder>>): Promise<void> {
+  await app.close();
+  expect(events).toContain('release-failed');
+  expect(events).not.toContain('cleanup-owed');
+}
+
+describe.each(DATABASES)(
+  'a shutdown with a supplied pool of $name',
+  ({ start, poolTo, backendOf, force }) => {
+    let server: PostgresServer | MariadbServer;
+    let databases = 0;
+    let url: string;
+    let pool: Pool;
+    const end = (): Promise<void> => pool.end();
+
+    beforeAll(async () => {
+      server = await start();
+    });
+    beforeEach(async () => {
+      await server.query(`CREATE DATABASE shop${++databases}`);
+      url = server.url.replace(/\w+$/, `shop${databases}`);
+      pool = poolTo(url);
+    });
+    afterAll(() => server.stop());
+
+    describe('that has ended before onApplicationShutdown', () => {
+      it.each(['onModuleDestroy', 'beforeApplicationShutdown'])(
+        'reports a missing table without a retry: %s',
+        async (hook) => {
+          const holder = await startHolder(backendOf(pool), { [hook]: end });
+          await pool.query(HIDE_TABLE);
+          await closesWithoutRetry(holder);
+        },
+      );
+
+      it('reports a dropped database without a retry, also through a wrapper of the backend', async () => {
+        const holder = await startHolder(faulty(backendOf(pool)), { onModuleDestroy: end });
+        await server.query(`DROP DATABASE shop${databases} ${force}`);
+        await closesWithoutRetry(holder);
+      });
+
+      it('does not retry the request of another feature either', async () => {
+        let failure: unknown;
+        const onApplicationShutdown = (): Promise<unknown> =>
+          latches.countDown('import').catch((error: unknown) => (failure = error));
+        const { app } = await startHolder(backendOf(pool), { onModuleDestroy: end, onApplicationShutdown });
+        const latches = app.get(LatchService);
+        await pool.query('DROP TABLE interlock_cell_v1');
+        await app.close();
+        expect(failure).toMatchObject({ cause: { code: 'SQL_TABLES_MISSING', isFinal: true } });
+      });
+
+      it('leaves the retries to the next application that uses the backend with a new pool', async () => {
+        const current = new Proxy(pool, { get: (_, key) => Reflect.get(pool, key) as unknown });
+        const backend = backendOf(current);
+        await (await startHolder(backend, { onModuleDestroy: end })).app.close();
+        pool = poolTo(url);
+        const locks = new LockService(backend, { callTimeout: '3s' });
+        await locks.start();
+        await pool.query(HIDE_TABLE);
+        const failure = await locks.inspect('seat').catch((error: Error) => error.cause);
+        await locks.stop();
+        await end();
+        expect(failure).toMatchObject({ code: 'SQL_TABLES_MISSING' });
+        expect(failure).not.toHaveProperty('isFinal');
+      });
+    });
+
+    it('that ends in onApplicationShutdown releases the lock when its table is back', async () => {
+      const { app, events } = await startHolder(backendOf(pool), { onApplicationShutdown: end });
+      await pool.query(HIDE_TABLE);
+      const closed = app.close();
+      await until(() => events.includes('cleanup-owed'), 'a retry of the release');
+      const other = poolTo(url);
+      await other.query(RESTORE_TABLE);
+      await Promise.all([other.end(), closed]);
+      expect(events).toContain('cleanup-paid');
+      expect(events).not.toContain('cleanups-left');
+    });
+  },
+);

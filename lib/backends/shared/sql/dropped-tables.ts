@@ -10,18 +10,6 @@ export function isMissing(error: unknown): error is BackendError {
   return error instanceof BackendError && ['SQL_TABLES_MISSING', 'SQL_SCHEMA_MISSING'].includes(error.code);
 }
 
-/** Rethrows the error, as non-retryable if the request has found something missing. */
-export function failIfDropped(error: unknown): never {
-  if (!isMissing(error)) throw error;
-  const { message, certainty, cause, code, serverMessage } = error;
-  throw new BackendError(withoutCreationRemedy(message), certainty, {
-    cause,
-    code,
-    serverMessage,
-    isFinal: true,
-  });
-}
-
 /** The warning of a startup that has found the lock routines without their tables. */
 export function recreatedAtStartup(server: string): BackendError {
   return new BackendError(

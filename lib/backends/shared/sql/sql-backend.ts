@@ -32,7 +32,7 @@ import type {
 import { QueueEntry } from '../queue-entry.js';
 import { Poller } from '../polling/poller.js';
 import { BlockedClaims } from './blocked-claims.js';
-import { failIfDropped } from './dropped-tables.js';
+import type { EarlyPoolEnd } from './early-pool-end.js';
 import { GuardedRenewals } from './guarded-renewals.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { REFUSALS } from './sql-error.js';
@@ -79,12 +79,12 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   private readonly unanswered = new WeakMap<Claim, number>();
   private readonly blocked = new BlockedClaims();
   private createdBatches: SqlBatches | undefined;
-  private hasPoolEndedEarly = false;
 
   constructor(
     traits: SqlTraits,
     private readonly open: OpenSqlSession,
-    private readonly isSuppliedPoolEnded: () => boolean,
+    /** Only for a user-supplied pool. */
+    private readonly poolEnd?: EarlyPoolEnd,
   ) {
     const modes = ['exclusive', 'shared', 'permits'] as const;
     this.traits = withLegacyTraits({
@@ -96,6 +96,7 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
       fence: 'strict',
       remote: true,
       failoverMs: BRIEF_FAILOVER_MS,
+      ...(poolEnd && { hasSuppliedClient: true, checkSuppliedClient: poolEnd.check }),
     });
     this.users = new BackendUsers(traits.name);
   }
@@ -115,14 +116,6 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
       this.users.remove();
       throw error;
     }
-  }
-
-  /**
-   * A test may drop the tables and then close an application that ends its pool in `onModuleDestroy`. Retries on the copy
-   * of the pool would make that close outlast the test's timeout. A pool that is still open now keeps its retries.
-   */
-  checkSuppliedClient(): void {
-    this.hasPoolEndedEarly = this.isSuppliedPoolEnded();
   }
 
   serverOf(): unknown {
@@ -244,7 +237,9 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   }
 
   link(): SqlSession['link'] {
-    return this.recovery?.link ?? this.opened.link;
+    const { poolEnd } = this;
+    const link = this.recovery?.link ?? this.opened.link;
+    return poolEnd ? { ...link, ask: (step) => poolEnd.watch(link.ask(step)) } : link;
   }
 
   async stop(): Promise<void> {
@@ -257,6 +252,7 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
     this.guardedRenewals = undefined;
     this.recovery?.close();
     this.recovery = undefined;
+    this.poolEnd?.reset();
     this.poller?.close();
     this.poller = undefined;
     await sweeper?.finish();
@@ -379,8 +375,8 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   }
 
   private watch<Reply>(reply: Promise<Reply>): Promise<Reply> {
-    if (this.hasPoolEndedEarly) return reply.catch(failIfDropped);
-    return this.recovery?.watch(reply) ?? reply;
+    const watched = this.recovery?.watch(reply) ?? reply;
+    return this.poolEnd?.watch(watched) ?? watched;
   }
 
   // These two are not bound in the constructor, because a wrapper that inherits from this object holds the session.
