@@ -82,7 +82,7 @@ describe.each(DATABASES)(
     });
     afterAll(() => server.stop());
 
-    describe('that has ended before onApplicationShutdown', () => {
+    describe('that has ended in an early hook', () => {
       it.each(['onModuleDestroy', 'beforeApplicationShutdown'])(
         'reports a missing table without a retry: %s',
         async (hook) => {
@@ -98,16 +98,19 @@ describe.each(DATABASES)(
         await closesWithoutRetry(holder);
       });
 
-      it('does not retry the request of another feature either', async () => {
-        let failure: unknown;
-        const onApplicationShutdown = (): Promise<unknown> =>
-          latches.countDown('import').catch((error: unknown) => (failure = error));
-        const { app } = await startHolder(backendOf(pool), { onModuleDestroy: end, onApplicationShutdown });
-        const latches = app.get(LatchService);
-        await pool.query('DROP TABLE interlock_cell_v1');
-        await app.close();
-        expect(failure).toMatchObject({ cause: { code: 'SQL_TABLES_MISSING', isFinal: true } });
-      });
+      it.each(['beforeApplicationShutdown', 'onApplicationShutdown'])(
+        'does not retry the request of another feature in %s',
+        async (hook) => {
+          let failure: unknown;
+          const countDown = (): Promise<unknown> =>
+            latches.countDown('import').catch((error: unknown) => (failure = error));
+          const { app } = await startHolder(backendOf(pool), { onModuleDestroy: end, [hook]: countDown });
+          const latches = app.get(LatchService);
+          await pool.query('DROP TABLE interlock_cell_v1');
+          await app.close();
+          expect(failure).toMatchObject({ cause: { code: 'SQL_TABLES_MISSING', isFinal: true } });
+        },
+      );
 
       it('leaves the retries to the next application that uses the backend with a new pool', async () => {
         const current = new Proxy(pool, { get: (_, key) => Reflect.get(pool, key) as unknown });

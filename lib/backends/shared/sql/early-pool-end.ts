@@ -3,12 +3,13 @@ import { isMissing } from './dropped-tables.js';
 import { REFUSALS } from './sql-error.js';
 
 /**
- * Stops the retries for dropped tables once the application has ended its pool before `onApplicationShutdown`. A test may
- * drop them before `app.close()`, and retries on the copy of the pool would outlast its timeout. A pool that ends later
- * keeps its retries, because renamed tables can come back.
+ * Stops the retries for dropped tables if the application ends its pool in `onModuleDestroy` or
+ * `beforeApplicationShutdown`. A test may drop them before `app.close()`, and retries on the copy of the pool would outlast
+ * its timeout. A pool that ends later keeps its retries, because renamed tables can come back.
  */
 export class EarlyPoolEnd {
-  private hasHappened = false;
+  /** Undefined until those hooks have finished. */
+  private hasHappened: boolean | undefined;
 
   /** @param isEnded whether the application has called `end()` on the pool that it supplied */
   constructor(private readonly isEnded: () => boolean) {}
@@ -18,11 +19,11 @@ export class EarlyPoolEnd {
   };
 
   reset(): void {
-    this.hasHappened = false;
+    this.hasHappened = undefined;
   }
 
   watch<T>(statement: Promise<T>): Promise<T> {
-    return this.hasHappened ? statement.catch(failIfDropped) : statement;
+    return (this.hasHappened ?? this.isEnded()) ? statement.catch(failIfDropped) : statement;
   }
 }
 
