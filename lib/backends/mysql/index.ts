@@ -35,10 +35,9 @@ export type {
 export type { MysqlLockSettings } from './mysql-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
-import { EarlyPoolEnd } from '../shared/sql/early-pool-end.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
-import { coreOf, isEnding, optionsOf } from './driver-internals.js';
+import { coreOf, optionsOf } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -94,9 +93,9 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
     maxLingerMs: MAX_LINGER_MS,
     lockDelayMs,
     maxConcurrency: concurrencyOf(options.connectionLimit),
+    hasSuppliedClient: 'pool' in target,
   } as const;
-  const poolEnd = 'pool' in target ? new EarlyPoolEnd(() => isEnding(coreOf(target.pool))) : undefined;
-  const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context), poolEnd);
+  const backend = new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 

@@ -27,10 +27,9 @@ export type {
 export type { PostgresLockSettings } from './postgres-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
-import { EarlyPoolEnd } from '../shared/sql/early-pool-end.js';
 import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
-import { isClient, isEnding } from './driver-internals.js';
+import { isClient } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
 import { coerceOptions } from '../../common/option-values.js';
 
@@ -85,13 +84,9 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
     lockDelayMs,
     maxLingerMs: MAX_LINGER_MS,
     maxConcurrency: concurrencyOf(max),
+    hasSuppliedClient: 'pool' in target,
   } as const;
-  const poolEnd = 'pool' in target ? new EarlyPoolEnd(() => isEnding(target.pool)) : undefined;
-  const backend = new SqlBackend(
-    traits,
-    (context) => PostgresSession.open(target, settings, context),
-    poolEnd,
-  );
+  const backend = new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
   return withWrittenOptions(backend, { lockDelay: given?.lockDelay });
 }
 

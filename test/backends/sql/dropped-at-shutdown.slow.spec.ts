@@ -141,3 +141,17 @@ describe.each(DATABASES)(
     });
   },
 );
+
+it('a shutdown releases its lock on MariaDB, although the facade of its pool has stopped working', async () => {
+  const server = await MariadbServer.start();
+  try {
+    const pool = createPool(server.url);
+    const facade = Proxy.revocable(pool, {});
+    const onModuleDestroy = (): Promise<void> => pool.end().then(facade.revoke);
+    const { app, events } = await startHolder(mysql(facade.proxy), { onModuleDestroy });
+    await app.close();
+    expect(events).toEqual(['lost']);
+  } finally {
+    await server.stop();
+  }
+});

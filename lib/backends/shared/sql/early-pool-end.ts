@@ -1,6 +1,7 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import { isMissing } from './dropped-tables.js';
 import { REFUSALS } from './sql-error.js';
+import type { SqlSession } from './sql-session.js';
 
 /**
  * Stops the retries for dropped tables if the application ends its pool in `onModuleDestroy` or
@@ -8,29 +9,30 @@ import { REFUSALS } from './sql-error.js';
  * its timeout. A pool that ends later keeps its retries, because renamed tables can come back.
  */
 export class EarlyPoolEnd {
+  private session: SqlSession | undefined;
   /** Undefined until those hooks have finished. */
   private hasHappened: boolean | undefined;
 
-  /** @param isEnded whether the application has called `end()` on the pool that it supplied */
-  constructor(private readonly isEnded: () => boolean) {}
+  /** Starts over if the backend has opened another session. */
+  follow(session: SqlSession): void {
+    if (session !== this.session) this.hasHappened = undefined;
+    this.session = session;
+  }
 
   readonly check = (): void => {
-    this.hasHappened = this.isEnded();
+    this.hasHappened = this.session?.isPoolEnded;
   };
 
-  reset(): void {
-    this.hasHappened = undefined;
-  }
-
   watch<T>(statement: Promise<T>): Promise<T> {
-    return (this.hasHappened ?? this.isEnded()) ? statement.catch(failIfDropped) : statement;
+    return statement.catch(this.onError);
   }
-}
 
-function failIfDropped(error: unknown): never {
-  if (!isMissing(error) && !lacksDatabase(error)) throw error;
-  const { message, certainty, cause, code, serverMessage } = error;
-  throw new BackendError(message, certainty, { cause, code, serverMessage, isFinal: true });
+  private readonly onError = (error: unknown): never => {
+    if (!isMissing(error) && !lacksDatabase(error)) throw error;
+    if (!(this.hasHappened ?? this.session?.isPoolEnded)) throw error;
+    const { message, certainty, cause, code, serverMessage } = error;
+    throw new BackendError(message, certainty, { cause, code, serverMessage, isFinal: true });
+  };
 }
 
 /** This refusal has no error code of its own. */

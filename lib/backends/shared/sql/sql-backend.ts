@@ -32,7 +32,7 @@ import type {
 import { QueueEntry } from '../queue-entry.js';
 import { Poller } from '../polling/poller.js';
 import { BlockedClaims } from './blocked-claims.js';
-import type { EarlyPoolEnd } from './early-pool-end.js';
+import { EarlyPoolEnd } from './early-pool-end.js';
 import { GuardedRenewals } from './guarded-renewals.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { REFUSALS } from './sql-error.js';
@@ -59,12 +59,15 @@ const MAX_POLL_MS = 1_200;
 /** The traits that differ between databases. */
 export interface SqlTraits extends Pick<BackendTraits, 'name' | 'wakeUp' | 'maxConcurrency' | 'maxLingerMs'> {
   readonly lockDelayMs: number;
+  readonly hasSuppliedClient: boolean;
 }
 
 /** Stores locks in database tables. Each operation is one atomic statement. */
 export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   readonly traits: BackendTraits & SqlTraits;
   private readonly users: BackendUsers;
+  /** Only for a user-supplied pool. */
+  private readonly poolEnd: EarlyPoolEnd | undefined;
   private opening: Promise<SqlSession> | undefined;
   private session: SqlSession | undefined;
   private sweeper: Sweeper | undefined;
@@ -83,10 +86,9 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
   constructor(
     traits: SqlTraits,
     private readonly open: OpenSqlSession,
-    /** Only for a user-supplied pool. */
-    private readonly poolEnd?: EarlyPoolEnd,
   ) {
     const modes = ['exclusive', 'shared', 'permits'] as const;
+    this.poolEnd = traits.hasSuppliedClient ? new EarlyPoolEnd() : undefined;
     this.traits = withLegacyTraits({
       ...traits,
       pollMs: POLL_MS,
@@ -96,7 +98,7 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
       fence: 'strict',
       remote: true,
       failoverMs: BRIEF_FAILOVER_MS,
-      ...(poolEnd && { hasSuppliedClient: true, checkSuppliedClient: poolEnd.check }),
+      ...(this.poolEnd && { checkSuppliedClient: this.poolEnd.check }),
     });
     this.users = new BackendUsers(traits.name);
   }
@@ -106,6 +108,7 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
     try {
       this.opening ??= this.open(this.users.combinedContext(context));
       this.session = await this.opening;
+      this.poolEnd?.follow(this.session);
       this.sweeper ??= new Sweeper(this.session, new SqlReportStore(this.session.link));
       if (this.session.link.creates)
         this.recovery ??= new SchemaRecovery(this.session, this.users.combinedContext(context));
@@ -252,7 +255,6 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
     this.guardedRenewals = undefined;
     this.recovery?.close();
     this.recovery = undefined;
-    this.poolEnd?.reset();
     this.poller?.close();
     this.poller = undefined;
     await sweeper?.finish();

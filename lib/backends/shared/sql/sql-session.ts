@@ -25,6 +25,8 @@ export interface SqlSession {
   /** The server's address, without credentials. */
   readonly address: string;
   readonly database: string | undefined;
+  /** Whether `end()` has been called on the pool with which it was opened. */
+  readonly isPoolEnded: boolean;
   readonly clock: Clock;
   readonly hints: NotificationRouter;
   /** This process's notification channel; '' if it has none. */
