@@ -128,6 +128,12 @@ describe.each(DATABASES)(
       });
     });
 
+    it('needs no trait that prevents a clone', async () => {
+      const { traits } = backendOf(pool);
+      await end();
+      expect(structuredClone(traits).name).toBe(traits.name);
+    });
+
     it('that ends in onApplicationShutdown releases the lock when its table is back', async () => {
       const { app, events } = await startHolder(backendOf(pool), { onApplicationShutdown: end });
       await pool.query(HIDE_TABLE);

@@ -98,8 +98,10 @@ export class SqlBackend implements LockBackend, ContendedBatching, KeyBatching {
       fence: 'strict',
       remote: true,
       failoverMs: BRIEF_FAILOVER_MS,
-      ...(this.poolEnd && { checkSuppliedClient: this.poolEnd.check }),
     });
+    // Not enumerable, so that the traits can still be cloned and compared.
+    if (this.poolEnd)
+      Object.defineProperty(this.traits, 'checkSuppliedClient', { value: this.poolEnd.check });
     this.users = new BackendUsers(traits.name);
   }
 
