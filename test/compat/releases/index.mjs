@@ -8,6 +8,7 @@ import v05 from './0.5.mjs';
 import v06 from './0.6.mjs';
 import v07 from './0.7.mjs';
 import v08 from './0.8.mjs';
+import v09 from './0.9.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -33,9 +34,9 @@ import v08 from './0.8.mjs';
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08, v09];
 
-export const NEWEST = v08;
+export const NEWEST = v09;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
