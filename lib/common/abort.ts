@@ -27,6 +27,13 @@ function notifyListeners(this: AbortSignal): void {
   for (const listener of [...listeners].reverse()) listener();
 }
 
+/** Whether the signal has aborted and the error is that abort, as thrown by `throwIfAborted`, `fetch`, timers and streams. */
+export function isAbortOf({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
+  if (!aborted) return false;
+  const { name, cause } = Object(thrown) as Partial<Error>;
+  return thrown === reason || cause === reason || name === 'AbortError';
+}
+
 /**
  * A signal that aborts when any source does, until `end`. `AbortSignal.any` would leak: on Node 20, a long-lived signal
  * retains every signal derived from it.

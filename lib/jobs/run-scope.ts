@@ -1,6 +1,7 @@
 /** The async context of a job run, exposed as `JobService.current`. */
 import type { StopListener } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
+import { isAbortOf } from '../common/abort.js';
 import { LockError, show } from '../common/errors.js';
 import { truncate } from '../common/describe-error.js';
 import type { JobCause, RunRequest } from './definitions/run-request.js';
@@ -68,6 +69,11 @@ export class RunScope implements StopListener {
   /** Whether the job can have learned of a request to stop. If not, it has not stopped early. */
   get wasToldToStop(): boolean {
     return this.hasSeenStop || [...this.stopSignals].some(({ aborted }) => aborted);
+  }
+
+  /** Whether an error is the abort of the run's signal, or of a term's or shard's signal that the job has read. */
+  isAbort(thrown: unknown): boolean {
+    return [this.cancelling.signal, ...this.stopSignals].some((signal) => isAbortOf(signal, thrown));
   }
 
   onStopSignalRead(signal: AbortSignal): void {

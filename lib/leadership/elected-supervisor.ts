@@ -1,9 +1,11 @@
 /** Runs an `@OnElected` method for a term, and keeps its failure from leaving the group without work. */
+import { isAbortOf } from '../common/abort.js';
 import { backoffMs } from '../common/backoff.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { describeError } from '../common/describe-error.js';
 import { pause } from '../common/timeouts.js';
 import type { HealthProblems } from '../core/health/health-problems.js';
+import type { HandlerFailure } from '../core/telemetry/events.js';
 import type { LogSink } from '../nest/logging/log-sink.js';
 import type { Leadership, Term } from './term.js';
 
@@ -30,6 +32,7 @@ export interface SupervisorHost {
   readonly problems: Pick<HealthProblems, 'report' | 'clear'>;
   /** Whether a method that has failed is called again. */
   readonly isStrict: boolean;
+  emitFailure(failure: HandlerFailure): void;
 }
 
 /** Supervises one method through all terms of this instance. */
@@ -96,11 +99,12 @@ export class ElectedSupervisor {
     try {
       await call(term);
     } catch (thrown) {
+      if (!term.isActive && isAbortOf(term.signal, thrown)) return undefined;
+      this.host.emitFailure({ kind: 'elected', site, error: thrown });
       if (term.isActive) return { thrown };
-      if (!isCausedBy(term.signal, thrown))
-        this.host.log.warn(
-          `${site} threw after its term ${term.term} of "${term.group}" had ended: ${describeError(thrown).error}`,
-        );
+      this.host.log.warn(
+        `${site} threw after its term ${term.term} of "${term.group}" had ended: ${describeError(thrown).error}`,
+      );
     }
     return undefined;
   }
@@ -120,10 +124,4 @@ export class ElectedSupervisor {
     // health responses are often public, and the error may name hosts or data
     this.host.problems.report(this.problem, `${what}; see its log.`);
   }
-}
-
-/** Whether an error is the abort itself, as thrown by `throwIfAborted`, `fetch`, timers and streams. */
-function isCausedBy({ reason }: AbortSignal, thrown: unknown): boolean {
-  const { name, cause } = Object(thrown) as Partial<Error>;
-  return thrown === reason || cause === reason || name === 'AbortError';
 }

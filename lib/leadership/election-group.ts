@@ -1,7 +1,7 @@
 /** One election group as seen by one instance: its candidate, known leader and listeners. */
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import { errorMessage } from '../common/errors.js';
-import { RootClock } from '../common/root-clock.js';
+import type { RootClock } from '../common/root-context.js';
 import { detached } from '../core/context/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
 import { LeaderWatcher, type Leader } from './leader-watcher.js';
@@ -20,6 +20,7 @@ import { GroupWork } from '../runtime/group-work.js';
 export type { ElectionListener };
 
 export interface GroupHost extends ElectionHost, SupervisorHost {
+  readonly rootClock: RootClock;
   /** The prefix of the leader lock's owner id. */
   readonly candidateName: string;
   readonly jobs: Pick<JobTracker, 'beginTerm'>;
@@ -45,7 +46,7 @@ export class ElectionGroup implements ElectionCallbacks {
     readonly election: ResolvedElection,
   ) {
     const inspect = (key: string): Promise<LockSnapshot | null> => host.inspect(key);
-    this.watcher = new LeaderWatcher(name, new RootClock(host.clock), inspect, election.retryMs);
+    this.watcher = new LeaderWatcher(name, host.rootClock, inspect, election.retryMs);
     this.resignations = new FailureResignations(host.clock, this.watcher);
     this.timers = new StoppedTimerMonitor(
       host,
@@ -173,6 +174,7 @@ export class ElectionGroup implements ElectionCallbacks {
     const calling = (async () => call(leadership))().catch((thrown: unknown) => {
       const { error, stack } = describeError(thrown);
       log.error(`${site} failed ${when}; the election continues. ${error}`, stack);
+      this.host.emitFailure({ kind: 'deposed', site, error: thrown });
     });
     if (await finishedWithin(clock, stepDownMs, calling)) return;
     log.warn(

@@ -1,8 +1,9 @@
-import { AsyncResource } from 'node:async_hooks';
 import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { NotLeaderError } from '../common/errors.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import { RootClock, type RootContext } from '../common/root-context.js';
+import { emitHandlerFailure } from '../runtime/handler-failures.js';
+import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { ElectionGroup, type GroupHost } from './election-group.js';
 import { DEFAULT_GROUP, ElectionConfig, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';
@@ -18,7 +19,7 @@ export class Elections {
   private state: 'new' | 'running' | 'closing' = 'new';
   private readonly closing = new AbortController();
   /** Keeps elections out of the async context of the request that first used the group. */
-  private readonly root = new AsyncResource('nestjs-interlock.elections');
+  private readonly root: RootContext;
 
   /** @throws LockConfigurationError if a setting is invalid */
   constructor(
@@ -29,8 +30,10 @@ export class Elections {
     jobs: GroupHost['jobs'],
   ) {
     this.config = new ElectionConfig(settings, context.identity, context.server.settings);
+    this.root = rootOf(context);
     this.host = {
       clock: context.clock,
+      rootClock: new RootClock(context.clock, this.root),
       candidateName: this.config.candidateName,
       acquire: (key, options, identity, renewEveryMs, onQueued) =>
         leases.acquire(key, options, { identity, renewEveryMs, onQueued, standby: true }),
@@ -49,6 +52,7 @@ export class Elections {
       problems: context.server.problems ?? new HealthProblems(),
       isStrict: context.server.settings.strict,
       announce: (event) => context.events.alert(event),
+      emitFailure: (failure) => emitHandlerFailure(context, failure),
     };
     for (const group of this.config.groups) this.join(group);
   }
@@ -74,7 +78,7 @@ export class Elections {
     if (!group) {
       const election = this.config.forGroup(name);
       const candidate = this.isCandidate(election);
-      group = this.root.runInAsyncScope(() => new ElectionGroup(name, this.host, { ...election, candidate }));
+      group = new ElectionGroup(name, this.host, { ...election, candidate });
       this.groups.set(name, group);
     }
     return group;
@@ -84,7 +88,7 @@ export class Elections {
   join(name: string): ElectionGroup {
     const group = this.group(name);
     const candidate = group.ensureCandidate();
-    if (this.state === 'running') this.root.runInAsyncScope(() => candidate?.start());
+    if (this.state === 'running') this.root.run(() => candidate?.start());
     return group;
   }
 
@@ -102,7 +106,7 @@ export class Elections {
   start(): void {
     if (this.state !== 'new') return;
     this.state = 'running';
-    this.root.runInAsyncScope(() => {
+    this.root.run(() => {
       for (const { candidate } of this.groups.values()) candidate?.start();
     });
   }

@@ -4,6 +4,7 @@ import { defer, EMPTY, type Observable } from 'rxjs';
 import { readOptions } from '../core/input/options.js';
 import { safeStream } from '../common/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
+import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
@@ -156,9 +157,10 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   leader$(group: string = DEFAULT_GROUP): Observable<Leader | null> {
     const { watcher } = this.elections.group(group);
     const changes = defer(() => (this.elections.closed.aborted ? EMPTY : watcher.changes));
-    return safeStream(changes, (error) =>
-      this.logger.warn(`A listener of leader$ threw and remains subscribed: ${errorMessage(error)}`),
-    );
+    return safeStream(changes, (error) => {
+      this.logger.warn(`A listener of leader$ threw and remains subscribed: ${errorMessage(error)}`);
+      emitHandlerFailure(this.context, { kind: 'leader-listener', site: 'leader$', error });
+    });
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Wires the runtime of a lock service: the parts that decorators, jobs and the other features are built on. */
+import type { RootContext } from '../common/root-context.js';
 import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
 import { leaseOf } from '../core/acquire/acquire-failure.js';
 import type { AcquirePipeline } from '../core/acquire/acquire-pipeline.js';
@@ -27,6 +28,7 @@ import type { ServiceRuntime } from './service-runtime.js';
 interface ServiceInternals {
   readonly backend: LockBackend;
   readonly settings: ResolvedSettings;
+  readonly root: RootContext;
   readonly events: LockEvents;
   readonly log: LockEventLogger;
   readonly life: BackendLifecycle;
@@ -71,7 +73,7 @@ function watchStartup(locks: Locks, { settings, log, pipeline }: ServiceInternal
 
 /** Creates the immutable context that all features of the service share. */
 function createContext(
-  { backend, settings, log, events, life }: ServiceInternals,
+  { backend, settings, root, log, events, life }: ServiceInternals,
   startupWaits: StartupWaits,
   { featureClock, shutdown }: ServiceParts,
 ): RuntimeContext {
@@ -79,6 +81,7 @@ function createContext(
   return Object.freeze<RuntimeContext>({
     clock,
     identity,
+    root,
     log,
     events,
     server: new ServerAccess(backend, life, { ...settings, clock: featureClock ?? clock }),

@@ -35,7 +35,7 @@ export class CommitWatcher {
     this.loop = new PollLoop({
       clock: context.clock,
       poll: () => this.check(),
-      inScope: (run) => context.root.runInAsyncScope(run),
+      inScope: (run) => context.root.run(run),
     });
   }
 
@@ -60,7 +60,7 @@ export class CommitWatcher {
     const elapsedMs = clock.now() - this.expectedAtMs;
     if (elapsedMs < EXPECT_INTERVAL_MS || closed.aborted) return;
     this.expectedAtMs = clock.now();
-    const request = root.runInAsyncScope(() => this.send(async () => this.store.expectCommits?.(this.queue)));
+    const request = root.run(() => this.send(async () => this.store.expectCommits?.(this.queue)));
     if (elapsedMs >= EXPECT_VALIDITY_MS) this.expecting = settledWithin(clock, MAX_EXPECT_WAIT_MS, request);
   }
 

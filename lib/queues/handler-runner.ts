@@ -1,6 +1,8 @@
+import { isAbortOf } from '../common/abort.js';
 import { describeError } from '../common/describe-error.js';
 import { finishedWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/telemetry/events.js';
+import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { Clock } from '../common/clock.js';
@@ -89,6 +91,7 @@ export class HandlerRunner {
       lockContext.log.warn(
         `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(describeError(error).error)}`,
       );
+      this.emitFailure(site, message, error);
     }
     const settled = message.ended ? undefined : this.settle(message, outcome, error);
     this.running.delete(message);
@@ -116,6 +119,11 @@ export class HandlerRunner {
     return outcome;
   }
 
+  private emitFailure(site: string, { hold }: Message, error: unknown): void {
+    if (error instanceof HandlerTimeout || isAbortOf(hold.signal, error)) return;
+    emitHandlerFailure(this.lockContext, { kind: 'consumer', site, error });
+  }
+
   private readonly finish = (): void => {
     if (--this.unfinished === 0) this.onFinished?.();
   };
@@ -138,6 +146,8 @@ export class HandlerRunner {
       const error = new HandlerTimeout(`${site} exceeded its timeout of ${timeoutMs} ms.`);
       message.hold.interrupt(error);
       timeout.abort(error);
+      // The delivery has failed by now, but a handler that ignores its signal may still throw an error of its own.
+      result.catch((late: unknown) => this.emitFailure(site, message, late));
       throw error;
     });
   }

@@ -32,7 +32,7 @@ export class IdlePoller {
     this.loop = new PollLoop({
       clock: context.clock,
       poll: () => this.check(),
-      inScope: (run) => context.root.runInAsyncScope(run),
+      inScope: (run) => context.root.run(run),
     });
   }
 

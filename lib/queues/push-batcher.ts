@@ -31,7 +31,7 @@ export class PushBatcher {
   private readonly idleListeners: (() => void)[] = [];
   private readonly batcher: Batcher<PendingPush, PushResult> = new Batcher({
     batchSize: (pending) => this.requestFor(pending).batches.length,
-    send: (pushes) => this.context.root.runInAsyncScope(() => this.send(pushes)),
+    send: (pushes) => this.context.root.run(() => this.send(pushes)),
     onIdle: () => {
       while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
     },

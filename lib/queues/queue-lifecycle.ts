@@ -1,12 +1,11 @@
 /** Opens the queues of a service on first use, and closes them with the locks. */
-import { AsyncResource } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError } from '../common/errors.js';
 import { Lazy } from '../common/lazy.js';
-import { RootClock } from '../common/root-clock.js';
+import { RootClock } from '../common/root-context.js';
 import { CallRunner } from '../core/requests/outcome.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { QueueRuntime } from './queue-runtime.js';
 import type { QueueSettingsResolver } from './queue-settings.js';
 import type { QueueContext } from './request-sender.js';
@@ -28,8 +27,8 @@ export class QueueLifecycle {
     private readonly resolver: QueueSettingsResolver,
   ) {
     const { clock, callTimeoutMs } = lockContext.server.settings;
-    const rootClock = new RootClock(clock);
-    const root = new AsyncResource('nestjs-interlock.queues');
+    const root = rootOf(lockContext);
+    const rootClock = new RootClock(clock, root);
     const calls = new CallRunner(rootClock, callTimeoutMs);
     this.context = { clock: rootClock, calls, limit: this.limit, closed: this.closed.signal, root };
   }

@@ -192,7 +192,7 @@ export class QueueReceiver {
     const hasUpdates = this.settlements.hasUnsent || this.isWoken;
     if (!hasUpdates && !this.hasRetries) while (this.flushListeners.length > 0) this.flushListeners.pop()?.();
     this.isBusy = hasUpdates || this.dueReceives().length > 0;
-    if (this.isBusy) void this.context.root.runInAsyncScope(this.sendRequest, this);
+    if (this.isBusy) void this.context.root.run(() => this.sendRequest());
   };
 
   private async sendRequest(): Promise<void> {

@@ -1,5 +1,5 @@
 /** Numbers and retries the requests to a queue store. */
-import type { AsyncResource } from 'node:async_hooks';
+import type { RootContext } from '../common/root-context.js';
 import { retryOutcome } from '../common/retry.js';
 import type { CallRunner, Failure, Outcome } from '../core/requests/outcome.js';
 import type { LaneName, Send } from '../core/requests/request-lane.js';
@@ -23,7 +23,7 @@ export interface QueueContext {
   /** Aborts when the service is closed. */
   readonly closed: AbortSignal;
   /** Detaches a shared request from the async context of its first caller. */
-  readonly root: AsyncResource;
+  readonly root: RootContext;
 }
 
 /**

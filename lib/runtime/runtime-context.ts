@@ -1,5 +1,6 @@
 /** The facilities of a lock service that every feature needs. */
 import type { Clock } from '../common/clock.js';
+import { RootContext } from '../common/root-context.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { BackendTraits } from '../spi/lock-backend.js';
@@ -12,6 +13,8 @@ export interface RuntimeContext {
   readonly clock: Clock;
   /** The name of this instance. */
   readonly identity: string;
+  /** Absent in the lock service of an older release; see {@link rootOf}. */
+  readonly root?: RootContext;
   readonly log: RuntimeLog;
   readonly events: RuntimeEvents;
   readonly server: ServerAccess;
@@ -22,6 +25,11 @@ export interface RuntimeContext {
   readonly shutdown: Shutdown;
   /** The labels of methods that may be skipped, so that their counters can start at 0. Absent in an older release. */
   readonly skippableSites?: Set<string>;
+}
+
+/** The async context of the service's background work. With an older release, it is the caller's. */
+export function rootOf({ root }: RuntimeContext): RootContext {
+  return root ?? new RootContext();
 }
 
 export interface RuntimeLog {

@@ -1,9 +1,9 @@
 /** The public API for shard groups, which also runs `@Sharded` methods. */
-import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { LockConfigurationError } from '../common/errors.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import type { RootContext } from '../common/root-context.js';
+import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
@@ -53,7 +53,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   private state: 'new' | 'running' | 'closing' = 'new';
   private ending: Promise<void> | undefined;
   /** Keeps shard leases out of the async context of the caller that joined. */
-  private readonly root = new AsyncResource('nestjs-interlock.shards');
+  private readonly root: RootContext;
   private readonly context: RuntimeContext;
   private readonly leases: LeaseSource;
   private readonly hangs: HangDetector;
@@ -64,6 +64,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     private readonly jobs: JobTracker = runtimeOf(locks).jobs,
   ) {
     ({ context: this.context, leases: this.leases } = runtimeOf(locks));
+    this.root = rootOf(this.context);
     const remedy = 'Its shards get no other run of it until it ends or they move. Add timeouts to its work.';
     this.hangs = new HangDetector(this.context, LONG_WORK_MS, remedy);
   }
@@ -191,7 +192,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   private start(group: ShardGroup): Promise<void> {
-    return this.root.runInAsyncScope(() => group.start());
+    return this.root.run(() => group.start());
   }
 
   private async end(): Promise<void> {

@@ -1,7 +1,8 @@
 /** Subscribes and invokes `@OnSignal` methods. */
-import { AsyncResource } from 'node:async_hooks';
 import { evictOldest } from '../common/evict-oldest.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import type { RootContext } from '../common/root-context.js';
+import { emitHandlerFailure } from '../runtime/handler-failures.js';
+import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { errorMessage, quote } from '../common/errors.js';
@@ -23,14 +24,16 @@ const MAX_BUFFERED = 1_000;
 export class SignalMethods {
   private listeners: readonly SignalMethod[] = [];
   /** Detaches handlers from the async context that last used the connection. */
-  private readonly root = new AsyncResource('nestjs-interlock.signals');
+  private readonly root: RootContext;
 
   constructor(
     private readonly providers: NestProviders,
     private readonly locks: string | undefined,
     private readonly runtime: SignalRuntime,
     private readonly context: RuntimeContext,
-  ) {}
+  ) {
+    this.root = rootOf(context);
+  }
 
   /** Resolves when the server knows the subscriptions. Signals are buffered until bootstrap has finished. */
   async start(): Promise<void> {
@@ -72,7 +75,7 @@ class SignalMethod implements SignalSubscriber {
   constructor(
     private readonly method: MarkedMethod<OnSignalMetadata>,
     private readonly context: RuntimeContext,
-    private readonly root: AsyncResource,
+    private readonly root: RootContext,
   ) {
     this.hangs = new HangDetector(
       context,
@@ -142,7 +145,7 @@ class SignalMethod implements SignalSubscriber {
   }
 
   private dispatch(envelope: SignalEnvelope): void {
-    this.root.runInAsyncScope(() => void this.context.shutdown.track(() => this.call(envelope)));
+    this.root.run(() => void this.context.shutdown.track(() => this.call(envelope)));
   }
 
   private async call(envelope: SignalEnvelope): Promise<void> {
@@ -155,6 +158,7 @@ class SignalMethod implements SignalSubscriber {
         `${site} failed to handle the signal ${quote(envelope.name)}: ${errorMessage(error)}`,
         error,
       );
+      emitHandlerFailure(this.context, { kind: 'signal', site, error });
     }
   }
 }

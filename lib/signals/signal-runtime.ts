@@ -1,7 +1,7 @@
 /** Opens the signal store and connects it to the subscriptions and the publisher of one service. */
 import { randomBytes } from 'node:crypto';
 import { Lazy } from '../common/lazy.js';
-import { RootClock } from '../common/root-clock.js';
+import { RootClock, type RootContext } from '../common/root-context.js';
 import type { Route } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import { LockUnavailableError } from '../common/errors.js';
@@ -32,9 +32,12 @@ export class SignalRuntime {
   private closing: Promise<void> | undefined;
   private isClosed = false;
 
-  constructor(private readonly access: ServerAccess) {
+  constructor(
+    private readonly access: ServerAccess,
+    root: RootContext,
+  ) {
     const { clock, ttlMs, callTimeoutMs } = access.settings;
-    const time = new RootClock(clock);
+    const time = new RootClock(clock, root);
     const callStore = this.callStore.bind(this);
     const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
     const listener = randomBytes(12).toString('base64url');

@@ -9,7 +9,7 @@ import {
 import { onceAborted } from '../common/abort.js';
 import { checkSignal, readOptions } from '../core/input/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
+import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { PayloadChecker } from '../common/payload-checker.js';
@@ -71,7 +71,7 @@ export class SignalService
   constructor(private readonly locks: LockService) {
     this.context = runtimeOf(locks).context;
     this.input = inputWarningsOf(this.context);
-    this.runtime = new SignalRuntime(this.context.server);
+    this.runtime = new SignalRuntime(this.context.server, rootOf(this.context));
     if (this.context.traits.remote) onceAborted(this.context.shutdown.closing, () => this.drainBeforeStop());
   }
 

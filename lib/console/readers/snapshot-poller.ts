@@ -1,7 +1,8 @@
 /** Polls the lock server for the snapshot that all console viewers share. */
 import { CombinedSignal } from '../../common/abort.js';
 import { pause, settledWithin } from '../../common/timeouts.js';
-import { RootClock } from '../../common/root-clock.js';
+import { rootOf } from '../../runtime/runtime-context.js';
+import { RootClock } from '../../common/root-context.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import type { QueueService } from '../../queues/queue.service.js';
@@ -80,8 +81,9 @@ export class SnapshotPoller {
     queues: QueueService,
     private readonly unverifiedPrefix?: string,
   ) {
-    const { clock: given, server } = runtimeOf(locks).context;
-    const clock = new RootClock(given);
+    const { context } = runtimeOf(locks);
+    const { server } = context;
+    const clock = new RootClock(context.clock, rootOf(context));
     this.clock = clock;
     this.index = new KeyIndex(locks.onServer, clock);
     this.jobs = new JobReader(server, clock);

@@ -1,8 +1,7 @@
 /** Watches this process's holders and waiters in the background. See docs/contributing/architecture.md. */
-import type { Clock } from '../../common/clock.js';
 import { listedKey, namespacedKey } from '../../common/key.js';
 import { PollLoop } from '../../common/poll-loop.js';
-import { RootClock } from '../../common/root-clock.js';
+import type { RootClock } from '../../common/root-context.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { Busy, LockBackend } from '../../spi/lock-backend.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
@@ -50,7 +49,6 @@ export interface MonitoredLocks {
  */
 export class HolderMonitor {
   readonly evictions: EvictionNotices;
-  private readonly clock: Clock;
   private readonly others: ReportCache<ActivityReport>;
   private readonly otherHistories: ReportCache<ReturnType<typeof parseContention>>;
   private readonly wanted: ReportCache<ReturnType<typeof parseWanted>>;
@@ -73,10 +71,10 @@ export class HolderMonitor {
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
     private readonly events: LockEvents,
+    private readonly clock: RootClock,
     private readonly locks: MonitoredLocks,
   ) {
     const warn = (message: string): void => events.log?.warn?.(message);
-    this.clock = new RootClock(settings.clock);
     const exchange = new ReportExchange(backend, this.clock, settings.prefix, () => locks.isRunning(), warn);
     this.others = new ReportCache(exchange, 'holders', parseActivity);
     this.otherHistories = new ReportCache(exchange, 'contention', parseContention);

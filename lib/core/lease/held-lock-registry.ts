@@ -7,7 +7,7 @@ import type { RequestLimiters } from '../requests/request-limiters.js';
 import { ttlMsOf, type ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf, type CallRunner } from '../requests/outcome.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
-import { RootClock } from '../../common/root-clock.js';
+import type { RootClock } from '../../common/root-context.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import type { Granted } from '../acquire/verdict.js';
@@ -36,13 +36,13 @@ export class HeldLockRegistry implements LeaseHost {
     backend: LockBackend,
     private readonly settings: ResolvedSettings,
     private readonly events: LockEvents,
+    rootClock: RootClock,
     calls: CallRunner,
     limiters: RequestLimiters,
     requests: RequestMonitor,
     private readonly evictions: Pick<EvictionNotices, 'explain'>,
   ) {
     const { clock, callTimeoutMs } = settings;
-    const rootClock = new RootClock(clock);
     this.hasLockDelay = (backend.traits.lockDelayMs ?? 0) > 0;
     this.cleanups = new CleanupQueue(rootClock, limiters, events);
     this.renewer = new LeaseRenewer(

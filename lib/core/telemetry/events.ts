@@ -26,7 +26,24 @@ interface MessageSubject {
   readonly id: string;
 }
 
-/** An event of one lock service. */
+/** An error that user code has thrown in the background. */
+export interface HandlerFailure {
+  readonly kind:
+    | 'job'
+    | 'failure-listener'
+    | 'elected'
+    | 'deposed'
+    | 'leader-listener'
+    | 'signal'
+    | 'consumer'
+    | 'loader';
+  /** The method, such as `Jobs.nightly`, or the name of a registered job. */
+  readonly site: string;
+  /** The thrown value. */
+  readonly error: unknown;
+}
+
+/** An event of one lock service. Later releases may add types. */
 export type LockEvent =
   /** The server queued the caller. Emitted for each waiter when it is first in the local wait queue. */
   | ({ readonly type: 'waiting' } & LockSubject)
@@ -91,6 +108,8 @@ export type LockEvent =
   /** This instance became the group's leader. */
   | { readonly type: 'elected'; readonly group: string; readonly term: bigint }
   | { readonly type: 'deposed'; readonly group: string; readonly term: bigint }
+  /** Emitted for each failed attempt, by the process that ran it, unless the error is the abort of its signal. */
+  | ({ readonly type: 'handler-failed' } & HandlerFailure)
   /** A job failed its last attempt. Emitted once, by one instance. */
   | {
       readonly type: 'job-failed';

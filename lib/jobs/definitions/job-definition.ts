@@ -62,6 +62,12 @@ export type RunnableJob = Pick<
   'name' | 'plan' | 'sites' | 'policy' | 'isOncePerTick' | 'shards' | 'groupKey' | 'skipsWhileBusy'
 >;
 
+/** The label of a job's method, or the name of a registered job. */
+export function siteOf({ name, sites }: RunnableJob): string {
+  const [site = name] = sites;
+  return site;
+}
+
 /** A job that this process can run. */
 export interface JobDefinition {
   readonly name: string;

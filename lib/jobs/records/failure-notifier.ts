@@ -3,6 +3,7 @@ import { markedMethods, type MarkedMethod } from '../../nest/discovery/marked-me
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { BurstLogger } from '../../nest/logging/burst-logger.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
+import { emitHandlerFailure } from '../../runtime/handler-failures.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
@@ -60,6 +61,7 @@ export class FailureNotifier {
           this.listenerErrors.add({ source: site, kind: site }, () =>
             this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`),
           );
+          emitHandlerFailure(this.context, { kind: 'failure-listener', site, error: failure });
         })
         .finally(() => this.notifications.delete(notifying));
       this.notifications.add(notifying);

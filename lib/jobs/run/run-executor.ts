@@ -8,8 +8,9 @@ import { skipCall, type CallGrant, type RefusalCode } from '../../nest/invocatio
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
+import { emitHandlerFailure } from '../../runtime/handler-failures.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { RunnableJob } from '../definitions/job-definition.js';
+import { siteOf, type RunnableJob } from '../definitions/job-definition.js';
 import { tickKey } from '../definitions/tick-key.js';
 import type { RunSink, StartedRun } from '../records/run-journal.js';
 import { DROPPED, explain, INTERRUPTED } from '../records/state/run-reasons.js';
@@ -169,6 +170,7 @@ export class RunExecutor {
     } catch (error) {
       const reason = started.interruption || execution.mayHaveStoppedForShutdown ? 'interrupted' : 'error';
       end({ failure: { ...describeError(error), reason } });
+      if (!scope.isAbort(error)) emitHandlerFailure(this.context, { kind: 'job', site: siteOf(job), error });
       throw error;
     } finally {
       scope.isOpen = false;
@@ -211,12 +213,11 @@ export class RunExecutor {
     const refusal = execution?.grant.startCheck?.refusal(call);
     if (!execution || !refusal) return false;
     const { job, grant } = execution;
-    const [site = job.name] = job.sites;
     const markSkipped = (): void => void (scope.skip = refusal);
     scope.isCancelled ||= refusal.reason === 'cancelled';
     grant.retainClaim?.();
     const key = tickKey(job.name, scope.order.tickMs);
-    skipCall(this.context, { markSkipped }, { site, key, why: refusal.error });
+    skipCall(this.context, { markSkipped }, { site: siteOf(job), key, why: refusal.error });
     return true;
   }
 

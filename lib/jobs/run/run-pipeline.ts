@@ -294,6 +294,7 @@ export class RunPipeline {
     try {
       return { result: await executor.execute(job, started, journal, checked), isNoted: started.isNoted };
     } catch (thrown) {
+      tick.onFailed?.();
       // Nest's scheduler logs the error too, but without the job's name
       if (isFiredByNest)
         this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, errorMessage(thrown));

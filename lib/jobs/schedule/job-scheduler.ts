@@ -7,10 +7,12 @@
  * own timer fires what the scheduler cannot: registered and rescheduled jobs, shared intervals, and the ticks around a
  * daylight saving change.
  */
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { LockError } from '../../common/errors.js';
+import type { RootContext } from '../../common/root-context.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import type { JobDefinition } from '../definitions/job-definition.js';
+import { emitHandlerFailure } from '../../runtime/handler-failures.js';
+import { rootOf, type RuntimeContext } from '../../runtime/runtime-context.js';
+import { siteOf, type JobDefinition } from '../definitions/job-definition.js';
 import { intervalOf, isSameSchedule, type JobPlan } from '../definitions/job-plan.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import type { TickCall } from '../definitions/tick-call.js';
@@ -20,13 +22,13 @@ import { wallNowMs } from '../wall-clock.js';
 import type { CronTicks } from './cron-ticks.js';
 import { JobTimer } from './job-timer.js';
 import { TickQueue } from './tick-queue.js';
-import { takeTrigger, withTrigger, type FiredTick, type Trigger } from './trigger.js';
+import { takeTrigger, withTrigger, type FiredTick, type TickListener, type Trigger } from './trigger.js';
 
 /** How late a timer may be, as after a suspension, for its call to count as its tick. */
 const MAX_TIMER_LAG_MS = 86_400_000;
 
 /** The tick of a call. */
-export interface DueTick extends Pick<FiredTick, 'isResumed'> {
+export interface DueTick extends Pick<FiredTick, 'isResumed'>, Partial<TickListener> {
   /** Undefined if no tick was due recently. */
   readonly tickMs: number | undefined;
   /** The schedule that it was computed from. */
@@ -35,13 +37,11 @@ export interface DueTick extends Pick<FiredTick, 'isResumed'> {
   readonly origin: 'scheduler' | 'runtime' | 'call';
   /** The reason not to run it. */
   readonly refusal?: string | undefined;
-  /** Lets the next of many simultaneous ticks start. */
-  readonly onStarted?: () => void;
 }
 
 export class JobScheduler {
   /** Keeps the async context of a request that changes a job out of later runs. */
-  private readonly inStartupContext = AsyncLocalStorage.snapshot();
+  private readonly root: RootContext;
   private readonly queue: TickQueue;
   private readonly timer: JobTimer;
   /** Follows the scheduler's timers, which lose ticks when the clocks change. */
@@ -51,13 +51,14 @@ export class JobScheduler {
 
   /** @param isRunning whether a job has a run in this process */
   constructor(
-    context: RuntimeContext,
+    private readonly context: RuntimeContext,
     private readonly registry: JobRegistry,
     private readonly times: CronTicks,
     private readonly log: RunLogger,
     private readonly isRunning: (job: JobDefinition) => boolean,
   ) {
     const { clock, shutdown } = context;
+    this.root = rootOf(context);
     this.queue = new TickQueue(
       context,
       (name, tick) =>
@@ -114,10 +115,15 @@ export class JobScheduler {
   async fire(name: string, tick: FiredTick, onStarted: () => void = () => undefined): Promise<void> {
     const job = this.registry.get(name);
     if (!job?.isStarted() || (job.skipsWhileBusy && !job.shards && this.isRunning(job))) return;
+    let hasRunFailed = false;
+    const onFailed = (): void => void (hasRunFailed = true);
     try {
-      await withTrigger({ job: name, tick, onStarted }, () => job.call());
-    } catch (thrown) {
-      this.log.failed({ job: name }, `The job ${name}`, thrown);
+      await withTrigger({ job: name, tick: { ...tick, onStarted, onFailed } }, () => job.call());
+    } catch (error) {
+      this.log.failed({ job: name }, `The job ${name}`, error);
+      // Outside the run, the error is that of a decorator above ours, or else of a claim that has failed.
+      if (!hasRunFailed && !(error instanceof LockError))
+        emitHandlerFailure(this.context, { kind: 'job', site: siteOf(job), error });
     }
   }
 
@@ -129,8 +135,7 @@ export class JobScheduler {
   claimedTickOf(call: TickCall): DueTick {
     const { job, latestMs } = call.settings;
     const trigger = this.triggerOf(job, call);
-    if (trigger && 'tick' in trigger)
-      return { ...trigger.tick, origin: 'runtime', onStarted: trigger.onStarted };
+    if (trigger && 'tick' in trigger) return { ...trigger.tick, origin: 'runtime' };
     const tickMs = this.times.latest(call.schedule, call.site, wallNowMs(), latestMs);
     // the scheduler's interval fires at any phase, and would start a tick that was reported or was not in force
     const isCovered =
@@ -146,7 +151,7 @@ export class JobScheduler {
     if (!trigger) return { tickMs: this.times.currentTick(call), source, origin: 'call' };
     if ('tick' in trigger) {
       const refusal = trigger.tick.isResumed ? undefined : this.repetitionOf(job, trigger.tick.tickMs);
-      return { ...trigger.tick, origin: 'runtime', onStarted: trigger.onStarted, refusal };
+      return { ...trigger.tick, origin: 'runtime', refusal };
     }
     const isUnreliable = this.times.isNearClockChange(source, wallNowMs());
     const tickMs = this.times.currentTick(call, isUnreliable ? undefined : MAX_TIMER_LAG_MS);
@@ -162,7 +167,7 @@ export class JobScheduler {
 
   /** Calls `fn` outside the async context of the caller. */
   inBackground<T>(fn: () => T): T {
-    return this.inStartupContext(() => outsideOfRuns(fn));
+    return this.root.run(() => outsideOfRuns(fn));
   }
 
   private triggerOf(job: string, { schedule }: ScheduledCall): Trigger | undefined {

@@ -11,10 +11,18 @@ export interface FiredTick {
   readonly isResumed?: true;
 }
 
+/** Follows the run of a tick that this package has fired. */
+export interface TickListener {
+  /** Lets the next of many simultaneous ticks start. */
+  readonly onStarted: () => void;
+  /** Called when the run has thrown. It has then emitted its own `handler-failed`. */
+  readonly onFailed: () => void;
+}
+
 /** A timer of the scheduler that has fired, or a tick that this package fires for a job. */
 export type Trigger =
   | { readonly timer: CronTimer }
-  | { readonly job: string; readonly tick: FiredTick; readonly onStarted: () => void };
+  | { readonly job: string; readonly tick: FiredTick & TickListener };
 
 const storage = privateSlot<{ trigger: Trigger | undefined }>('trigger');
 

@@ -16,6 +16,7 @@ import type { Followers } from '../../core/holders/lock-source.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import { outsideCaller } from '../../core/context/scope-storage.js';
+import { emitHandlerFailure } from '../../runtime/handler-failures.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { applyFallback, isOutage, type OnUnavailable } from '../invocation/fallback.js';
 import type { LockSteps } from '../lock-steps.js';
@@ -186,10 +187,11 @@ export class Flight implements CallerHost {
       for (const caller of this.callers) caller.settle(() => value);
     } catch (error) {
       if (this.callers.has(loader)) throw error;
-      if (this.callers.size === 0 && !isAbort(error, this.abandoned.signal, loader.call.signal))
-        this.context.log.warn(
-          `The load of ${quote(this.key)} failed after its callers had left: ${errorMessage(error)}`,
-        );
+      if (this.callers.size > 0 || isAbort(error, this.abandoned.signal, loader.call.signal)) return;
+      this.context.log.warn(
+        `The load of ${quote(this.key)} failed after its callers had left: ${errorMessage(error)}`,
+      );
+      emitHandlerFailure(this.context, { kind: 'loader', site: 'singleFlight()', error });
     }
   }
 

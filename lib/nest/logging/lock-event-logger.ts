@@ -97,6 +97,9 @@ export class LockEventLogger implements EventLog {
       case 'message-lost':
       case 'message-held-long':
         return this.messages.add(event);
+      case 'handler-failed':
+        // its feature logs it, with what happens next
+        return;
       case 'message-pushed':
       case 'message-handled':
       case 'waiting':
