@@ -16,12 +16,15 @@ import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
 
 /** The polling interval, in case a notification is lost. */
 const POLL_MS = 5_000;
-/** The same for a queue that the {@link IdlePoller} watches; such a receive only deletes expired dead letters. */
+/**
+ * The polling interval of an idle queue on a server without notifications. The {@link IdlePoller} looks for its messages
+ * with a cheaper request. Only a receive deletes expired dead letters, so one is still sent this often.
+ */
 const IDLE_POLL_MS = 60_000;
-/** The least time for a response after the wait has ended, as it may have during a stall. */
+/** A wait can end before its first response has been read, as during a stall. That response gets at least this long. */
 const GRACE_MS = 200;
 const RETRY_DELAY_MS = 250;
-/** The limit of one request, because a script blocks the server. A store may allow more. */
+/** The most messages in one request. A Redis script blocks the server while it runs; other stores may allow more. */
 const DEFAULT_MAX_MESSAGES = 100;
 
 /** Takes messages beyond those that pending receives ask for. It causes no request of its own. */
@@ -50,7 +53,10 @@ export class QueueReceiver {
   private isBusy = false;
   /** Incremented whenever all pending receives must poll again. */
   private round = 1;
-  /** A notification arrived. If no receive is pending, the next request forwards it to another process. */
+  /**
+   * Whether a request is due although no receive may be pending. The server notifies one process of a message, so a
+   * process that no longer waits must respond, or no other one would be notified.
+   */
   private isWoken = false;
   private timer: Timer | undefined;
   private respondedAtMs = -Infinity;
@@ -90,7 +96,7 @@ export class QueueReceiver {
     if (ms === Infinity) return;
     const { clock } = this.context;
     const onTimeout = (): void => this.onTimeout(receive);
-    // the last poll waits for a response, not for a message
+    // The last poll waits for the server's response, not for a message, so a blocked event loop must not time it out.
     receive.timer = receive.isLastPoll
       ? setResponseTimer(clock, onTimeout, ms)
       : clock.setTimer(onTimeout, ms);

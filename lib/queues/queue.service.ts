@@ -330,7 +330,10 @@ export class QueueService
     await this.lifecycle.runtime?.flush();
   }
 
-  /** @internal Lets the following requests fill the buffer, unless a crash would cost a message its only delivery. */
+  /**
+   * @internal Lets the following requests fill the buffer. A buffered message counts as delivered, so with
+   *   `maxDeliveries: 1` a crash would dead-letter it unhandled. Such a queue is not prefetched.
+   */
   prefetchInto(buffer: PrefetchBuffer, queue: string, visibility: Duration | undefined): void {
     const rules = this.resolver.of(queue);
     if (this.lifecycle.runtime && rules.maxDeliveries > 1)
@@ -353,7 +356,8 @@ export class QueueService
   private async receive<T>(queue: string, max: number, options: TakeOptions): Promise<Message<T>[]> {
     const rules = this.resolver.of(queue);
     const receive = resolveReceive(rules, max, options);
-    // the options of @Consumes, which waits without end, were checked at startup
+    // `@Consumes` receives through this method too, with an endless wait and a signal. Its options were checked at
+    // startup, and its wait does not hold up the bootstrap.
     const isConsumer = receive.waitMs === Infinity && receive.signal !== undefined;
     if (!isConsumer)
       this.input.checkDurations('take()', { wait: options.wait, visibility: options.visibility });
@@ -374,18 +378,25 @@ export class QueueService
       const processed = await operation(Math.min(BATCH_SIZE, count - done));
       done += processed;
       if (processed === 0 || done >= count) break;
-      // the memory store has no other clients, and a test's clock may be stopped
+      // The pause leaves the server to other clients. The memory store has none, and under a test's stopped clock the
+      // pause would never end.
       if (this.lockContext.server.kind !== 'memory')
         await pause(this.lifecycle.context.clock, BATCH_PAUSE_MS, this.lifecycle.closing);
     }
     return done;
   }
 
+  /**
+   * Sends one admin request, such as a pause or a listing, and opens the queues first if necessary.
+   *
+   * @param what for the error message, as in "pause the queue mails"
+   */
   private async request<T>(
     what: string,
     queue: string,
     operation: (runtime: QueueRuntime) => Promise<T>,
   ): Promise<T> {
+    // throws for an invalid name, before anything is sent
     this.resolver.of(queue);
     const runtime = this.lifecycle.runtime ?? (await this.lifecycle.open());
     return this.lockContext.server.ask(what, () => operation(runtime), { lane: 'queue admin' });

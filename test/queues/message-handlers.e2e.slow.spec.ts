@@ -173,6 +173,7 @@ describe.each([
       imports: [LateModule, QueueModule.forRoot(), SignalModule.forRoot()],
     });
     await apps.finish(app.close());
+    // The fixture closes the application again after the test, which would send on closed queues.
     Object.assign(app.get(Sender), { send: () => undefined });
     await apps.clock.settle();
     expect(seen).toEqual([1, 2, 3]);
@@ -180,7 +181,7 @@ describe.each([
 });
 
 describe('a consumer', () => {
-  it('returns a message that a busy lock made it skip', async () => {
+  it('puts a message back without counting the delivery if its @Locked skips it', async () => {
     const seen: number[] = [];
     @Injectable()
     class Worker {
@@ -191,9 +192,11 @@ describe('a consumer', () => {
     const { queues, locks } = await apps.start([Worker]);
     const lease = await locks.acquire('k');
     await queues.push('q', 1);
+    // While the key is busy, the message is delivered and skipped about once a second.
     await apps.clock.advance(3_000);
     await lease.release();
     await apps.clock.advance(1_000);
+    // The method has run once, and for what still counts as the first delivery.
     expect(seen).toEqual([1]);
   });
 

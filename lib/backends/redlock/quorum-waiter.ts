@@ -20,10 +20,14 @@ interface RefusalTime {
   readonly sentAtMs: number;
 }
 
-/** Only refusals and notifications from the current round count towards a direct handoff. */
+/**
+ * A round is one attempt to get the votes of all nodes. A node that refuses it queues the waiter, and at the holder's
+ * release either notifies the waiter or hands its vote straight to it. Votes from a majority are the lock, without a
+ * further request. A new attempt may withdraw votes, so only the refusals and notifications of the current round count.
+ */
 export class QuorumWaiter implements PendingClaim {
   busy: Busy = {};
-  /** @internal Once the lock is acquired, late votes from failed attempts are kept too. */
+  /** @internal A vote that arrives after its attempt has failed is withdrawn, unless the lock has been won since. */
   isWon = false;
   private wake: (() => void) | undefined;
   /** The same on all nodes, so that their queues agree; '' until assigned. */
@@ -54,10 +58,10 @@ export class QuorumWaiter implements PendingClaim {
     return this.acquire(this.claim, this);
   }
 
-  /** Returns a grant if a majority handed off its votes. Each lease began after the request that its node refused. */
+  /** Returns a grant if a majority of the nodes has handed off its votes with the same fencing token. */
   takeOver(): Grant | undefined {
     for (const offer of this.notifiedBy.values()) {
-      const leaseStartMs = offer && this.majoritySinceMs(offer.fence);
+      const leaseStartMs = offer && this.leaseStartOf(offer.fence);
       if (!offer || leaseStartMs === undefined) continue;
       const grant = handoffGrant(this.claim, offer.fence, leaseStartMs, this.context.clock.now());
       if (grant) this.win();
@@ -66,13 +70,19 @@ export class QuorumWaiter implements PendingClaim {
     return undefined;
   }
 
-  /** Returns the earliest possible start of the votes with this token, or undefined without a majority. */
-  private majoritySinceMs(fence: bigint): number | undefined {
+  /**
+   * A lease counts from before its request was sent, but a handoff has no request. Each node handed off its vote after
+   * it had refused this waiter, so the earliest of those refused requests is a safe start.
+   *
+   * @returns undefined unless a majority has handed off its votes with this token
+   */
+  private leaseStartOf(fence: bigint): number | undefined {
     let count = 0;
     let sinceMs = Infinity;
     this.notifiedBy.forEach((offer, index) => {
       const refused = this.refusedBy.get(index);
-      // A delayed message may refer to a vote that has been lost since.
+      // On Redlock, `aliveUntil` is the node's time of the handoff. If the node has refused this waiter after that time,
+      // the message was delayed, and its vote is gone.
       const counts = refused && offer?.fence === fence && (offer.aliveUntil ?? 0) > refused.atUs;
       if (!counts) return;
       count++;
@@ -139,7 +149,10 @@ export class QuorumWaiter implements PendingClaim {
     return this;
   }
 
-  /** Wakes the waiter on a majority, or after a short delay if the other nodes chose a different waiter. */
+  /**
+   * Wakes the waiter when a majority has notified it. The other nodes may have chosen a different waiter and stay quiet,
+   * so the first notification also wakes it, after a short delay.
+   */
   private onNotification(index: number, handedOver: Handoff | undefined): void {
     const { quorum, clock } = this.context;
     const isNew = !this.notifiedBy.has(index);

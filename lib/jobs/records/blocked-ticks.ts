@@ -16,21 +16,27 @@ export class BlockedTicks {
     private readonly times: CronTicks,
   ) {}
 
+  /** Whether enough ticks have come due during a run in progress, without starting, to alert about that run. */
   areBehind(job: JobDefinition, { beganMs }: StartedRun): boolean {
     const { paused, runs } = this.logs.job(job.name).data;
-    // `waitForCompletion` stops only the timer of this instance
+    // `waitForCompletion` stops only the timer of this instance. If another one has completed a later tick, this run
+    // blocks nothing. With shards, that tick has covered only the other instance's shards.
     const isBypassed = !job.shards && runs.some((run) => run.outcome === 'done' && run.tickMs > beganMs);
     if (paused || isBypassed || !job.isStarted()) return false;
     return hasManyTicks(this.times, this.schedules.inForce(job), beganMs, this.logs.nowMs);
   }
 
   /**
-   * Returns the alert for a tick that a guard has refused, if it was the job's only one or such ticks have become too
-   * many. Only the instance whose record was accepted gets one.
+   * Returns the alert for a tick that a guard, such as a busy `@Locked`, has refused. One such tick is normal, so there
+   * is an alert only if the job has no other tick, or if this one completes a streak.
+   *
+   * @param id of the tick's record
+   * @param replica this instance
    */
   alertFor(job: JobDefinition, id: string, replica: string): StoredRun | undefined {
     const state = this.logs.job(job.name);
     const record = state.run(id);
+    // Every instance that was refused tries to record the tick, and the log keeps the first record. Only its writer alerts.
     if (record?.replica !== replica || reasonOf(record) !== 'guard') return undefined;
     if (isOneOff(job.plan)) return record;
     return completesSkipStreak(state, id) ? { ...record, ...BLOCKED_BY_GUARD } : undefined;

@@ -76,11 +76,14 @@ export class StoredJob {
 
   get nextMs(): number | undefined {
     const { nextMs } = this.fields;
-    // see `unusedTickMs`
+    // The stored time of a one-off job may be some milliseconds late, to give its run a new id; see `unusedTickMs`.
     return nextMs === undefined ? undefined : (oneOffTimeOf(this.plan) ?? nextMs);
   }
 
-  /** When the next tick may start, after a late run. `misfire: 'all'` asks for several runs at a time. */
+  /**
+   * When the next tick may start. It waits for a run that has started late, because the two would overlap only through
+   * that delay. With `misfire: 'all'`, the user has asked for several runs at a time.
+   */
   get nextStartMs(): number {
     const { nextMs = Infinity, overlap, plan, definition } = this;
     const waits = overlap === 'allow' && !isOneOff(plan) && definition.policy.misfire !== 'all';
@@ -121,7 +124,10 @@ export class StoredJob {
     return hasFailed && (!isOnce || reasonOf(last) === 'no-handler') ? 'failed' : 'scheduled';
   }
 
-  /** Whether a run must have stopped when it is taken for crashed, because a retry or a tick then takes its place. */
+  /**
+   * Whether a run must stop when its instance loses the server. The other instances then take it for crashed, and a
+   * retry or the next tick would overlap it.
+   */
   needsLease({ attempt }: StoredRun): boolean {
     const isRetried = retryAfterCrash(this.definition.policy, { attempt, isCancelled: false }) !== undefined;
     return isRetried || this.overlap !== 'allow';
@@ -149,7 +155,8 @@ export class StoredJob {
   /** @returns false if it already has this definition */
   define(definition: StoredDefinition, nowMs: number): boolean {
     const { fields } = this;
-    // processes in other zones must not change a schedule that names none
+    // A schedule without a time zone is stored with that of the first process to define it. It keeps that zone, or
+    // processes in different zones would keep changing it.
     const { systemZone = definition.schedule.systemZone } = fields.definition.schedule;
     const isLocal = definition.schedule.systemZone !== undefined && systemZone !== undefined;
     const next = withStoredOverlap(
@@ -158,7 +165,8 @@ export class StoredJob {
     if (this.history.data.plan && asciiJson(next) === asciiJson(withStoredOverlap(fields.definition)))
       return false;
     const isNewInput = next.handler !== fields.definition.handler || next.data !== fields.definition.data;
-    // an operator's time replaces one time only, or the job would never run for a later one
+    // An operator's `reschedule` normally outlasts a new definition. A one-off time must not, or the job would never run
+    // for the schedule that the application sets next.
     const isNewSchedule = !isSameSchedule(next.schedule, fields.definition.schedule);
     if (isNewSchedule && fields.override && isOneOff(fields.override)) fields.override = undefined;
     fields.definition = next;
@@ -191,12 +199,18 @@ export class StoredJob {
     return this.history.run(order.id);
   }
 
-  /** Whether the run is for a one-off time that has been replaced, or precedes the one that has been set. */
+  /**
+   * Whether the job has been given a one-off time, or has had its one-off time replaced, since the run began. A retry of
+   * such a run would get the job's new data at the old time, so it has none.
+   */
   isReplaced(run: StoredRun): boolean {
     return isReplacedRun(this.history, run, this.fields.replacedRuns ?? []);
   }
 
-  /** Follows every change. Call it before a run is started too, because 0.2 leaves such retries pending. */
+  /**
+   * Drops the pending retries of replaced runs. `apply` does so after every change. An instance of 0.2 does not, so call
+   * it before starting a run too.
+   */
   dropReplacedRetries(nowMs: number): void {
     this.dropOrders(replacedRetries(this.history, this.fields.replacedRuns ?? []), nowMs);
   }
@@ -260,11 +274,12 @@ export class StoredJob {
       isWaiting ? Infinity : this.nextStartMs,
       ...this.startableOrders.map((order) => order.dueMs),
     );
-    // a job that is behind queues up again after each start, so that due jobs take turns
+    // Workers take the job with the earliest due time. One with a backlog would always be first, so its due time is
+    // never before its latest start.
     const startedMs = this.history.data.runs.findLast(({ replica }) => replica !== '')?.beganMs ?? 0;
     const dueMs = Math.min(
       Math.max(runMs, Math.min(startedMs, nowMs)),
-      // to check that its instance is still live
+      // A job with a run in progress comes due again, so that a worker notices if that run's instance has crashed.
       openRuns.length > 0 ? nowMs + REPLICA_TTL_MS : Infinity,
       this.expiresMs ?? Infinity,
     );

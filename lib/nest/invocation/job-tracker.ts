@@ -35,26 +35,30 @@ export interface CallGrant {
   readonly body: (shards?: bigint) => unknown;
   /** The permission has ended when all of these have aborted. */
   readonly signals?: readonly AbortSignal[];
-  /** Among the instances that are admitted through this key, each tick runs once. */
+  /** The id of the run's record derives from this key, so of the instances that share it, only one records a tick. */
   readonly exclusiveKey?: string | undefined;
   /** Aborts at the `atMost` of its lock, which then counts as that of the run. */
   readonly timeLimit?: AbortSignal | undefined;
   /** Whether later ticks cannot start while it lasts. */
   readonly blocksTicks?: boolean;
-  /** `abandoned` returns the shards on which the run may have stopped early. */
+  /** The granted shards. `abandoned` returns those that were taken away from a run that watched them for that. */
   readonly shards?: ShardSet & { abandoned(run: object): bigint };
 }
 
 /** The rest of the pipeline, as an admission policy sees it. */
 export interface AdmissionSteps<G = CallGrant> {
-  /** The shards that this call must leave out. */
+  /** The mask of the shards to leave out: those that have started this tick, or that the enclosing run does not have. */
   readonly excludedShards: bigint;
   /** Whether an outer decorator has started the run of a cron tick, which no other instance will then run. */
   readonly ownsTick?: boolean;
-  /** Whether a cron timer is known to have made the call. */
+  /** Whether a cron timer is known to have made the call. If no instance runs such a tick, it is reported as missed. */
   readonly isTimed?: boolean;
+  /** Call if this instance may run the job. Records and executes the run, and resolves with the method's result. */
   enter(grant: G): Promise<unknown>;
-  /** Notes that the key is busy, so that the tick may run nowhere. */
+  /**
+   * Call if this instance may not run it because `key` is busy or unavailable. Usually another instance is running the
+   * tick. But other code may hold the key, so the tick is remembered, and recorded as skipped if no run appears.
+   */
   decline(key: string, why: string): void;
 }
 

@@ -59,6 +59,8 @@ describe('a call that is waiting when its own request retains the key', () => {
   });
 });
 
+// A scope can stand in for a transaction: it reads under a lock that it retains, and writes when it ends. Parallel scopes
+// must exclude each other even where they share a lock of the code around them.
 describe.each<[string, Around]>([
   ['a request', (_, work) => work()],
   ['a request that retains the key', (locks, work) => locks.using('k', HOLD, () => 1).then(work)],
@@ -76,14 +78,16 @@ describe.each<[string, Around]>([
   ],
   ['a lock on the key', (locks, work) => locks.using('k', work)],
 ])('parallel scope() transactions inside %s', (_, around) => {
-  test('lose no update', async () => {
+  test('run one at a time, so that none overwrites the increment of another', async () => {
     const { locks } = await guardedApp({});
     let stored = 0;
     const transaction = () =>
       locks.scope(async () => {
         const read = await locks.using('k', HOLD, () => stored);
+        // Neither a nested call nor a nested scope may release the retained lock when it ends.
         await locks.using('k', () => 1);
         await locks.scope(() => locks.using('k', HOLD, () => 1));
+        // gives the other transactions time to read the old value, if they could
         await turns();
         stored = read + 1;
       });

@@ -37,6 +37,7 @@ test.each([undefined, null])('1,000 callers that read %s share one load and two 
   await world.clock.settle();
   gate.open('value');
   expect(new Set(await Promise.all([...early, late]))).toEqual(new Set(['value']));
+  // The cache is read once for the early callers, once more under the lock, and once for the late caller.
   expect([load.mock.calls.length, cached.mock.calls.length]).toEqual([1, 3]);
   expect(requestsOf(instance)).toEqual(['claim', 'release']);
 });
@@ -58,20 +59,23 @@ test('a read that hangs holds up no later call', async () => {
 });
 
 describe('another instance', () => {
-  test('reads the cache again when the load ends, or loads if it has failed', async () => {
+  test('loads after a failed load, and a third instance gets that value from the cache', async () => {
     const [a, b, c] = [await world.start(), await world.start(), await world.start()];
+    // `a` holds the lock while its load waits at the gate, so `b` and `c` queue behind it.
     await world.watch(a.locks.singleFlight('k', { cached }, load));
     const second = await world.watch(b.locks.singleFlight('k', { cached }, quickLoad));
     const third = await world.watch(c.locks.singleFlight('k', { cached }, load));
     await world.clock.advance(20_000);
     gate.open(Promise.reject(failure));
     await world.clock.advance(0);
+    // `b` has loaded and stored its value. `c` has found that, so `load` has run only for `a`.
     expect([second.state, third.state, load.mock.calls.length]).toEqual(['quick', 'quick', 1]);
   });
 
   test('replaces a killed loader within five seconds, while its callers keep waiting', async () => {
     const [killed, { locks }] = [await world.start(), await world.start()];
     await world.watch(killed.locks.singleFlight('k', { cached }, load));
+    // To the server, an instance whose requests never arrive is dead: its lock is no longer renewed.
     killed.backend.plan = () => 'hang';
     const calls = await world.watch(
       Promise.all(times(20, () => locks.singleFlight('k', { cached }, quickLoad))),

@@ -32,18 +32,22 @@ export class Replication {
   }
 
   /**
-   * Like {@link prepare}, for a feature's script. Its first key must exist afterwards.
+   * Like {@link prepare}, for a feature's script. A cluster may redirect the script to another node, whose replicas the
+   * expected node knows nothing of. The confirmation therefore checks that the expected node has the script's first
+   * key, so the script must leave that key in place.
    *
+   * @param what the operation, for the error message
    * @returns a function that rejects with an `unknown` BackendError if the write is unconfirmed
    */
   prepareScript(what: string, [name = '']: readonly string[]): () => Promise<void> {
+    // A cluster chooses the node by the key's hash tag, as it does for a lock's key.
     const tag = name.slice(name.indexOf('{') + 1, name.indexOf('}'));
     const write = this.prepare(tag);
     return () => write.confirmScript(what, name);
   }
 }
 
-/** Captures the connection and socket that will carry one write. */
+/** `WAIT` confirms only the writes of its own socket, so this captures the connection and socket that will carry one. */
 export class ReplicatedWrite {
   private readonly carrier: Carrier;
 
@@ -63,7 +67,7 @@ export class ReplicatedWrite {
 
   /** @throws BackendError `unknown` when too few replicas have the marker, or the rest of a `minHold` */
   async confirmLinger(claim: Claim): Promise<void> {
-    // The scripts store a lingering owner behind a bar.
+    // The scripts store the owner of a lingering key with a leading `|`, so the check must look for that form.
     await this.acks.confirm(
       this.confirmation(`released ${claim.key}`, { ...claim, owner: `|${claim.owner}` }),
     );
@@ -79,6 +83,7 @@ export class ReplicatedWrite {
     grants: readonly Grant[],
     outcomes: RenewOutcome[],
   ): Promise<RenewOutcome[]> {
+    // The renewals were one request, so confirming any of them confirms all.
     const renewed = grants[outcomes.indexOf('renewed')];
     if (!renewed) return outcomes;
     try {
@@ -122,14 +127,17 @@ export class ReplicatedWrite {
   }
 }
 
-/** Call immediately before sending a write. The result is final once the write has been sent. */
+/**
+ * Call immediately before sending a write. If the application has closed its client, the write goes through a copy that
+ * may still be connecting, and the result is updated then. It is final once the write has been sent.
+ */
 export function carrierOf(connection: RedisConnection, key: string): Carrier {
   const current = (): Carrier => {
     const node = connection.servers.nodeOf(key);
     return { node, stream: node?.stream };
   };
   const carrier = current();
-  // The write reports a failure.
+  // If the copy cannot connect, the write itself fails with that error.
   void connection.successor?.get()?.then(
     () => Object.assign(carrier, current()),
     () => undefined,

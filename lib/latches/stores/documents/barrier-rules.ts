@@ -8,17 +8,22 @@ const RESULT_TTL_MS = 60_000;
 const MAX_RESULTS = 1_000;
 const IDLE_MS = 604_800_000;
 
-/** The stored format; mirrors `redis/prelude.lua`. */
+/** The stored format, whose field names must not change. It mirrors `redis/prelude.lua`. */
 interface Barrier {
   round: number;
   parties: number;
-  /** Waiting party → lease expiry. */
+  /** The waiting parties: id → the expiry of its lease. */
   here: Record<string, number>;
   /** The longest TTL among the parties since none was waiting. Releases before 0.3 do not maintain it. */
   maxTtlMs?: number;
-  /** The results of parties that no longer wait, oldest first. */
+  /**
+   * The results of the parties whose wait is over, by id and oldest first. A party learns its result by polling, when
+   * the next round may have begun, so the result is kept for it. That also makes a repeated request idempotent.
+   */
   over: Record<string, BarrierStatus & { readonly untilMs: number }>;
+  /** Set when a party has given up: until `untilMs`, every arrival fails. */
   broken?: { readonly round: number; readonly missing: number; readonly untilMs: number } | undefined;
+  /** The subscribers: the processes to notify when the round ends. */
   ears: Subscribers;
 }
 
@@ -27,11 +32,13 @@ export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, Barr
   const { id, parties, ttlMs, round: seen } = arrival;
   const minRound = Math.max(seen, arrival.endedRound + 1);
   return (found, nowMs) => {
-    const barrier = found ?? { round: minRound, parties, here: {}, over: {}, ears: {} };
+    const barrier = found ?? emptyBarrier(minRound, parties);
     const recorded = resultOf(barrier, id);
     if (recorded) return { result: recorded };
     for (const other of arrival.acknowledged ?? []) delete barrier.over[other];
     purge(barrier, nowMs, ttlMs);
+    // A party that knows of a later round than the document shows that the server has lost data. One that was waiting in
+    // an earlier round, and has no result, was not counted when that round ended.
     if (minRound > barrier.round) Object.assign(barrier, { round: minRound, here: {} });
     else if (seen > 0 && seen < barrier.round) return { result: { kind: 'missed', round: seen, number: 0 } };
     const { broken, round } = barrier;
@@ -42,7 +49,7 @@ export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, Barr
       return { result: { kind: 'other', round, number: barrier.parties } };
     barrier.parties = parties;
     barrier.maxTtlMs = Math.max(ttlMs, others > 0 ? (barrier.maxTtlMs ?? 0) : 0);
-    // avoids a write on every poll
+    // Every poll is an arrival. To save writes, it renews the party's lease only after a third of it has passed.
     const isFresh = (barrier.here[id] ?? 0) > nowMs + (ttlMs * 2) / 3;
     if (!isFresh) barrier.here[id] = nowMs + ttlMs;
     if (others + 1 >= parties) return finish(barrier, { kind: 'passed', round, number: 0 }, nowMs);
@@ -51,10 +58,14 @@ export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, Barr
   };
 }
 
-/** Mirrors `redis/leave.lua`. */
+/**
+ * Removes a party that gives up. Mirrors `redis/leave.lua`.
+ *
+ * @param breaksMs how long the barrier then stays broken; with 0, the other parties keep waiting
+ */
 export function leave({ id, parties, ttlMs }: Arrival, breaksMs: number): Rule<Barrier, BarrierStatus> {
   return (found, nowMs) => {
-    const barrier = found ?? { round: 1, parties, here: {}, over: {}, ears: {} };
+    const barrier = found ?? emptyBarrier(1, parties);
     const recorded = resultOf(barrier, id);
     if (recorded) return { result: recorded };
     purge(barrier, nowMs, ttlMs);
@@ -79,6 +90,10 @@ export function reset(round: number): Rule<Barrier, boolean> {
   };
 }
 
+function emptyBarrier(round: number, parties: number): Barrier {
+  return { round, parties, here: {}, over: {}, ears: {} };
+}
+
 function resultOf({ over }: Barrier, id: string): BarrierStatus | undefined {
   const known = over[id];
   return known && { kind: known.kind, round: known.round, number: known.number };
@@ -93,7 +108,10 @@ function finish(barrier: Barrier, status: BarrierStatus, nowMs: number): Change<
   return { ...save(barrier, status, nowMs), notify };
 }
 
-/** Mirrors `redis/barrier.lua`, and also drops old results. */
+/**
+ * Removes expired parties, as `redis/barrier.lua` does, and old results. After the server's clock has been set back, a
+ * lease would last too long, so none may end later than the longest TTL from now.
+ */
 function purge(barrier: Barrier, nowMs: number, ttlMs: number): void {
   const latestMs = nowMs + Math.max(ttlMs, barrier.maxTtlMs ?? 0);
   for (const [id, untilMs] of Object.entries(barrier.here)) {

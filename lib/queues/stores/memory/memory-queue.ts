@@ -35,14 +35,20 @@ import { MessageHeap, type StoredMessage } from './message-heap.js';
 import { listHeaps, type ListedHeap } from './message-pages.js';
 import { ResponseCache } from './response-cache.js';
 
-/** The distance between priorities, which exceeds any timestamp. */
+/**
+ * A message's `place` sorts by priority and then by time in one number: `priority * PRIORITY` plus its due time in µs,
+ * which a LIFO queue negates. The factor exceeds any such time, so that priorities do not mix.
+ */
 const PRIORITY = 4e15;
 /** Deduplication records checked for expiry per lookup. */
 const SWEEP_BATCH = 3;
 /** The retry delay for a message that did not fit into the dead-letter queue. */
 const STUCK_MS = 10_000;
 
-/** Each message is in exactly one heap: ready, delayed, in flight, or blocked behind the head of its key. */
+/**
+ * Each message is in exactly one heap: ready, delayed, in flight, or blocked behind the head of its key. The class also
+ * serves as a dead-letter queue, which has no `dead` of its own and ignores keys.
+ */
 export class MemoryQueue {
   /** The time of the latest operation. */
   usedAtMs = 0;
@@ -60,8 +66,9 @@ export class MemoryQueue {
   private sweeper = this.dedupeRecords.entries();
   private readonly consumers: WaitingConsumers;
   private readonly responses: ResponseCache;
-  private last = 0;
+  private lastSequence = 0;
   private paused = false;
+  /** For the response of the current receive: the messages that found the dead-letter queue full, and those moved. */
   private stuck = 0;
   private deadLettered = '';
   /** The retention of a dead-letter queue, as its source queue recorded it. */
@@ -101,12 +108,14 @@ export class MemoryQueue {
     from: WaitingConsumer,
   ): ReceiveResponse {
     const response = this.responses.once(requestId, () => this.execute(rules, request, from));
+    // A repeated request gets its cached response, but its messages may have been redelivered since.
     const isOurs = ({ id, fence }: Delivery): boolean => this.messages.get(id)?.fence === Number(fence);
     return { ...response, taken: response.taken.filter(isOurs) };
   }
 
   renew({ id, fence, visibilityMs }: Renewal): boolean {
     const stored = this.messages.get(id);
+    // An expired delivery is ready again, and can still be renewed until another consumer receives it.
     const isHeld =
       stored?.fence === Number(fence) && (stored.heap === this.inFlight || stored.heap === this.ready);
     if (!isHeld) return false;
@@ -121,14 +130,16 @@ export class MemoryQueue {
   }
 
   count(): QueueCounts {
-    (this.dead ?? this).expire();
+    // A dead-letter queue reports its own messages as dead. No timer deletes the expired ones, so that happens here.
+    const deadLetters = this.dead ?? this;
+    deadLetters.expire();
     const [delayed, inFlight] = [this.delayed.size, this.inFlight.size];
     const waiting = this.messages.size - delayed - inFlight;
     const counts = {
       waiting,
       delayed,
       inFlight,
-      dead: (this.dead ?? this).messages.size,
+      dead: deadLetters.messages.size,
       paused: this.paused,
     };
     if (this.ready.size === 0) return counts;
@@ -224,8 +235,9 @@ export class MemoryQueue {
     return this.clock.now();
   }
 
+  /** The time in µs, made strictly increasing. It serves as push order and as fencing token. */
   private nextSequence(): number {
-    return (this.last = Math.max(this.last + 1, Math.floor(this.nowMs * 1_000)));
+    return (this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(this.nowMs * 1_000)));
   }
 
   private available(id: string): StoredMessage | undefined {
@@ -287,11 +299,13 @@ export class MemoryQueue {
       const stored = this.ready.pop();
       if (!stored) break;
       const isNew = stored.deliveries === 0 && !stored.afterTimeout;
+      // Messages beyond `take` are prefetched and may wait for a handler, which only a new one without a TTL can afford.
       if (taken.length >= take && !(isNew && stored.expiresAtMs === Infinity)) {
         this.ready.put(stored, stored.place);
         break;
       }
       const isExpired = isNew && stored.expiresAtMs <= this.nowMs;
+      // A message with a `failure` is already dead, but found the dead-letter queue full.
       if (this.dead && (isExpired || stored.failure !== '')) {
         this.deadLetter(stored, 'expired', rules);
         continue;
@@ -348,7 +362,7 @@ export class MemoryQueue {
       this.deadLetter(stored, encodeCause(settlement), rules);
       return true;
     } else stored.afterTimeout = false;
-    // invalidates further settlements of this delivery
+    // A settlement with an older fence is refused, so this keeps the delivery from being settled twice.
     stored.fence = this.nextSequence();
     if (action === 'nack' && delayMs > 0) {
       this.delayed.put(stored, this.nowMs + delayMs);
@@ -390,11 +404,11 @@ export class MemoryQueue {
     message: Pick<StoredMessage, 'id' | 'data' | 'key' | 'sequence' | 'expiresAtMs' | 'failure'>,
     place: number,
   ): StoredMessage {
-    // with a new fence, so that a consumer from before a redrive cannot settle it
+    // A redriven message keeps its id. It gets a new fence, so that a consumer from before cannot settle it.
     const stored = {
       ...message,
       place,
-      fence: this.last,
+      fence: this.lastSequence,
       deliveries: 0,
       afterTimeout: false,
       heap: undefined,
@@ -409,7 +423,8 @@ export class MemoryQueue {
     const group = this.dead && stored.key !== '' ? this.keyGroups.get(stored.key) : undefined;
     if (group && group.head !== stored) {
       const { head, rest } = group;
-      // an undelivered message that was pushed after this one came due yields to it
+      // A delayed message joins its key some time after it came due. If the head was pushed in between and has not been
+      // delivered yet, the two change places.
       const isEarlier =
         (pushedMs(stored.place) - pushedMs(head.place) || stored.sequence - head.sequence) < 0;
       if (!isEarlier || head.deliveries > 0 || head.heap !== this.ready)
