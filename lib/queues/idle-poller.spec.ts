@@ -1,6 +1,6 @@
-import { AsyncResource } from 'node:async_hooks';
 import { describe, expect, it, jest } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
+import { RootContext } from '../common/root-context.js';
 import { IdlePoller } from './idle-poller.js';
 import type { QueueStore } from './queue-store.js';
 import type { QueueContext } from './request-sender.js';
@@ -17,7 +17,7 @@ function setUp() {
     clock,
     calls: { outcome },
     closed: new AbortController().signal,
-    root: new AsyncResource('test'),
+    root: new RootContext(),
   };
   const poller = new IdlePoller(context as unknown as QueueContext, { findDue } as unknown as QueueStore);
   const watch = (queue: string, maxIntervalMs = 2_000) => {

@@ -71,7 +71,11 @@ describe.each(Object.entries(KINDS))('a job under %s', (_kind, startJob) => {
   });
 
   it.each([
-    ['nothing if it stops with the reason of its signal', (signal: AbortSignal) => signal.reason, []],
+    [
+      'nothing if it stops with the reason of its signal',
+      (signal: AbortSignal): unknown => signal.reason,
+      [],
+    ],
     ['an error of its own after its signal has aborted', () => error, [failure]],
   ])('emits %s', async (_title, errorOf, expected) => {
     let id = '';
@@ -96,11 +100,13 @@ it.each(Object.entries(WITH_RETRIES))('a job under %s emits each failed attempt'
 
 it('a frequent interval emits every failure, although the log summarizes them', async () => {
   let calls = 0;
-  const { failures } = await start([Interval(100), LeaderOnly()], () => Promise.reject(`failure ${++calls}`));
+  const { failures } = await start([Interval(100), LeaderOnly()], () =>
+    Promise.reject(new Error(`failure ${++calls}`)),
+  );
   await fixture.pass(10_000);
   expect(calls).toBeGreaterThan(50);
   expect(failures).toEqual(
-    Array.from({ length: calls }, (_, at) => ({ ...failure, error: `failure ${at + 1}` })),
+    Array.from({ length: calls }, (_, at) => ({ ...failure, error: new Error(`failure ${at + 1}`) })),
   );
 });
 

@@ -38,7 +38,7 @@ async function start(decorators: MethodDecorator[], work: (argument: never) => u
   const locks = LockModule.forRoot({ backend: memory(), clock, strict: true });
   const module = await Test.createTestingModule({
     imports: [locks, QueueModule.forRoot(), SignalModule.forRoot()],
-    providers: [providerWith(decorators, work as () => unknown)],
+    providers: [providerWith(decorators, work)],
   }).compile();
   app = await module.createNestApplication({ logger: false }).init();
   await clock.settle();
@@ -126,7 +126,7 @@ describe('an @OnSignal method', () => {
 it('an @OnDeposed method and a listener of leader$ emit their errors', async () => {
   await start([OnDeposed()], fail);
   const leaders = app.get(LeaderService);
-  const listening = leaders.leader$().subscribe(fail as () => void);
+  const listening = leaders.leader$().subscribe(fail);
   await clock.settle();
   listening.unsubscribe();
   await leaders.resign();
@@ -148,7 +148,7 @@ it('the load of a single flight emits its error only if no caller receives it', 
 
 it('a listener of events$ that throws emits nothing, which would call it again', async () => {
   await start([OnSignal('changed')], fail);
-  app.get(LockService).events$.subscribe(fail as () => void);
+  app.get(LockService).events$.subscribe(fail);
   await app.get(SignalService).broadcast('changed');
   await clock.settle();
   expect(failures).toEqual([failureOf('signal')]);

@@ -20,6 +20,7 @@ import {
   OnJobFailed,
   Sharded,
   type JobContext,
+  type Shard,
 } from '../../../lib/index.js';
 import { Consumes, QueueModule, QueueService } from '../../../lib/queues/index.js';
 import { OnSignal, SignalModule, SignalService } from '../../../lib/signals/index.js';
@@ -50,7 +51,7 @@ class Background {
 
   @Cron(EVERY_SECOND)
   @Sharded({ group: 'rows', shards: 2 })
-  async scan(): Promise<void> {}
+  async scan(_shards: readonly Shard[]): Promise<void> {}
 
   @JobHandler('export')
   async export(): Promise<void> {
