@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { cp, mkdir, mkdtemp, readFile, rename, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
 import { blocksOf, sectionOf } from '../docs/pages.js';
 import { freePort } from '../support/network/ports.js';
@@ -9,33 +10,58 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
 const GUIDE = 'docs/guides/existing-application.md';
-const INSTALL = ['install', '--prefer-offline', '--no-audit', '--no-fund', '--ignore-scripts'];
+const NPM_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--ignore-scripts'];
+const BUNDLE = 'main.js';
 const TIMEOUT_MS = 60_000;
 
 interface Instance extends AsyncDisposable {
   post(path: string, body: object): Promise<[status: number, body: unknown]>;
   log(): Promise<string>;
+  /** Sends SIGTERM, and resolves when the instance has stopped listening. */
+  terminate(): Promise<void>;
+  hasExited(): boolean;
 }
 
 /**
- * Adds the package to a copy of `existing-app` by following the guide, and checks its routes, job and unit tests.
+ * Adds the package to a copy of `existing-app` by following the guide, and runs its unit tests. Then deploys it as a
+ * minified bundle, and checks its routes, job and shutdown.
  *
- * @param folder outside the checkout; the caller removes it
+ * @param parent outside the checkout; the caller removes it
  */
-export async function checkExistingApp(tarball: string, folder: string): Promise<void> {
-  await cp(join(root, 'test/package/existing-app'), folder, { recursive: true });
-  const [, packages = ''] = /^npm install \S+ (.+) # Nest 11$/m.exec(sectionOf(GUIDE, 'Install')) ?? [];
-  await run('npm', [...INSTALL, tarball, ...packages.split(' ')], { cwd: folder });
-  const tool = (name: string): Promise<string> =>
-    run(join(folder, 'node_modules/.bin', name), [], { cwd: folder });
+export async function checkExistingApp(tarball: string, parent: string): Promise<void> {
+  const folder = join(parent, 'repository');
+  const deployed = join(parent, 'deployed');
+  await install(tarball, folder);
+  const tool = (name: string, ...args: string[]): Promise<string> =>
+    run(join(folder, 'node_modules/.bin', name), args, { cwd: folder });
 
   await addLocks(folder);
   await assert.rejects(tool('jest'), /passThroughByDefault\(\)/);
   await addSetupFile(folder);
   assert.match(await tool('jest'), /8 passed, 8 total/);
 
-  await tool('tsc');
-  await checkTwoInstances(folder);
+  await prepareForProduction(folder);
+  await Promise.all([tool('tsc'), installForProduction(folder, deployed)]);
+  // The packages stay outside the bundle, so that it runs on those of the clean install.
+  const bundling = ['--bundle', '--platform=node', '--packages=external', '--minify', '--keep-names'];
+  await tool('esbuild', 'dist/main.js', ...bundling, `--outfile=${join(deployed, BUNDLE)}`);
+  await checkTwoInstances(deployed);
+}
+
+async function install(tarball: string, folder: string): Promise<void> {
+  await cp(join(root, 'test/package/existing-app'), folder, { recursive: true });
+  await cp(tarball, join(folder, 'vendor', basename(tarball)));
+  await run('sh', ['-c', `${blockOf('Install', 'sh').trim()} ${NPM_FLAGS.join(' ')}`], { cwd: folder });
+}
+
+/** Installs from only the files that a Dockerfile would copy. */
+async function installForProduction(folder: string, deployed: string): Promise<void> {
+  await mkdir(deployed);
+  // Moved, so that a path that leads back to the repository cannot resolve.
+  await rename(join(folder, 'vendor'), join(deployed, 'vendor'));
+  for (const file of ['package.json', 'package-lock.json'])
+    await cp(join(folder, file), join(deployed, file));
+  await run('npm', ['ci', '--omit=dev', ...NPM_FLAGS], { cwd: deployed });
 }
 
 const blockOf = (heading: string, language = 'ts'): string =>
@@ -51,6 +77,13 @@ async function edit(file: string, before: string, after: string, imports = ''): 
   await writeFile(file, `${imports}\n${replaced(await readFile(file, 'utf8'), before, after)}`);
 }
 
+/** Applies each added line of a diff in place of the removed line above it, or else before the unchanged line below it. */
+async function applyDiff(file: string, diff: string): Promise<void> {
+  const changes = diff.matchAll(/^(?:- (.+)\n)?\+ (.+)\n(?: {2}(.+))?/gm);
+  for (const [, removed, added = '', next = ''] of changes)
+    await edit(file, removed ?? next, removed ? added : `${added}\n${next}`);
+}
+
 async function addLocks(folder: string): Promise<void> {
   const src = (name: string): string => join(folder, 'src', name);
   await writeFile(src('locks.module.ts'), blockOf('Register the module'));
@@ -60,11 +93,8 @@ async function addLocks(folder: string): Promise<void> {
     'imports: [LocksModule,',
     "import { LocksModule } from './locks.module';",
   );
-  await edit(src('main.ts'), 'await app.listen', 'app.enableShutdownHooks();\nawait app.listen');
 
-  const diff = blockOf('Lock a method and a job', 'diff');
-  for (const [, added = '', next = ''] of diff.matchAll(/^\+ (.+)\n(?: {2}(.+))?/gm))
-    await edit(src('seats.service.ts'), next, `${added}\n${next}`);
+  await applyDiff(src('seats.service.ts'), blockOf('Lock a method and a job', 'diff'));
   await edit(
     src('seats.controller.ts'),
     "@Post('holds')",
@@ -91,46 +121,71 @@ async function addSetupFile(folder: string): Promise<void> {
   await edit(join(folder, 'package.json'), '"rootDir"', `${setting}, "rootDir"`);
 }
 
+async function prepareForProduction(folder: string): Promise<void> {
+  const diffs = blocksOf(sectionOf(GUIDE, 'Before you deploy'), 'diff');
+  const files = ['seats.service.ts', 'main.ts', 'ledger.ts'];
+  assert.equal(diffs.length, files.length, 'each diff of the step needs a file to apply to');
+  for (const [index, file] of files.entries()) await applyDiff(join(folder, 'src', file), diffs[index] ?? '');
+}
+
+const refusal = (reason: string): object => ({ ok: false, reason });
+const reportsOf = async (instance: Instance): Promise<number> =>
+  (await instance.log()).split('Bookings: ').length - 1;
+
 async function checkTwoInstances(folder: string): Promise<void> {
   await using postgres = await PostgresServer.start();
-  await using first = await start(folder, postgres.url);
-  await using second = await start(folder, postgres.url);
-  const instances = [first, second];
-  const logs = (): Promise<string[]> => Promise.all(instances.map((instance) => instance.log()));
+  await using leader = await start(folder, postgres.url);
+  await until(async () => (await reportsOf(leader)) > 0, 'the first instance leads', TIMEOUT_MS);
+  await using follower = await start(folder, postgres.url);
+  const instances = [leader, follower];
 
   const bookings = await Promise.all(instances.map((instance) => instance.post('bookings', { seat: '7' })));
   assert.deepEqual(new Set(bookings.map(([status]) => status)), new Set([201, 410]));
-  await until(async () => (await logs()).join().split('Bookings: 1').length > 3, 'three reports', TIMEOUT_MS);
-  assert.equal(
-    (await logs()).filter((log) => log.includes('Bookings: ')).length,
-    1,
-    'only the leader reports',
-  );
-  assert.doesNotMatch((await logs()).join(), /WARN|ERROR/);
+  await until(async () => (await leader.log()).split('Bookings: 1').length > 2, 'two reports', TIMEOUT_MS);
+  assert.equal(await reportsOf(follower), 0, 'only the leader reports');
 
-  const refusal = (reason: string): object => ({ ok: false, reason });
-  assert.deepEqual(await first.post('holds', {}), [400, refusal('A required value is missing or invalid.')]);
+  await terminateDuringBooking(postgres, leader, follower);
+  await until(async () => (await reportsOf(follower)) > 0, 'the follower takes over', TIMEOUT_MS);
+  for (const instance of instances) assert.doesNotMatch(await instance.log(), /WARN|ERROR/);
 
-  // The booking waits for this table while it holds the seat's lock.
-  const blocking = postgres.query('BEGIN; LOCK TABLE booking; SELECT pg_sleep(600)').catch(() => undefined);
-  const isBlocking = async () =>
-    (await postgres.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).length > 0;
-  await until(isBlocking, 'the table is locked', TIMEOUT_MS);
-  const booking = first.post('bookings', { seat: '8' });
-  let hold: unknown[] = [];
-  await until(
-    async () => (hold = await second.post('holds', { seat: '8' }))[0] !== 201,
-    'the seat is locked',
-    TIMEOUT_MS,
-  );
-  assert.deepEqual(hold, [409, refusal('This is in use right now; try again.')]);
-
+  assert.deepEqual(await follower.post('holds', {}), [
+    400,
+    refusal('A required value is missing or invalid.'),
+  ]);
   await postgres.stop();
-  await Promise.all([blocking, booking]);
-  assert.deepEqual(await second.post('bookings', { seat: '9' }), [
+  assert.deepEqual(await follower.post('bookings', { seat: '9' }), [
     503,
     refusal('This cannot be done right now; try again soon.'),
   ]);
+}
+
+/** The booking must keep its lock and its database client through the shutdown, and then release the lock. */
+async function terminateDuringBooking(
+  postgres: PostgresServer,
+  leaving: Instance,
+  other: Instance,
+): Promise<void> {
+  const hasSession = async (waitEvent: string): Promise<boolean> =>
+    (await postgres.query(`SELECT FROM pg_stat_activity WHERE wait_event = '${waitEvent}'`)).length > 0;
+  const hold = () => other.post('holds', { seat: '8' });
+
+  // The booking waits for this table while it holds the seat's lock. The job only reads, and goes on.
+  const blocking = postgres
+    .query('BEGIN; LOCK TABLE booking IN EXCLUSIVE MODE; SELECT pg_sleep(600)')
+    .catch(() => undefined);
+  await until(() => hasSession('PgSleep'), 'the table is locked', TIMEOUT_MS);
+  const booking = leaving.post('bookings', { seat: '8' }).catch((error: unknown) => error);
+  await until(() => hasSession('relation'), 'the booking waits for the table', TIMEOUT_MS);
+
+  // Nest closes its HTTP server after the `onModuleDestroy` hooks.
+  await leaving.terminate();
+  assert.deepEqual(await hold(), [409, refusal('This is in use right now; try again.')]);
+  await postgres.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+  await blocking;
+  assert.deepEqual(await booking, [201, '']);
+
+  await until(() => leaving.hasExited(), 'the instance exits', TIMEOUT_MS);
+  assert.deepEqual(await hold(), [201, { seat: '8' }]);
 }
 
 async function start(folder: string, databaseUrl: string): Promise<Instance> {
@@ -141,23 +196,35 @@ async function start(folder: string, databaseUrl: string): Promise<Instance> {
   const child = await GuardedProcess.start(logFolder, 'env', [
     ...env,
     process.execPath,
-    join(folder, 'dist/main.js'),
+    join(folder, BUNDLE),
   ]);
   const post: Instance['post'] = async (path, body) => {
     const init = {
       method: 'POST',
-      headers: { 'content-type': 'application/json' },
+      // A connection that is kept alive would delay the shutdown.
+      headers: { 'content-type': 'application/json', connection: 'close' },
       body: JSON.stringify(body),
     };
     const response = await fetch(`http://127.0.0.1:${port}/${path}`, init);
     const text = await response.text();
     return [response.status, text && JSON.parse(text)];
   };
+  const isListening = (): Promise<boolean> => post('', {}).then(Boolean, () => false);
   try {
-    await until(() => post('', {}).then(Boolean, () => false), 'the application listens', TIMEOUT_MS);
+    await until(isListening, 'the application listens', TIMEOUT_MS);
   } catch (error) {
     await child.kill();
     throw new Error(`The application did not start:\n${await log()}`, { cause: error });
   }
-  return { post, log, [Symbol.asyncDispose]: () => child.kill() };
+  return {
+    post,
+    log,
+    async terminate() {
+      process.kill(child.processId, 'SIGTERM');
+      await until(async () => !(await isListening()), 'the application stops listening', TIMEOUT_MS);
+    },
+    // Its guard has not reaped it, so only the links of its entry are gone.
+    hasExited: () => !existsSync(`/proc/${child.processId}/cwd`),
+    [Symbol.asyncDispose]: () => child.kill(),
+  };
 }

@@ -349,7 +349,7 @@ await script(async () => {
       fromTarball.then(async (tarball) => {
         await checkExistingApp(tarball, join(separate, 'existing-app'));
         log(
-          'after the steps of its guide, an existing application locks and keeps its tests and error format',
+          'after its guide, an existing application keeps its tests, and its minified bundle locks and finishes a request after SIGTERM',
         );
       }),
       fromTarball.then(async (tarball) => {

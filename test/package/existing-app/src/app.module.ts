@@ -2,6 +2,7 @@ import { Module } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { Booking } from './booking.entity';
+import { Ledger } from './ledger';
 import { SeatsController } from './seats.controller';
 import { SeatsService } from './seats.service';
 
@@ -17,6 +18,6 @@ import { SeatsService } from './seats.service';
     ScheduleModule.forRoot(),
   ],
   controllers: [SeatsController],
-  providers: [SeatsService],
+  providers: [SeatsService, Ledger],
 })
 export class AppModule {}

@@ -2,20 +2,26 @@ import { Test } from '@nestjs/testing';
 import { getRepositoryToken } from '@nestjs/typeorm';
 import { TestBed } from '@suites/unit';
 import { Booking } from './booking.entity';
+import { Ledger } from './ledger';
 import { SeatsService } from './seats.service';
 
 const TOKEN = getRepositoryToken(Booking);
 const bookings = { existsBy: jest.fn(), save: jest.fn(), count: jest.fn() };
+const ledger = { record: jest.fn() };
 
 const FACTORIES: Record<string, () => Promise<SeatsService>> = {
-  new: async () => new SeatsService(bookings as never),
+  new: async () => new SeatsService(bookings as never, ledger as never),
   async 'a testing module'() {
-    const providers = [SeatsService, { provide: TOKEN, useValue: bookings }];
+    const providers = [
+      SeatsService,
+      { provide: TOKEN, useValue: bookings },
+      { provide: Ledger, useValue: ledger },
+    ];
     return (await Test.createTestingModule({ providers }).compile()).get(SeatsService);
   },
   async useMocker() {
     const builder = Test.createTestingModule({ providers: [SeatsService] });
-    return (await builder.useMocker((token) => (token === TOKEN ? bookings : {})).compile()).get(
+    return (await builder.useMocker((token) => (token === TOKEN ? bookings : ledger)).compile()).get(
       SeatsService,
     );
   },
