@@ -23,20 +23,15 @@ function itemOf(page) {
 }
 
 /**
- * Orders pages as the list under the README's "Documentation" heading does, and the others by name after them.
+ * Orders pages as the front page of the manual does, and the others by name after them.
  * @param {string[]} pages
  */
 function inReadingOrder(pages) {
-  const readme = read('README.md');
-  const list = readme.split(/^## /m).find((section) => section.startsWith('Documentation\n'));
-  if (!list) throw new Error('README.md needs the section "Documentation", whose links order the sidebar.');
+  const list = read('docs/README.md');
   const rank = (/** @type {string} */ page) => {
-    if (/(README|getting-started)\.md$/.test(page)) return 0;
-    const position = list.indexOf(`](${page})`);
-    if (position !== -1) return position;
-    // The backends may be linked only from the README's feature table.
-    const elsewhere = readme.lastIndexOf(`](${page})`);
-    return list.length + (elsewhere === -1 ? readme.length : elsewhere);
+    if (page.endsWith('README.md')) return 0;
+    const position = list.indexOf(`](${posix.relative('docs', page)})`);
+    return position === -1 ? list.length : position;
   };
   return pages.toSorted().toSorted((a, b) => rank(a) - rank(b));
 }
@@ -55,7 +50,7 @@ export function navigation() {
   }));
   return {
     nav: [
-      { text: 'Manual', link: '/docs/getting-started', activeMatch: '^/docs/' },
+      { text: 'Manual', link: '/docs/', activeMatch: '^/docs/' },
       { text: 'API', link: '/api/', activeMatch: '^/api/' },
       { text: 'Samples', link: '/sample/', activeMatch: '^/sample/' },
       { text: 'Changelog', link: '/CHANGELOG' },

@@ -77,6 +77,18 @@ it.each([
   expect(docs.filter((page) => !reached.has(page))).toEqual([]);
 });
 
+it('the front page of the manual lists every page for users once', () => {
+  const front = 'docs/README.md';
+  const manual = pages().filter(
+    (page) => page.startsWith('docs/') && !isForContributors(page) && page !== front,
+  );
+  expect(
+    linksOf(front)
+      .map(({ to }) => to)
+      .sort(),
+  ).toEqual(manual.sort());
+});
+
 it('every source file named in the contributor docs exists', () => {
   const named = pages()
     .filter((page) => /^docs[/\\]contributing[/\\]/.test(page))
