@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import { drizzle } from 'drizzle-orm/sqlite-proxy';
 import { trackTransactionsOf } from 'nestjs-interlock';
 import { PATCHES } from '../../lib/nest/patching/patches.js';
-import { tableOf } from '../docs/pages.js';
+import { sectionOf, tableOf } from '../docs/pages.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 
 const PROGRAM = 'test/companions/footprint-app';
@@ -25,14 +25,18 @@ async function run(...trackTransactions: boolean[]): Promise<{ changed: string[]
   return JSON.parse(stdout) as { changed: string[]; kept: object };
 }
 
+/** Each library of the page, with the members that are changed. */
+function listedChanges(): string[][] {
+  const items = sectionOf(PAGE, 'Database libraries').matchAll(/^- \*\*(.+)\*\*\n +- Wrapped: (.+)/gm);
+  return [...[...items].map((item) => item.slice(1)), ...tableOf(PAGE, 'Nest and other libraries')];
+}
+
 function isListed(name: string, member: string): boolean {
-  return ['Database libraries', 'Nest and other libraries']
-    .flatMap((heading) => tableOf(PAGE, heading))
-    .some(
-      ([title = '', members = '']) =>
-        title.replaceAll('`', '').toLowerCase().includes(name.toLowerCase()) &&
-        members.includes(`\`${member}\``),
-    );
+  return listedChanges().some(
+    ([title = '', members = '']) =>
+      title.replaceAll('`', '').toLowerCase().includes(name.toLowerCase()) &&
+      members.includes(`\`${member}\``),
+  );
 }
 
 test('the manual lists every member that a patch may change', () => {
