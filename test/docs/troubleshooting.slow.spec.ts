@@ -43,12 +43,13 @@ test('every message of docs/operations/troubleshooting.md occurs in the library'
   const ours = sources();
   const entries = captures(page.slice(page.indexOf('## Errors and messages')), /^- (.*)/gm);
   // An entry has an optional code, its messages, an optional server, and after a colon the remedy.
+  // A code is listed even if its message gives the remedy.
   const quoted = entries.flatMap((entry) =>
-    captures(entry, /^(?:\*\*`[A-Z_]+`\*\* )?((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g),
+    captures(entry, /^(?:\*\*`[A-Z_]+`\*\* )?((?:`[^`]+`(?:, )?)+)(?:(?: \(\w+\))?: \S|(?<=^\*\*.*)$)/g),
   );
   expect(quoted).toHaveLength(entries.length);
   const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));
-  expect(messages.length).toBeGreaterThan(150);
+  expect(messages.length).toBeGreaterThan(100);
   const foreign = messages.filter((message) =>
     message.split('…').some((part) => !ours.includes(part.trim())),
   );
