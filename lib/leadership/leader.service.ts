@@ -165,7 +165,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
 
   /**
    * Returns a function that runs `fn` only on the leader. Use it for callbacks that cannot be decorated, such
-   * as dynamically created jobs.
+   * as a `CronJob` that every instance adds. A job that one request adds needs `JobService.schedule` instead.
    */
   wrap<A extends unknown[], T>(
     fn: (...args: A) => Promise<T> | T,
