@@ -16,7 +16,8 @@ import { isLockExceptionFilter } from './lock-exception.filter.js';
 
 /**
  * Nest tries the global filters from last to first. This module appends `LockExceptionFilter` again, followed by the
- * later filters that name a lock error, so that lock errors are handled as if there were no catch-all.
+ * later filters that name a lock error, so that the lock errors of routes and resolvers are handled as if there were no
+ * catch-all.
  */
 @Module({})
 export class FilterPrecedenceModule implements NestModule {
@@ -31,7 +32,7 @@ export class FilterPrecedenceModule implements NestModule {
     if (first < 0 || first === filters.length - 1) return;
     for (const filter of filters.slice(first)) {
       const types = lockErrorsOf(filter);
-      if (types.length > 0) this.config.addGlobalFilter(restrictedTo(types, filter));
+      if (types.length > 0) this.config.addGlobalFilter(forwarderTo(filter, types, filters));
     }
   }
 }
@@ -47,13 +48,26 @@ function isLockErrorClass(type: unknown): type is Type {
   return typeof type === 'function' && 'kind' in type && 'defaultCode' in type;
 }
 
-/** A filter may name other errors too, for which it must keep its position. */
-function restrictedTo(types: readonly Type[], filter: ExceptionFilter): ExceptionFilter {
+/**
+ * Catches only `types`, because a filter may name other errors too, for which it must keep its position. Nest also gives
+ * the forwarder to message handlers that it binds later, whose catch-all may settle the message, so those keep Nest's order.
+ */
+function forwarderTo(
+  filter: ExceptionFilter,
+  types: readonly Type[],
+  registered: readonly ExceptionFilter[],
+): ExceptionFilter {
   @Catch(...types)
   class LockErrorForwarder implements ExceptionFilter {
     catch(error: unknown, host: ArgumentsHost): unknown {
-      return filter.catch(error, host);
+      if (['http', 'graphql'].includes(host.getType())) return filter.catch(error, host);
+      return (registered.findLast((one) => catches(one, error)) ?? filter).catch(error, host);
     }
   }
   return new LockErrorForwarder();
+}
+
+function catches(filter: ExceptionFilter, error: unknown): boolean {
+  const types = caughtTypesOf(filter);
+  return types.length === 0 || types.some((type) => typeof type === 'function' && error instanceof type);
 }

@@ -11,7 +11,7 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
-import { APP_FILTER, HttpAdapterHost } from '@nestjs/core';
+import { APP_FILTER, ExternalContextCreator, HttpAdapterHost } from '@nestjs/core';
 import {
   LockError,
   LockExceptionFilter,
@@ -130,5 +130,33 @@ describe('a filter that names a lock error', () => {
 
   test('gains no precedence before LockExceptionFilter', async () => {
     expect(await statusesWith(Busy, LockExceptionFilter, CatchAll)).toEqual([409, 503, 418]);
+  });
+});
+
+describe("a handler that a library binds after startup keeps Nest's order", () => {
+  function returning(answer: string, ...types: Type[]): Type {
+    @Catch(...types)
+    class Filter {
+      catch(): string {
+        return answer;
+      }
+    }
+    return Filter;
+  }
+  const [Settling, Busy] = [returning('settled'), returning('busy', LockTimeoutError)];
+
+  test.each([
+    ['a later catch-all', [LockExceptionFilter, Settling], 'settled'],
+    ['a catch-all after a filter for the error', [LockExceptionFilter, Busy, Settling], 'settled'],
+    ['a filter for the error after a catch-all', [LockExceptionFilter, Settling, Busy], 'busy'],
+    ['a later filter for other errors', [Settling, LockExceptionFilter, returning('no', TypeError)], 409],
+  ])('with %s', async (_, filters, expected) => {
+    const providers = filters.map(global);
+    const { app } = await serve({ imports: [LockModule.forRoot()], controllers: [Api], providers });
+    const api = app.get(Api);
+    const none = undefined;
+    const contexts = app.get(ExternalContextCreator);
+    const bound = contexts.create(api, api.busy, 'busy', none, none, none, none, none, 'telegraf');
+    expect(await bound().catch((error: { status: number }) => error.status)).toBe(expected);
   });
 });
