@@ -49,7 +49,7 @@ export interface OncePerTickGuard extends GuardRecord {
 export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
     const site = methodLabel(target, property);
-    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const method = guardedMethod(DECORATOR, target, property, descriptor, site);
     const settings = tickSettings(options, site);
     const { locks } = options;
     /** Names the job after its class or, if a bundler may rename the class, after its named schedule. */

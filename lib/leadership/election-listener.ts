@@ -1,6 +1,6 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
-import { refuseClass } from '../nest/invocation/guarded-method.js';
+import { decoratedValue, refuseClass } from '../nest/invocation/guarded-method.js';
 import { assertKnownKeys } from '../core/input/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
@@ -28,9 +28,10 @@ export function electionListener(
     assertKnownKeys(`option of ${decorator} on ${site}`, options, OPTIONS);
     const { locks } = options;
     refuseClass(decorator, target, descriptor, site);
-    if (typeof descriptor?.value !== 'function' || typeof target === 'function') {
+    const value = decoratedValue(target, property, descriptor);
+    if (typeof value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
-        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor?.value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
+        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
       );
     }
     // the injected service only identifies whose elections the instance listens to

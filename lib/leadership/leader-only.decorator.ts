@@ -65,7 +65,7 @@ export interface LeaderOnlyOptions {
 export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
     const site = methodLabel(target, property);
-    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const method = guardedMethod(DECORATOR, target, property, descriptor, site);
     const { locks, onFollower } = readOptions(`option of @LeaderOnly on ${site}`, options, OPTIONS);
     if (onFollower !== undefined) checkOnFollower(onFollower, site);
     checkGroup(group);

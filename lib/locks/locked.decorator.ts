@@ -52,8 +52,9 @@ export type KeyedDecorator<A extends readonly unknown[], T extends object> = {
  *
  * @param key a template like `'order:<order.id>'`, a list of templates (all are locked, or none), or a function
  *   of the arguments. In a template, `<name>` is the parameter of that name or marked `@KeyParam('name')`,
- *   `<0>` the first one, and `<name.path>` a property of it; `<class>` is the name of the instance's class, and
- *   `<this.name>` a property of the instance. `@Locked('seat:<id>')` and `locks.acquire('seat:' + id)`
+ *   or else the destructured property, as in `({ name })`. `<0>` is the first parameter, and `<name.path>` a property
+ *   of it; `<class>` is the name of the instance's class, and `<this.name>` a property of the instance.
+ *   `@Locked('seat:<id>')` and `locks.acquire('seat:' + id)`
  *   are the same lock. The last placeholder's value is used verbatim; in earlier ones, `%`, `:`, `/` and the
  *   separator characters are percent-encoded.
  * @throws LockConfigurationError at class definition, if the key or an option is invalid
@@ -70,7 +71,7 @@ export function Locked<A extends readonly unknown[] = [], T extends object = obj
 export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecorator {
   return (target, property, descriptor) => {
     const site = methodLabel(target, property);
-    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const method = guardedMethod(DECORATOR, target, property, descriptor, site);
 
     // Parse the options and the key now, so that a mistake fails when the class is defined.
     const parsed = splitOptions(site, options, key);

@@ -59,7 +59,7 @@ export function Sharded(
 ) => void {
   return (target, property, descriptor) => {
     const site = methodLabel(target, property);
-    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const method = guardedMethod(DECORATOR, target, property, descriptor, site);
     const { locks, ...sharding } = coerceOptions(options);
     const { group } = shardSettings(sharding);
     const token = shardServiceToken(locks);

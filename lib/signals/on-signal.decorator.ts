@@ -1,5 +1,6 @@
 import { assertKnownKeys } from '../core/input/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
+import { decoratedValue } from '../nest/invocation/guarded-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
@@ -39,7 +40,7 @@ export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDec
   return (target, property, descriptor: PropertyDescriptor) => {
     assertKnownKeys(`option of @OnSignal on ${methodLabel(target, property)}`, options, OPTIONS);
     const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) =>
-      metadataOf(name, options, site, descriptor.value),
+      metadataOf(name, options, site, decoratedValue(target, property, descriptor)),
     );
     mark(target, property, descriptor);
     recordDeclaration(target, { property, options, name: ['signal name', name.replace(/<[^<>]*>/g, '*')] });

@@ -910,7 +910,7 @@ describe('validation', () => {
       run(): void {}
     }
     expect(await start(Plain)).toContain(
-      '@OncePerTick is on Plain.run, which has no schedule, so it has no ticks that all instances agree on; schedule it with @Cron or @Interval, or use @Locked or @LeaderOnly instead.',
+      '@OncePerTick is on Plain.run, which has no schedule, so it has no ticks that all instances agree on; schedule it with @Cron or @Interval, or if its schedule is set at run time, use a stored job: JobService.schedule() with @JobHandler.',
     );
     expect(await start(Once)).toContain('which is run by a timeout');
     expect(await start(Jobs, Twin)).toContain(

@@ -48,7 +48,7 @@ export function OncePerKey<A extends readonly unknown[] = [], T extends object =
 export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDecorator {
   return (target, property, descriptor) => {
     const site = methodLabel(target, property);
-    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const method = guardedMethod(DECORATOR, target, property, descriptor, site);
     const policy = new OncePolicy(site, options, key);
     const { lock, locks } = policy;
     const keyFactory = methodKeys(key, method, target, property, site);

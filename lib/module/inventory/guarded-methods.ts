@@ -4,6 +4,7 @@ import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
 import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { GuardKind } from '../../nest/discovery/guard-record.js';
+import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import type { Guard } from './guard.js';
 import { hasUnstableName } from '../../nest/discovery/mangled-name.js';
 import { returnsObservable } from '../../nest/invocation/late-observable.js';
@@ -65,6 +66,8 @@ function methodsOf(
     if (kind.startsWith('on-') && instances.length === 0) throw scopedListenerError(site, kind);
     const { size } = new Set(instances);
     const warnings = schedule && size !== 1 ? [instanceCountWarning(site, size)] : [];
+    if (kind.startsWith('on-') && size > 1)
+      warnings.push(duplicateHandlerWarning(site, listenerDecoratorOf(kind), size));
     // a job's result is ignored, Nest awaits a handler's, and election listeners are not wrapped
     const isCalledByUsers = !schedule && !isHandlerMethod(method) && !kind.startsWith('on-');
     const value = isCalledByUsers && plainResultOf(type.prototype, property);
@@ -114,7 +117,7 @@ function mangledNameWarning(site: string, subject: string, kind: GuardKind): str
 function instanceCountWarning(site: string, instances: number): string {
   return instances === 0
     ? `${site} is scheduled and guarded, but its class is request-scoped, so it will never run on its schedule; make the class a singleton.`
-    : `${site} is scheduled and guarded, and its class has ${instances} instances, of which only one runs it; provide the class in one module, or, if they differ on purpose, give each a subclass of its own.`;
+    : `${site} is scheduled and guarded, and its class has ${instances} instances, of which only one runs it; ${PROVIDE_ONCE}.`;
 }
 
 function checkUniqueJobNames(methods: readonly GuardedMethod[]): void {
@@ -149,14 +152,21 @@ function withSharedKeys(methods: readonly GuardedMethod[]): readonly GuardedMeth
 
 function noTicksError(site: string, schedule: Schedule['kind'] | undefined): LockConfigurationError {
   const why = schedule ? 'is run by a timeout' : 'has no schedule';
+  // A timer that a request adds exists on one instance only. If that is a follower, `@LeaderOnly` would skip every run.
+  const alternative = schedule
+    ? 'use @Locked or @LeaderOnly instead'
+    : 'if its schedule is set at run time, use a stored job: JobService.schedule() with @JobHandler';
   return new LockConfigurationError(
-    `@OncePerTick is on ${site}, which ${why}, so it has no ticks that all instances agree on; schedule it with @Cron or @Interval, or use @Locked or @LeaderOnly instead.`,
+    `@OncePerTick is on ${site}, which ${why}, so it has no ticks that all instances agree on; schedule it with @Cron or @Interval, or ${alternative}.`,
   );
 }
 
+function listenerDecoratorOf(kind: GuardKind): string {
+  return kind === 'on-elected' ? '@OnElected' : '@OnDeposed';
+}
+
 function scopedListenerError(site: string, kind: GuardKind): LockConfigurationError {
-  const decorator = kind === 'on-elected' ? '@OnElected' : '@OnDeposed';
   return new LockConfigurationError(
-    `${decorator} is on ${site}, but its class is request-scoped, so there is no instance to notify; make the class a singleton.`,
+    `${listenerDecoratorOf(kind)} is on ${site}, but its class is request-scoped, so there is no instance to notify; make the class a singleton.`,
   );
 }

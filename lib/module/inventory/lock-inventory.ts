@@ -17,6 +17,7 @@ import {
 } from '../../nest/tokens/lock.tokens.js';
 import { providerIdentity } from '../../nest/internals/instrumented-providers.js';
 import { ANY_CRON, scheduleOf } from '../../nest/internals/schedule.js';
+import { duplicateHandlerWarnings } from './duplicate-handlers.js';
 import { fieldResolverWarnings } from './field-resolvers.js';
 import { skippedEnhancerWarnings } from './skipped-enhancers.js';
 import { guardsIn, type Guard } from './guard.js';
@@ -147,6 +148,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     if (first !== lockServiceToken(this.name)) return;
     yield* fieldResolverWarnings(this.providers);
     yield* skippedEnhancerWarnings(this.providers);
+    yield* duplicateHandlerWarnings(this.providers);
     const isMissing = ({ locks }: Declaration['options']): boolean => !services.has(lockServiceToken(locks));
     for (const prototype of declaringPrototypes(this.providers)) {
       for (const guard of guardsIn(prototype).filter(isMissing))

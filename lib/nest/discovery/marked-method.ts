@@ -2,7 +2,7 @@
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
 import { LockConfigurationError } from '../../common/errors.js';
 import { providerIdentity } from '../internals/instrumented-providers.js';
-import { refuseClass } from '../invocation/guarded-method.js';
+import { decoratedValue, refuseClass } from '../invocation/guarded-method.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
 import { serviceOf } from '../tokens/service-property.js';
@@ -60,7 +60,7 @@ export function markMethod<T>(
   return (target, property, descriptor: PropertyDescriptor | undefined) => {
     const site = methodLabel(target, property);
     refuseClass(decorator, target, descriptor, site);
-    if (typeof descriptor?.value !== 'function' || typeof target === 'function') {
+    if (typeof decoratedValue(target, property, descriptor) !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
         `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : 'not a method'}; put it on an instance method of a provider.`,
       );
@@ -71,11 +71,14 @@ export function markMethod<T>(
   };
 }
 
+/** The handlers of all features in a class. A method may be listed more than once. */
+export function marksOf(prototype: object): readonly Omit<Mark<unknown>, 'note'>[] {
+  return Array.from(recordsOf<Mark<unknown>>(ALL_MARKS, prototype), ([mark]) => mark);
+}
+
 /** The decorator, such as `@Consumes`, that has marked a method as the handler of any feature. */
 export function markingDecoratorOf(prototype: object, method: string): string | undefined {
-  return [...recordsOf<Mark<unknown>>(ALL_MARKS, prototype)].find(
-    ([{ property }]) => property === method,
-  )?.[0].decorator;
+  return marksOf(prototype).find(({ property }) => property === method)?.decorator;
 }
 
 /**

@@ -1,7 +1,12 @@
 /** Rejects methods and results that a decorator cannot guard. */
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { LockConfigurationError } from '../../common/errors.js';
+import { isObject } from '../../common/reflection.js';
 import type { Method } from './method-wrapper.js';
+
+interface Descriptor {
+  readonly value?: unknown;
+}
 
 /**
  * Returns the decorated method.
@@ -12,12 +17,13 @@ import type { Method } from './method-wrapper.js';
 export function guardedMethod(
   decorator: string,
   target: object,
-  descriptor: { readonly value?: unknown } | undefined,
+  property: string | symbol,
+  descriptor: Descriptor | undefined,
   site: string,
 ): Method {
   const name = nameOf(decorator);
   refuseClass(name, target, descriptor, site);
-  const value = descriptor?.value;
+  const value = decoratedValue(target, property, descriptor);
   if (typeof value !== 'function') {
     throw new LockConfigurationError(
       `${name} is on ${site}, which is not a method; put it on a method, with parentheses: ${decorator}.`,
@@ -30,6 +36,19 @@ export function guardedMethod(
   }
   refuseGenerator(decorator, value, site);
   return value as Method;
+}
+
+/**
+ * The value that a decorator is applied to. A decorator below it may have returned `{}`, as the usual mock of
+ * `@Transactional()` does, which leaves the declared method in place.
+ */
+export function decoratedValue(
+  target: object,
+  property: string | symbol,
+  descriptor: Descriptor | undefined,
+): unknown {
+  const isEmpty = isObject(descriptor) && !['value', 'get', 'set'].some((name) => name in descriptor);
+  return (isEmpty ? Reflect.getOwnPropertyDescriptor(target, property) : descriptor)?.value;
 }
 
 /** @throws LockConfigurationError if a method decorator is on a class or a static field, which have no descriptor */
