@@ -5,8 +5,8 @@ import type { Keys } from '../common/key.js';
 import { classNameOf } from '../nest/discovery/class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
-import { parametersOf, type Parameters } from './parameter-names.js';
-import { withSourceNames } from './renamed-parameters.js';
+import { parametersOf, positionsOfProperty, type Parameters } from './parameter-names.js';
+import { isRenamed, withSourceNames } from './renamed-parameters.js';
 
 /** The placeholder for the name of the instance's class. */
 const CLASS_PLACEHOLDER = '<class>';
@@ -105,8 +105,8 @@ function refuseBraces(
 }
 
 /**
- * Resolves a placeholder by position, `@KeyParam` or parameter name. `...rest` yields the remaining arguments. `this`
- * and `class` are reserved words, so they cannot collide with a parameter.
+ * Resolves a placeholder by position, `@KeyParam`, parameter name or, last, destructured property. `...rest` yields the
+ * remaining arguments. `this` and `class` are reserved words, so they cannot collide with a parameter.
  */
 function placeholderResolvers(
   signatures: readonly Parameters[],
@@ -119,12 +119,32 @@ function placeholderResolvers(
     const index = marked.get(head) ?? owner?.names.indexOf(head);
     if (index === undefined && head === 'this' && path.length > 0) return (_args, self) => self;
     if (index === undefined && text === CLASS_PLACEHOLDER) return (_args, self) => classNameOf(self);
-    if (index === undefined) throw unknownParameterError(text, head, site, signatures, marked);
+    if (index === undefined) {
+      const resolver = propertyResolver(head, text, signatures, site);
+      if (resolver) return resolver;
+      throw unknownParameterError(text, head, site, signatures, marked);
+    }
     const { rest } = owner ?? signatures[0] ?? {};
     if (index !== rest) return argumentResolver(index, text, signatures, site);
     if (path.length === 0) throw restParameterError(text, head, index, site);
     return (args) => args.slice(index);
   };
+}
+
+/** Reads `<id>` of `({ id })` as `<0.id>`. Undefined if no parameter destructures that property. */
+function propertyResolver(
+  head: string,
+  text: string,
+  signatures: readonly Parameters[],
+  site: string,
+): Resolver | undefined {
+  const signature = signatures.find((one) => positionsOfProperty(one, head).length > 0);
+  const [index, ...others] = signature ? positionsOfProperty(signature, head) : [];
+  if (index === undefined) return undefined;
+  // A bundler may have renamed a parameter that has this name in the source, and which the key then means.
+  const hasNamesake = signature?.names.some((name) => isRenamed(name, head));
+  if (others.length > 0 || hasNamesake) throw ambiguousPropertyError(text, [index, ...others], site);
+  return (args) => Reflect.get(Object(args[index]) as object, head) as unknown;
 }
 
 function positionResolver(
@@ -165,9 +185,14 @@ function restParameterError(text: string, head: string, index: number, site: str
   );
 }
 
-function destructuredParameterError(text: string, owner: number, site: string): LockConfigurationError {
+function ambiguousPropertyError(
+  text: string,
+  owners: readonly number[],
+  site: string,
+): LockConfigurationError {
+  const choices = owners.map((owner) => text.replace('<', `<${owner}.`)).join(' or ');
   return new LockConfigurationError(
-    `${text} in the key of the lock on ${site} is a property of a destructured parameter; write the position of the parameter before it: ${text.replace('<', `<${owner}.`)}.`,
+    `${text} in the key of the lock on ${site} is a property of a destructured parameter, but could also mean another parameter; write the position of the parameter before it: ${choices}.`,
   );
 }
 
@@ -178,11 +203,10 @@ function unknownParameterError(
   signatures: readonly Parameters[],
   marked: ReadonlyMap<string, number>,
 ): LockConfigurationError {
-  const owner = signatures[0]?.properties.findIndex((properties) => properties.includes(head)) ?? -1;
-  if (owner >= 0) return destructuredParameterError(text, owner, site);
-  const names = [...(signatures[0]?.names ?? []), ...marked.keys()];
+  const { names: declared = [], properties = [] } = signatures[0] ?? {};
+  const names = [...declared, ...properties.flat(), ...marked.keys()];
   const known = names.filter((name) => name !== undefined).join(', ') || 'none';
-  const [only, ...others] = signatures[0]?.names ?? [];
+  const [only, ...others] = declared;
   const remedy =
     only !== undefined && others.length === 0 && !signatures[0]?.isVariadic
       ? `For a property of ${only}, write <${only}.${text.slice(1)}. Correct the name if it is a typo`

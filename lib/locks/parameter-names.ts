@@ -31,6 +31,11 @@ export function parametersOf(fn: (...args: never[]) => unknown): Parameters | nu
   return pieces && parseParameters(pieces, /\barguments\b/.test(source));
 }
 
+/** The positions of the parameters that destructure a property of that name. */
+export function positionsOfProperty({ properties }: Parameters, name: string): number[] {
+  return properties.flatMap((names, index) => (names.includes(name) ? [index] : []));
+}
+
 function parseParameters(pieces: readonly string[], readsArguments: boolean): Parameters {
   let rest: number | undefined;
   const names = pieces.map((piece, index) => {

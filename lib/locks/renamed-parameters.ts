@@ -26,10 +26,15 @@ export function withSourceNames(
         (parameter) => parameter?.startsWith(name) && NUMBER.test(parameter.slice(name.length)),
       );
       if (only === undefined || others.length > 0 || wanted.includes(only)) continue;
-      if (BUNDLER_SUFFIX.test(only.slice(name.length))) names[signature.names.indexOf(only)] = name;
+      if (isRenamed(only, name)) names[signature.names.indexOf(only)] = name;
     }
     return { ...signature, names };
   });
+}
+
+/** Whether a bundler can have given a parameter its name in place of `sourceName`. */
+export function isRenamed(name: string | undefined, sourceName: string): boolean {
+  return name?.startsWith(sourceName) === true && BUNDLER_SUFFIX.test(name.slice(sourceName.length));
 }
 
 /** Like {@link withSourceNames}, for warnings: a mistyped template may name a parameter outside its placeholders. */

@@ -453,7 +453,7 @@ function definition(key: unknown, options?: unknown): string {
 describe('class definition fails', () => {
   it('when a template names no parameter', () => {
     const message = (text: string, name: string): string =>
-      `${text} in the key of the lock on Seats.sell names no parameter (there are: _seatId, _more). Correct the name; if a minifier renames parameters, mark the parameter with @KeyParam('${name}') or write its position, like <0>.`;
+      `${text} in the key of the lock on Seats.sell names no parameter (there are: _seatId, _more, buyer). Correct the name; if a minifier renames parameters, mark the parameter with @KeyParam('${name}') or write its position, like <0>.`;
     expect(definition('seat:<seat>')).toBe(message('<seat>', 'seat'));
     expect(definition(['seats', 'seat:<Seatid.x>'])).toBe(message('<Seatid.x>', 'Seatid'));
     expect(definition('seat:<_seatId>')).toBe('no error, but Seats');
@@ -464,14 +464,6 @@ describe('class definition fails', () => {
       '<_more> in the key of the lock on Seats.sell is the rest parameter ..._more; select one element, such as <_more.0>. If a decorator below @Locked wraps the method, so that its parameters cannot be seen, write the position: <2>.',
     );
     expect(definition('seat:<_more.0>')).toBe('no error, but Seats');
-  });
-
-  it('when a template names a destructured property, and suggests the right placeholder', () => {
-    const message = (text: string, remedy: string): string =>
-      `${text} in the key of the lock on Seats.sell is a property of a destructured parameter; write the position of the parameter before it: ${remedy}.`;
-    expect(definition('seat:<buyer>')).toBe(message('<buyer>', '<1.buyer>'));
-    expect(definition('seat:<buyer.id>')).toBe(message('<buyer.id>', '<1.buyer.id>'));
-    expect(definition('seat:<1.buyer>')).toBe('no error, but Seats');
   });
 
   it('when a template of a method without parameters names one', () => {

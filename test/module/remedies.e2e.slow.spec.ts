@@ -325,12 +325,12 @@ const KEYS: Case[] = [
     ),
   ],
   [
-    'a destructured parameter',
-    ['<0.id>'],
+    'a property of two destructured parameters',
+    ['<0.id> or <1.id>'],
     withKey(
       () =>
-        ({ id }: { id: number }) =>
-          id && RAN,
+        ({ id }: { id: number }, { id: other }: { id: number } = { id: 2 }) =>
+          id && other && RAN,
       [{ id: 1 }],
       '<id>',
       '<0.id>',

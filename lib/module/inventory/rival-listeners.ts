@@ -9,6 +9,7 @@ import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
 import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
 import type { Method } from '../../nest/invocation/method-wrapper.js';
+import { positionsOfProperty, type Parameters } from '../../locks/parameter-names.js';
 import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 
 /** The metadata key of `@OnSignal`, whose feature the root entry point must not load. */
@@ -63,8 +64,8 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
       // The value of a function, or of a property of the instance, is not known yet.
       if (typeof key !== 'string' || key.includes('<this.')) continue;
       const template = keyOfClass(key, prototype, property)?.(prototype) ?? key;
-      const names = enhancer ? ['data'] : sourceNamesOf(keyedParametersOf(prototype, property), key);
-      const keyId = withPositions(template, names);
+      const parameters = enhancer ? null : keyedParametersOf(prototype, property);
+      const keyId = withPositions(template, enhancer ? ['data'] : sourceNamesOf(parameters, key), parameters);
       for (const event of events)
         if (!enhancer || event.source.startsWith('transport'))
           yield { ...event, site: methodLabel(prototype, property), template, keyId };
@@ -78,9 +79,11 @@ function signalsOf(prototype: object, property: string): ListenedEvent[] {
     .map(([{ note }]) => ({ source: `signals ${note.locks}`, event: note.pattern }));
 }
 
-/** Two listeners may give the same argument different names. */
-function withPositions(template: string, names: readonly (string | undefined)[]): string {
-  return template.replace(/(?<=<)[^.>]+/g, (name) =>
-    names.includes(name) ? String(names.indexOf(name)) : name,
-  );
+/** Two listeners may give the same argument different names, or destructure it. */
+function withPositions(template: string, names: Parameters['names'], parameters: Parameters | null): string {
+  return template.replace(/(?<=<)[^.>]+/g, (name) => {
+    if (names.includes(name)) return String(names.indexOf(name));
+    const [position] = parameters ? positionsOfProperty(parameters, name) : [];
+    return position === undefined ? name : `${position}.${name}`;
+  });
 }

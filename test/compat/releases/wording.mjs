@@ -32,6 +32,9 @@ const REWORDED = {
     'provideLocks() from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing',
   'requestScope, name, global.': 'requestScope, trackTransactions, name, global.',
   'is lost unless it is sent again': 'is retried only if its broker or sender delivers it again',
+  '(there are: _seatId, _more)': '(there are: _seatId, _more, buyer)',
+  '@Cron or @Interval, or use @Locked or @LeaderOnly instead.':
+    '@Cron or @Interval, or if its schedule is set at run time, use a stored job: JobService.schedule() with @JobHandler.',
 };
 
 /**

@@ -64,3 +64,16 @@ test.each<Pair>([
 ])('nothing is reported for $name', async (pair) => {
   expect(await warningsOf(pair)).toEqual([]);
 });
+
+test('a destructured property counts as the property of its argument', async () => {
+  class Mails {
+    @once('paid:<id>') @OnEvent('paid') async send({ id }: { id: string }): Promise<string> {
+      return id;
+    }
+  }
+  class Stock {
+    @once('paid:<_order.id>') @OnEvent('paid') async reserve(_order: unknown): Promise<void> {}
+  }
+  await apps.start([Mails, Stock]);
+  expect(apps.warnings).toEqual([expect.stringMatching(/^Mails.send and Stock.reserve both listen/)]);
+});
