@@ -102,7 +102,7 @@ const TRAFFIC: Record<number, () => Promise<unknown>[]> = {
     shop.transfer(1, 2),
     shop.transfer(2, 1),
     shop.readPrices(),
-    shop.writePrices(),
+    shop.writePricesTask()(),
     shop.callPartner(),
     shop.editPage(),
     shop.ship(),

@@ -108,6 +108,11 @@ export class Shop {
     await work('reader', 300);
   }
 
+  /** A task, as of fp-ts, whose work is in a guarded method. */
+  writePricesTask(): () => Promise<void> {
+    return () => this.writePrices();
+  }
+
   @Locked('prices')
   async writePrices(): Promise<void> {
     await work('writer', 100);

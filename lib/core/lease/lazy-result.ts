@@ -1,4 +1,4 @@
-/** Detects return values whose work continues after the call: Observables and streams. */
+/** Detects return values whose work continues after the call: Observables, streams and functions. */
 import { Readable } from 'node:stream';
 import { isObservable, type Observable } from 'rxjs';
 
@@ -18,4 +18,13 @@ export function hasConnectableSource(result: unknown): boolean {
 export function needsReader(result: unknown): result is Readable {
   if (!(result instanceof Readable) || !result.readable) return false;
   return !('writable' in result) || '_transform' in result;
+}
+
+/**
+ * Whether a result is a plain function, such as a task of fp-ts, whose work starts when it is called. A class does not
+ * count, nor does a function with properties, such as a Mongoose model or an instance of Axios or Knex.
+ */
+export function needsCaller(result: unknown): boolean {
+  if (typeof result !== 'function' || Object.keys(result).length > 0) return false;
+  return !/^class\b/.test(Function.prototype.toString.call(result));
 }

@@ -26,6 +26,7 @@ import { HandlerResponse } from '../../nest/requests/handler-response.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
 import { withFallback } from '../../nest/tokens/service-fallback.js';
 import { handlerName, requestKeys, type RequestKey } from './request-keys.js';
+import { warnOfReturnedFunction } from '../../nest/invocation/returned-function.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 
 /** The parts in which the interceptors differ. */
@@ -92,7 +93,12 @@ export function createInterceptor(
         disconnected: disconnectSignal(request),
         body: () => {
           replayMissedMessages(request.args[0]);
-          return next.handle().pipe(mergeMap(spanningInnerWork));
+          return next.handle().pipe(
+            mergeMap((value: unknown) => {
+              if (lock.holdUntil !== 'request') warnOfReturnedFunction('its interceptor', handler, value);
+              return spanningInnerWork(value);
+            }),
+          );
         },
       };
       return runnerOf(service).observe(call, !isCancellable(request));

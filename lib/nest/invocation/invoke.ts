@@ -6,6 +6,7 @@ import { replayMissedMessages } from '../internals/grpc.js';
 import { runAsBoundary } from './boundary.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
+import { warnOfReturnedFunction } from './returned-function.js';
 import { nestLogSink } from '../logging/log-sink.js';
 import { WarnOnce } from '../../common/warn-once.js';
 
@@ -40,6 +41,7 @@ async function settle(
   call: () => unknown,
 ): Promise<unknown> {
   const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
+  warnOfReturnedFunction(decorator, site, result);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {
       until?.throwIfAborted();
