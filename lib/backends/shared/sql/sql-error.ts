@@ -3,7 +3,11 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { REMEDIES, unreachableRemedy, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
 import type { SqlKind } from '../../../storage/sql/dialect.js';
-import { BLOCKED_REFUSAL, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
+import {
+  BLOCKED_REFUSAL,
+  SERVER_REFUSALS,
+  TRANSIENT_REFUSALS,
+} from '../../../storage/sql/rejection-reasons.js';
 import { loginProblemOf, PASSWORD_FUNCTION_FAILED } from './login-error.js';
 
 const CREATE_SCHEMA_REMEDY = `create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`;
@@ -11,18 +15,16 @@ const CREATE_SCHEMA_REMEDY = `create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`;
 /** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
   ...TRANSIENT_REFUSALS,
+  ...SERVER_REFUSALS,
   busyRow: BLOCKED_REFUSAL,
   cancelled: 'the statement was cancelled, or took longer than the statement_timeout',
   conflict: 'it repeatedly conflicted with another transaction',
   database: 'there is no such database',
-  full: 'it has no space or memory left',
   isolation:
     'the default isolation level is not READ COMMITTED: pass a URL so that the locks use their own connections',
   old: 'its version is too old',
-  password: 'the user name or the password is wrong',
   permission: 'the user lacks a required privilege',
   pooler: 'a connection pooler lost the prepared statement',
-  readOnly: 'it is read-only, possibly a replica: connect to the primary',
   routines: `the lock routines are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   schema: `there is no such schema: ${CREATE_SCHEMA_REMEDY}`,
   tables: `the lock tables are missing: ${REMEDIES.SQL_TABLES_MISSING}`,

@@ -3,7 +3,7 @@ import { DIALECTS, type SqlDialect, type SqlKind } from '../../../storage/sql/di
 import { placeholders, preparedName } from '../../../storage/sql/statements.js';
 import { provide, provideTable } from '../../../storage/sql/schema/feature-table.js';
 import { migrationCommand } from '../../../storage/sql/schema/migration-command.js';
-import { TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
+import { mayLackSchema, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { SqlLink } from '../../../spi/server-link.js';
@@ -95,8 +95,8 @@ export class QueueRoutines {
       if (serverMessageIn(cause) === undefined || [starting, offline].some((text) => message.includes(text)))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
-      const advice = `If a table or routine is missing, run the output of ${migrationCommand(link)}.`;
-      throw new BackendError(`${message} ${advice}`, 'denied', { cause });
+      const advice = ` If a table or routine is missing, run the output of ${migrationCommand(link)}.`;
+      throw new BackendError(`${message}${mayLackSchema(cause) ? advice : ''}`, 'denied', { cause });
     }
   }
 

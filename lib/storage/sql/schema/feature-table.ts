@@ -2,7 +2,7 @@
 import { joinedLines } from '../../../common/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { isBlocked } from '../rejection-reasons.js';
+import { isBlocked, mayLackSchema } from '../rejection-reasons.js';
 import { migrationCommand } from './migration-command.js';
 
 /** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
@@ -85,10 +85,8 @@ async function createIfMissing(link: SqlLink, { what, definition, probe }: Requi
       const sql = definition.startsWith('CREATE TABLE')
         ? `this: ${joinedLines(definition)}`
         : `the output of ${migrationCommand(link)}.`;
-      throw new BackendError(`${error.message} If it is missing, run ${sql}`, 'denied', {
-        cause: error,
-        code: error.code,
-      });
+      const advice = mayLackSchema(error) ? ` If it is missing, run ${sql}` : '';
+      throw new BackendError(`${error.message}${advice}`, 'denied', { cause: error, code: error.code });
     }
     // Creation can fail because another process won the race, so the second probe decides.
     const failure = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(

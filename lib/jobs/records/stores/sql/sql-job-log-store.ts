@@ -1,7 +1,7 @@
 /** Stores job logs in PostgreSQL or MySQL. */
 import { joinedLines } from '../../../../common/errors.js';
 import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
-import { isBlocked } from '../../../../storage/sql/rejection-reasons.js';
+import { mayLackSchema } from '../../../../storage/sql/rejection-reasons.js';
 import { bindNamed, type NamedValues } from '../../../../storage/sql/statements.js';
 import { tableText } from '../../../../storage/sql/schema/feature-table.js';
 import { JOBS } from '../../../../storage/sql/schema/job-table.js';
@@ -45,7 +45,7 @@ export class SqlJobLogStore implements JobLogStore {
     try {
       return parseResponse(await this.send(append, known));
     } catch (error) {
-      const isRefused = error instanceof BackendError && error.certainty === 'denied' && !isBlocked(error);
+      const isRefused = error instanceof BackendError && mayLackSchema(error);
       if (isRefused && error.code === 'SQL_TABLES_MISSING') this.isCreated = false;
       if (!isRefused || this.isCreated) throw error;
       await this.createTable(error);
