@@ -187,6 +187,22 @@ test('the hook that closes the client can use locks before and after that', asyn
   expect(events).toEqual(['before', 'after', 'OK', 'locks']);
 });
 
+test.each(['after', 'while'])('a health check %s the client closes finds the server up', async (when) => {
+  let states: string[] = [];
+  const owner = moduleOf([{ provide: Redis, useFactory: () => client }], async () => {
+    if (when === 'after') await Promise.all([client.quit(), once(client, 'end')]);
+    else
+      jest.spyOn(client, 'info').mockImplementationOnce(() => {
+        client.disconnect();
+        return client.info();
+      });
+    states = (await app.get(LockService).health({ maxAge: 0 })).nodes.map(({ state }) => state);
+  });
+  const app = await start([lockModule([owner])]);
+  await app.close();
+  expect([states, log.warn.filter((line) => line.includes('is down'))]).toEqual([['up'], []]);
+});
+
 test('a worker that stops after the client has closed still gets its locks', async () => {
   const worker = moduleOf([], async () => {
     await until(() => events.includes('client'), 'the client to close');

@@ -88,6 +88,10 @@ export function isMissingScript(reason: unknown): boolean {
   return messageOf(reason).startsWith('NOSCRIPT');
 }
 
+export function isConnectionLimit(reason: unknown): boolean {
+  return CONNECTION_LIMIT.test(messageOf(reason));
+}
+
 /** True if the server is now a replica. */
 export function isDemoted(reason: unknown): boolean {
   const code = codeOf(messageOf(reason));

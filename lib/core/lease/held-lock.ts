@@ -8,6 +8,7 @@ import type { LockSource } from '../holders/lock-source.js';
 import type { Failure } from '../requests/outcome.js';
 import { detached } from '../context/scope-storage.js';
 import type { HandoffOffer, HandoffWindow } from './handoff-window.js';
+import { goneHint } from './loss-text.js';
 import { unitHint } from '../input/duration-units.js';
 
 /** Safety margin for clock drift and timer resolution: a lease expires this much earlier locally than on the server. */
@@ -85,6 +86,8 @@ export class HeldLock implements Link<HeldLock> {
    * release, as `minHold` or a once-per-key marker requires.
    */
   wasGoneOnRetry = false;
+  /** @internal The `name` in the traits of its backend, for messages. */
+  backendName: string | undefined;
   /** The key pattern, for events. */
   pattern: string | undefined;
   /** The code that acquired it; undefined if it is not reported to other instances. */
@@ -285,7 +288,7 @@ function lossMessage(hold: HeldLock, reason: LossReason): string {
   const what = `The lock ${quote(hold.name)} (fence ${hold.grant.fence}) was lost`;
   switch (reason) {
     case 'gone':
-      return `${what}: the server reports that this owner no longer holds it (an operator released it, it expired, or the server lost its data). Stop the work it guards.`;
+      return `${what}: the server reports that this owner no longer holds it (an operator released it, it expired, or the server lost its data${goneHint(hold.backendName)}). Stop the work it guards.`;
     case 'silent':
       if (hold.blockedMs !== undefined)
         return `${what}: the event loop was blocked for ${Math.round(hold.blockedMs)} ms, so it was not renewed within its ttl of ${hold.grant.claim.ttlMs} ms and may have another holder. Stop the work it guards; move long computations into a worker thread, or increase ttl.${unitHint(hold.grant.claim.ttlMs)}`;

@@ -34,10 +34,11 @@ export class LockEventLogger implements EventLog {
   constructor(
     private readonly clock: Clock,
     context: string,
+    backendName?: string,
   ) {
     this.logger = nestLogSink(context);
     this.outage = new OutageLogger(clock, this.logger);
-    this.losses = new LockLossLogger(clock, this.logger);
+    this.losses = new LockLossLogger(clock, this.logger, backendName);
     this.contention = new ContentionLogger(clock, this.logger);
     this.messages = new MessageLogger(clock, this.logger);
     this.jobs = new JobFailureLogger(clock, this.logger);

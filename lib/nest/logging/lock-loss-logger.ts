@@ -2,7 +2,7 @@
 import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
-import { describeLoss } from '../../core/lease/loss-text.js';
+import { describeLoss, goneHint } from '../../core/lease/loss-text.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';
 import { unitHint } from '../../core/input/duration-units.js';
@@ -23,12 +23,13 @@ export class LockLossLogger {
   constructor(
     clock: Clock,
     private readonly logger: Pick<LogSink, 'warn'>,
+    private readonly backendName: string | undefined,
   ) {
     this.throttle = new LogThrottle(clock, 0, INTERVAL_MS, () => this.write());
   }
 
   add(loss: Loss): void {
-    const why = describeReason(loss);
+    const why = describeReason(loss, this.backendName);
     const others = this.pending.get(why);
     if (others) others.push(loss);
     else this.pending.set(why, [loss]);
@@ -56,7 +57,8 @@ export class LockLossLogger {
   }
 }
 
-function describeReason({ reason, blockedMs }: Loss): string {
+function describeReason({ reason, blockedMs }: Loss, backendName: string | undefined): string {
+  if (reason === 'gone') return `${describeLoss(reason)}${goneHint(backendName)}.`;
   if (blockedMs === undefined) return `${describeLoss(reason)}.`;
   return `the event loop was blocked for ${Math.round(blockedMs)} ms, longer than the lease. Move long computations into a worker thread, or increase ttl.${unitHint(blockedMs)}`;
 }

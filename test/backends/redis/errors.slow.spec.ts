@@ -131,7 +131,7 @@ describe('Redis server errors', () => {
       const { certainty, message } = await failureOf(fixture.connect());
       // retryable, because old instances may still hold their connections
       expect(certainty).toBe('unknown');
-      expect(message).toMatch(/it has reached its connection limit: raise maxclients|cannot be reached/);
+      expect(message).toContain('it has reached its connection limit: raise maxclients');
     } finally {
       await set('maxclients', String(before[1]));
     }

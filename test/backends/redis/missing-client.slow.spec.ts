@@ -17,6 +17,6 @@ it('says which package to install when both drivers are missing', async () => {
     report: () => undefined,
   });
   await expect(start).rejects.toThrow(
-    'nestjs-interlock/redis needs the package ioredis: install it with `npm install ioredis`.',
+    'nestjs-interlock/redis needs the package ioredis: install it with `npm install ioredis`. If you already have a client, such as one of @redis/client, pass it instead of the address.',
   );
 });

@@ -26,12 +26,16 @@ interface RedisConstructor {
   readonly Cluster: new (nodes: readonly RedisAddress[], settings: object) => RedisCluster;
 }
 
-const driver = lazyDriver<RedisConstructor | NodeRedisSingle>('redis', 'ioredis', () =>
-  loadIoredis().catch((error: unknown) => {
-    const fallback = isMissingPackage('ioredis', error) ? loadNodeRedis() : undefined;
-    if (!fallback) throw error;
-    return fallback;
-  }),
+const driver = lazyDriver<RedisConstructor | NodeRedisSingle>(
+  'redis',
+  'ioredis',
+  () =>
+    loadIoredis().catch((error: unknown) => {
+      const fallback = isMissingPackage('ioredis', error) ? loadNodeRedis() : undefined;
+      if (!fallback) throw error;
+      return fallback;
+    }),
+  'If you already have a client, such as one of @redis/client, pass it instead of the address.',
 );
 
 /** Loads the driver ahead of a start with a short timeout. Never rejects: the start reports a missing driver. */

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../../common/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
-import { NotSent, reasonOf } from '../redis-error.js';
+import { isConnectionLimit, NotSent, reasonOf } from '../redis-error.js';
 import { evictionWarning, parseInfo } from './redis-server-info.js';
 import { noResponse, setResponseTimer, within } from '../../../common/timeouts.js';
 
@@ -72,12 +72,17 @@ export async function probeHealth(probe: RedisNode, node: string, check: HealthC
   }
 }
 
-/** Returns the error of a temporary connection attempt, if any. Never rejects. */
+/**
+ * Returns the error of a temporary connection attempt, if any. A client without a handshake learns of the connection limit
+ * only from the reply to a command. Never rejects.
+ */
 export async function connectErrorOf(probe: RedisNode, clock: Clock): Promise<unknown> {
   let firstError: unknown;
   const onError = (error: unknown): void => void (firstError ??= error);
   probe.on('error', onError);
-  await within(clock, HEALTH_TIMEOUT_MS, probe.connect()).catch(onError);
+  const onRefusal = (error: unknown): void => (isConnectionLimit(error) ? onError(error) : undefined);
+  const pinged = probe.connect().then(() => probe.call('PING').catch(onRefusal));
+  await within(clock, HEALTH_TIMEOUT_MS, pinged).catch(onError);
   probe.disconnect();
   return firstError;
 }

@@ -11,6 +11,7 @@ export interface DuplicateOptions {
   readonly tls?: unknown;
   readonly db?: number;
   readonly connectTimeout?: number;
+  readonly disableClientInfo?: boolean;
   readonly retryStrategy?: ((attempt: number) => number) | null;
 }
 
@@ -32,6 +33,7 @@ export function duplicateOptions(options: NodeRedisOptions, settings: DuplicateO
     ...options,
     ...RESET_OPTIONS,
     ...('password' in settings && credentialsOf(settings)),
+    ...(settings.disableClientInfo && { disableClientInfo: true }),
     database: db,
     socket: socketOf(options.socket, settings),
   };

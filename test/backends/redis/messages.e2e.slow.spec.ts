@@ -1,0 +1,55 @@
+/** The causes that Redis errors name. As an application test, it also runs with ioredis 5. */
+import { expect, it } from '@jest/globals';
+import { Redis } from 'ioredis';
+import { LockService, type LockBackend } from 'nestjs-interlock';
+import { redis, redlock } from 'nestjs-interlock/redis';
+import { createClient } from 'redis';
+import { SystemClock } from '../../../lib/common/clock.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/until.js';
+
+/** Redlock nodes vote at once only with these settings. */
+const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
+const log = recordLog();
+const ignore = (): void => undefined;
+const context = { clock: new SystemClock(), identity: 'test', doubt: ignore, report: ignore };
+const failureOf = (backend: LockBackend): Promise<string> =>
+  backend.start(context).then(() => 'started', String);
+
+it('names the connection limit, whatever the client sends when it connects', async () => {
+  await using server = await RedisServer.start();
+  const admin = new Redis(server.url);
+  const ioredis = new Redis(server.url, { lazyConnect: true }).on('error', ignore);
+  const nodeRedis = createClient({ url: server.url }).on('error', ignore);
+  try {
+    await admin.config('SET', 'maxclients', '1', 'requirepass', 'secret');
+    const withLogin = `${server.url.replace('//', '//:secret@')}/2`;
+    for (const backend of [redis(server.url), redis(withLogin), redis(ioredis), redis(nodeRedis)])
+      expect(await failureOf(backend)).toContain('it has reached its connection limit: raise maxclients');
+  } finally {
+    for (const client of [admin, ioredis]) client.disconnect();
+    if (nodeRedis.isOpen) nodeRedis.destroy();
+  }
+});
+
+it.each([
+  ['redis', ([url = '']: string[]) => redis(url)],
+  ['redlock', (nodes: string[]) => redlock({ nodes, durable: true, nodeTimeout: '10s' })],
+])('%s names a cleared cache when a lock is gone', async (_, backendOf) => {
+  await using a = await RedisServer.start(...DURABLE);
+  await using b = await RedisServer.start(...DURABLE);
+  await using c = await RedisServer.start(...DURABLE);
+  const urls = [a.url, b.url, c.url];
+  const locks = new LockService(backendOf(urls));
+  await using _locks = { [Symbol.asyncDispose]: () => locks.stop() };
+  const lease = await locks.acquire('seat');
+  for (const url of urls) {
+    const cache = new Redis(url);
+    await cache.flushdb();
+    cache.disconnect();
+  }
+  const cause = 'as when a cache on the same Redis database is cleared';
+  await expect(lease.extend('30s')).rejects.toThrow(cause);
+  await until(() => log.warn.some((line) => line.includes(cause)), 'the warning');
+});
