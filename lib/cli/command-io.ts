@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { oneLine, printable } from '../common/errors.js';
 
-/** Longer cells do not affect the width of their column. */
-const MAX_COLUMN_WIDTH = 40;
+/** Longer cells do not affect the width of their column. The key of a tick has 26 characters besides its job's name. */
+const MAX_COLUMN_WIDTH = 100;
 
 /** One line, or several. A line break within a line is escaped, as are control characters. */
 export type Lines = string | readonly string[];

@@ -46,7 +46,7 @@ function createRunner(locks: object, runtime: ServiceRuntime, jobHooks: JobHooks
       closers: shutdown.closers,
       beginBootstrap: () => startup.beginBootstrap(),
       endBootstrap: () => startup.endBootstrap(),
-      afterBootstrap: (start) => startup.afterBootstrap(start),
+      afterBootstrap: (start) => startup.afterBootstrap(start, '@Consumes or @OnSignal'),
     },
     windDown: (step) => shutdown.runStep(step),
     random: () => Math.random(),

@@ -267,7 +267,8 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     if (this.handlers[0]) this.requireRecords(`${this.handlers[0].site} is a job handler`);
     const hasWork = this.registry.size + this.handlers.length > 0 || this.hasScheduled;
     if (hasWork || this.failures.hasListeners) await this.recording.open();
-    if (this.handlers.length > 0) this.context.startup.afterBootstrap(() => this.stored?.runner.start());
+    if (this.handlers.length > 0)
+      this.context.startup.afterBootstrap(() => this.stored?.runner.start(), '@JobHandler');
     for (const job of this.registry.all) this.schedule(job);
     this.listenerNames.start(this.failures.namedListeners);
   }

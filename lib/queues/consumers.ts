@@ -62,7 +62,7 @@ export class Consumers {
     onceAborted(shutdown.drained, () => this.handlers.interrupt());
     startup.afterBootstrap(() => {
       for (const method of methods) this.startSlots(method, stopped);
-    });
+    }, '@Consumes');
   }
 
   private startSlots(method: MarkedMethod<Consumer>, stopped: AbortSignal): void {

@@ -8,13 +8,21 @@ export interface Startup {
   /** Defers starts until {@link endBootstrap}. */
   beginBootstrap(): void;
   endBootstrap(): void;
-  /** Calls `start` when all bootstrap hooks have finished, or at shutdown if one failed. */
-  afterBootstrap(start: () => void): void;
+  /**
+   * Calls `start` when all bootstrap hooks have finished, or at shutdown if one failed.
+   *
+   * @param decorator that of the handlers which it starts, if any, for the warning about a long bootstrap
+   */
+  afterBootstrap(start: () => void, decorator?: string): void;
 }
 
 export class DeferredStartup implements Startup {
   private pendingStarts: (() => void)[] | undefined;
   private timer: Timer | undefined;
+  /** The decorators of the handlers that have asked to start. */
+  private readonly decorators = new Set<string>();
+  /** Whether the bootstrap is still running after `MAX_BOOTSTRAP_MS`. */
+  private isOverdue = false;
 
   constructor(
     private readonly clock: Clock,
@@ -29,19 +37,29 @@ export class DeferredStartup implements Startup {
     const { pendingStarts = [] } = this;
     this.timer?.clear();
     this.pendingStarts = this.timer = undefined;
+    this.isOverdue = false;
     for (const start of pendingStarts) start();
   }
 
-  afterBootstrap(start: () => void): void {
+  afterBootstrap(start: () => void, decorator?: string): void {
+    if (decorator !== undefined && !this.decorators.has(decorator)) {
+      this.decorators.add(decorator);
+      if (this.isOverdue) this.warnOfEarlyStart([decorator]);
+    }
     if (!this.pendingStarts) return start();
     this.pendingStarts.push(start);
     this.timer ??= this.clock.setTimer(() => this.startEarly(), MAX_BOOTSTRAP_MS);
   }
 
   private startEarly(): void {
-    this.warn(
-      `The application's bootstrap has not finished after ${MAX_BOOTSTRAP_MS / 1_000} s, so @Consumes and @OnSignal handlers start now. Move slow setup that they need from onApplicationBootstrap to onModuleInit.`,
-    );
+    if (this.decorators.size > 0) this.warnOfEarlyStart([...this.decorators]);
     this.endBootstrap();
+    this.isOverdue = true;
+  }
+
+  private warnOfEarlyStart(decorators: readonly string[]): void {
+    this.warn(
+      `The application's bootstrap has not finished after ${MAX_BOOTSTRAP_MS / 1_000} s, so ${decorators.join(' and ')} handlers start now. Move slow setup that they need from onApplicationBootstrap to onModuleInit.`,
+    );
   }
 }

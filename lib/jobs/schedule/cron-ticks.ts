@@ -52,7 +52,7 @@ export class CronTicks {
     if (schedule.kind === 'interval') return latestTick(intervalTicks(schedule.everyMs), nowMs, lookBackMs);
     if (!this.hasJobs(site))
       throw new LockConfigurationError(
-        `${site} runs once per tick, but no cron job is registered: check that ScheduleModule.forRoot() does not disable cron jobs and that the application has started. Nothing has run.`,
+        `${site} runs once per tick, but no cron job is registered, as in onModuleInit, before the scheduler starts. To run it at startup, call JobService.trigger() in onApplicationBootstrap. If the application has started, check that ScheduleModule.forRoot() does not disable cron jobs. Nothing has run.`,
       );
     return latestTick(this.finderOf(this.timers.optionsOf(schedule)), nowMs, lookBackMs);
   }

@@ -12,8 +12,8 @@ const MIN_REPORTED_MS = 1_000;
 
 /** Logs each outage and recovery once, however many operations notice it. Further failures go to the debug level. */
 export class OutageLogger {
-  /** The first and latest failure of the current outage. */
-  private sinceMs = 0;
+  /** The first failure of the current outage; undefined after a recovery. */
+  private sinceMs: number | undefined;
   private lastFailureAtMs = -Infinity;
   /** When a broken connection was last logged, and when the unrecovered one broke. */
   private loggedAtMs = -Infinity;
@@ -68,7 +68,7 @@ export class OutageLogger {
   nodeUp({ node, role }: Extract<LockEvent, { type: 'node-up' }>): void {
     const sinceMs = this.downSinceMs.get(node);
     this.downSinceMs.delete(node);
-    this.brokenSinceMs = undefined;
+    this.sinceMs = this.brokenSinceMs = undefined;
     this.recovered.push(`${node} (${role}) is up again${this.since(sinceMs)}`);
     this.throttle.schedule();
   }
@@ -76,7 +76,7 @@ export class OutageLogger {
   /** All servers are up. */
   end(): void {
     const { brokenSinceMs } = this;
-    this.brokenSinceMs = undefined;
+    this.sinceMs = this.brokenSinceMs = undefined;
     this.downSinceMs.clear();
     if (brokenSinceMs !== undefined)
       this.logger.log(`The lock server is responding again${this.since(brokenSinceMs)}.`);
@@ -91,7 +91,7 @@ export class OutageLogger {
   /** Records a failure and returns when the outage began. */
   private recordFailure(): number {
     const nowMs = this.clock.now();
-    if (nowMs - this.lastFailureAtMs >= OUTAGE_GAP_MS) this.sinceMs = nowMs;
+    if (this.sinceMs === undefined || nowMs - this.lastFailureAtMs >= OUTAGE_GAP_MS) this.sinceMs = nowMs;
     this.lastFailureAtMs = nowMs;
     return this.sinceMs;
   }
