@@ -42,7 +42,7 @@ export class SignalMethods {
       .filter(({ note }) => note.locks === this.locks)
       .map((method) => new SignalMethod(method, this.context, this.root));
     for (const listener of this.listeners) {
-      this.context.startup.afterBootstrap(() => listener.start());
+      this.context.startup.afterBootstrap(() => listener.start(), '@OnSignal');
       this.runtime.subscribe(listener);
     }
     if (this.listeners.length === 0) return;

@@ -29,6 +29,7 @@ export class HeldLockRegistry implements LeaseHost {
   private readonly handoff: LocalHandoff;
   /** A holder whose lease expired locally may still be running, so a cleanup must not cut `lockDelay` short. */
   private readonly hasLockDelay: boolean;
+  private readonly backendName: string;
   /** The latest log line that had to wait for the eviction notices. A shutdown awaits it. */
   private lossLogged: Promise<void> | undefined;
 
@@ -44,6 +45,7 @@ export class HeldLockRegistry implements LeaseHost {
   ) {
     const { clock, callTimeoutMs } = settings;
     this.hasLockDelay = (backend.traits.lockDelayMs ?? 0) > 0;
+    this.backendName = backend.traits.name;
     this.cleanups = new CleanupQueue(rootClock, limiters, events);
     this.renewer = new LeaseRenewer(
       rootClock,
@@ -92,6 +94,7 @@ export class HeldLockRegistry implements LeaseHost {
     const hold = new HeldLock(name, grant, options.renew, options.minHoldMs, this.settings.clock, waitQueue);
     hold.uncertain = uncertain;
     hold.pattern = options.pattern;
+    hold.backendName = this.backendName;
     hold.isKnownToLast = lasting !== undefined;
     hold.wasPassedOn = offer !== undefined;
     const localHandoffMs = handoffWindowMs(options);
