@@ -10,4 +10,11 @@ export default {
   excluded: [],
   // these only let its programs compile against the public declarations
   replacements: previous.replacements,
+  changes: [
+    {
+      file: '{locks/keys,module/remedies}.e2e.*',
+      titles: ['when a template names a destructured property', 'a destructured parameter'],
+      note: 'no longer fails at class definition',
+    },
+  ],
 };
