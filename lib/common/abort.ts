@@ -27,11 +27,14 @@ function notifyListeners(this: AbortSignal): void {
   for (const listener of [...listeners].reverse()) listener();
 }
 
-/** Whether the signal has aborted and the error is that abort, as thrown by `throwIfAborted`, `fetch`, timers and streams. */
+/**
+ * Whether the signal has aborted and the error is that abort, as thrown by `throwIfAborted`, `fetch`, timers and streams,
+ * or as the `CanceledError` of Axios.
+ */
 export function isAbortOf({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
   if (!aborted) return false;
   const { name, cause } = Object(thrown) as Partial<Error>;
-  return thrown === reason || cause === reason || name === 'AbortError';
+  return thrown === reason || cause === reason || name === 'AbortError' || name === 'CanceledError';
 }
 
 /**

@@ -140,7 +140,7 @@ describe.each(['Sentry', 'OpenTelemetry'] as const)('with %s', (tracker) => {
         expect(errors.map(({ message }) => message).sort()).toEqual(expected);
         for (const [message, method] of Object.entries(ERRORS)) {
           const functions = expect.arrayContaining([expect.stringContaining(method)]);
-          expect(errors).toContainEqual({ type: 'error', message, functions });
+          expect(errors).toContainEqual({ type: 'error', message, functions, isHandled: false });
         }
       },
     );

@@ -6,6 +6,8 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
+  currentLease,
+  LeaderOnly,
   LeaderService,
   Locked,
   LockModule,
@@ -63,6 +65,12 @@ const ENDINGS: [string, (signal: AbortSignal) => Promise<unknown>, number][] = [
     0,
   ],
   ['nothing for an AbortError of its signal', (signal) => sleep(3_600_000, undefined, { signal }), 0],
+  [
+    'nothing for the CanceledError of Axios',
+    (signal) =>
+      once(signal, 'abort').then(() => Promise.reject(Object.assign(new Error(), { name: 'CanceledError' }))),
+    0,
+  ],
   ['an error of its own after its signal has aborted', (signal) => once(signal, 'abort').then(fail), 1],
 ];
 
@@ -120,6 +128,43 @@ describe('an @OnSignal method', () => {
     expect(await app.get(SignalService).broadcast('changed')).toBe(1);
     await clock.settle();
     expect(failures).toEqual([]);
+  });
+});
+
+describe.each([
+  ['signal', OnSignal, () => app.get(SignalService).broadcast('work')],
+  ['consumer', Consumes, () => app.get(QueueService).push('work', 1)],
+])('a guarded %s handler', (kind, Handles, send) => {
+  describe.each([
+    ['its atMost', Locked('key', { atMost: '1s' }), () => clock.advance(1_000)],
+    ['the loss of its lock', Locked('key'), () => app.get(LockService).forceRelease('key')],
+    ['the end of its term', LeaderOnly(), () => app.get(LeaderService).resign()],
+  ])('that is stopped by %s', (_cause, guard, stop) => {
+    it.each(ENDINGS)('emits %s', async (_title, end, count) => {
+      const signals: AbortSignal[] = [];
+      await start([Handles('work'), guard], () => {
+        const { signal } = currentLease()!;
+        return signals.push(signal) === 1 && end(signal);
+      });
+      await send();
+      await clock.settle();
+      await stop();
+      await clock.settle();
+      expect([signals[0]?.aborted, failures]).toEqual([true, Array(count).fill(failureOf(kind))]);
+    });
+  });
+
+  it('emits nothing if the shutdown cancels its wait for the lock', async () => {
+    await start([Handles('work'), Locked('key', { wait: '1h' })], fail);
+    const locks = app.get(LockService);
+    await locks.acquire('key');
+    await send();
+    await clock.settle();
+    expect(locks.gauges.waiting).toBe(1);
+    const closed = app.close();
+    await clock.advance(20_000);
+    await closed;
+    expect([locks.gauges.waiting, failures]).toEqual([0, []]);
   });
 });
 

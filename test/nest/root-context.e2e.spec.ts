@@ -1,10 +1,10 @@
 /** The async context that background work inherits. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, expect, it } from '@jest/globals';
-import type { INestApplication } from '@nestjs/common';
+import type { INestApplication, Type } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { JobHandler, JobService, LockModule, memory, OnElected } from 'nestjs-interlock';
+import { JobHandler, JobService, Locked, LockModule, LockService, memory, OnElected } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { until } from '../support/until.js';
@@ -47,7 +47,7 @@ class Handlers {
   }
 }
 
-async function create(): Promise<INestApplication> {
+async function create(provider: Type = Handlers): Promise<INestApplication> {
   const module = await Test.createTestingModule({
     imports: [
       LockModule.forRoot({ backend: memory() }),
@@ -55,7 +55,7 @@ async function create(): Promise<INestApplication> {
       QueueModule.forRoot(),
       SignalModule.forRoot(),
     ],
-    providers: [Handlers],
+    providers: [provider],
   }).compile();
   const app = module.createNestApplication({ logger: false });
   apps.push(app);
@@ -95,6 +95,28 @@ it('handlers get the store of their own initialization, and not that of the crea
   await storage.run('first', () => first.init());
   await storage.run('second', () => second.init());
   expect([await storesOf(first), await storesOf(second)]).toEqual([allWith('first'), allWith('second')]);
+});
+
+it('handlers wait for a lock under which the application initializes', async () => {
+  const steps: string[] = [];
+  class Reader {
+    @OnElected() @Locked('schema') async elected(): Promise<void> {
+      steps.push('read');
+    }
+    @OnSignal('changed') @Locked('schema') async changed(): Promise<void> {
+      steps.push('read');
+    }
+  }
+  const app = await create(Reader);
+  const locks = app.get(LockService);
+  await locks.using('schema', async () => {
+    await app.init();
+    await app.get(SignalService).broadcast('changed');
+    await until(() => locks.gauges.waiting + steps.length >= 2, 'both handlers are called');
+    steps.push('migrated');
+  });
+  await until(() => steps.length === 3, 'both handlers have run');
+  expect(steps).toEqual(['migrated', 'read', 'read']);
 });
 
 it('a store that one handler enters does not reach the others', async () => {

@@ -1,6 +1,11 @@
 /** What a tracker in a child process would have sent to its server. */
 export type Report =
-  | { readonly type: 'error'; readonly message: string; readonly functions: readonly string[] }
+  | {
+      readonly type: 'error';
+      readonly message: string;
+      readonly functions: readonly string[];
+      readonly isHandled: boolean | undefined;
+    }
   | {
       readonly type: 'span';
       readonly name: string;

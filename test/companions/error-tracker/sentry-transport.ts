@@ -18,7 +18,12 @@ function reportSpan({ name = '', trace_id = '', start_timestamp = 0, attributes,
 function reportError({ exception, message = '' }: Event): void {
   const thrown = exception?.values?.at(-1);
   const functions = thrown?.stacktrace?.frames?.map((frame) => frame.function ?? '') ?? [];
-  report({ type: 'error', message: thrown?.value ?? message, functions });
+  report({
+    type: 'error',
+    message: thrown?.value ?? message,
+    functions,
+    isHandled: thrown?.mechanism?.handled,
+  });
 }
 
 /** Sentry 10 sends a trace as one transaction, and Sentry 11 as a stream of spans. */
