@@ -1,7 +1,9 @@
-import { transformSync } from '@swc/core';
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { entries } from './build/entries.mjs';
+import { compile } from './compile.mjs';
+
+export { compile };
 
 const root = new URL('../', import.meta.url);
 
@@ -29,24 +31,4 @@ export function load(url, context, nextLoad) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return nextLoad(url, context);
   const source = compile(url, readFileSync(fileURLToPath(url), 'utf8'));
   return { format: 'module', source, shortCircuit: true };
-}
-
-/**
- * The JavaScript of a TypeScript file.
- * @param {string} url
- * @param {string} source
- */
-export function compile(url, source) {
-  const { code } = transformSync(source, {
-    filename: fileURLToPath(url),
-    swcrc: false,
-    sourceMaps: 'inline',
-    jsc: {
-      target: 'es2022',
-      parser: { syntax: 'typescript', decorators: true },
-      transform: { decoratorMetadata: true, legacyDecorator: true },
-    },
-    module: { type: 'es6' },
-  });
-  return code;
 }
