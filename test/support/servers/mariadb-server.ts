@@ -2,8 +2,9 @@ import { readdirSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { findMariadb } from '../../../scripts/servers/programs.mjs';
-import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { asUser, UNPRIVILEGED } from '../processes/guarded-process.js';
+import { createDataDirectory } from './data-template.js';
+import { DatabaseServer, scratchFolder } from './database-server.js';
+import { UNPRIVILEGED } from '../processes/guarded-process.js';
 import { freePort } from '../network/ports.js';
 import { queryMysql, terminateMysql, wipeMysql, type Rows } from './mysql-database.js';
 
@@ -23,14 +24,15 @@ export class MariadbServer extends DatabaseServer {
   static async start(...settings: string[]): Promise<MariadbServer> {
     const folder = await scratchFolder('mariadb', UNPRIVILEGED);
     const install = [
+      programs().install,
       '--no-defaults',
       '--auth-root-authentication-method=normal',
       '--skip-test-db',
       `--datadir=${join(folder, 'data')}`,
       // A starting server deletes temporary files, including those of other servers.
       `--tmpdir=${folder}`,
-    ];
-    await run(...asUser(UNPRIVILEGED, programs().install, install), { cwd: folder });
+    ] as const;
+    await createDataDirectory(folder, [programs().server, '--no-defaults', '--version'], install);
     const server = new MariadbServer(await freePort(), folder, settings);
     await server.boot();
     await server.query(`CREATE DATABASE ${DATABASE}`, 'mysql');

@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import pg from 'pg';
 import { scratchPostgres } from '../../../scripts/servers/programs.mjs';
+import { createDataDirectory } from './data-template.js';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
 import { asUser, UNPRIVILEGED } from '../processes/guarded-process.js';
 import { freePort } from '../network/ports.js';
@@ -25,8 +26,8 @@ export class PostgresServer extends DatabaseServer {
   /** @param settings as in `max_connections=20` */
   static async start(...settings: string[]): Promise<PostgresServer> {
     const folder = await scratchFolder('postgres', UNPRIVILEGED);
-    const [initdb, ...given] = plan().make;
-    await run(...asUser(UNPRIVILEGED, initdb, given), { cwd: folder });
+    const { make } = plan();
+    await createDataDirectory(folder, [make[0], '--version'], make);
     const server = new PostgresServer(await freePort(), folder, settings);
     await server.boot();
     return server;
