@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { findZookeeper } from '../../../scripts/servers/programs.mjs';
 import { DatabaseServer, scratchFolder } from './database-server.js';
 import { freePort } from '../network/ports.js';
@@ -16,6 +15,7 @@ const CALL_LIMIT_MS = 5_000;
 /** Three servers on a busy machine were seen to need ten seconds. */
 const AGREEMENT_LIMIT_MS = 15_000;
 const MAX_ATTEMPTS = 3;
+const NOT_SERVING = 'is not currently serving requests\n';
 
 /** The addresses of an ensemble member. */
 interface Member {
@@ -95,7 +95,13 @@ export class ZookeeperServer extends DatabaseServer {
     try {
       await once(socket, 'connect');
       socket.write(word);
-      return await text(socket);
+      let response = '';
+      for await (const chunk of socket.setEncoding('utf8')) {
+        response += String(chunk);
+        // Early in its startup, 3.8.0 fails to close the connection after this response.
+        if (response.endsWith(NOT_SERVING)) break;
+      }
+      return response;
     } finally {
       clearTimeout(limit);
       socket.destroy();
