@@ -9,6 +9,7 @@ import { isAbsolute, join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
 import { asciiOnly } from './ascii-only.mjs';
+import { buildIfChanged } from './build-record.mjs';
 import { plainExports } from './plain-exports.mjs';
 import { entries } from './entries.mjs';
 import { buildPage, embedPage } from './console-page.mjs';
@@ -118,8 +119,7 @@ async function restoreDeprecations(file) {
   await writeFile(file, text.slice(0, start) + list);
 }
 
-await script(async () => {
-  await embedScripts();
+async function buildPackage() {
   // The bundler resolves symbolic links, and the temporary folder of macOS lies behind one.
   const compiled = await mkdtemp(join(await realpath(tmpdir()), 'nestjs-interlock-build-'));
   try {
@@ -136,4 +136,9 @@ await script(async () => {
   } finally {
     await rm(compiled, { recursive: true, force: true });
   }
+}
+
+await script(async () => {
+  await embedScripts();
+  await buildIfChanged(root, buildPackage);
 });
