@@ -24,6 +24,8 @@ let server: RedisServer;
 let observer: LockService;
 let client: Redis;
 let events: string[];
+/** A failed test leaves work and services running, which would keep Jest from exiting. */
+const cleanups: (() => unknown)[] = [];
 const SETTINGS = { prefix: 'shop', callTimeout: '10s', shutdownTimeout: '30s' } as const;
 
 beforeAll(async () => {
@@ -40,7 +42,8 @@ beforeEach(async () => {
     disconnect(reconnect);
   };
 });
-afterEach(() => {
+afterEach(async () => {
+  for (const cleanUp of cleanups.splice(0).reverse()) await cleanUp();
   if (!events.includes('client')) client.disconnect();
 });
 afterAll(async () => {
@@ -96,7 +99,9 @@ async function start(imports: DynamicModule[], isInstrumented = false) {
     abortOnError: false,
     ...(isInstrumented && { instrument: proxyingInstrument() }),
   });
-  const { signal } = await app.get(LockService).acquire('held');
+  const locks = app.get(LockService);
+  cleanups.push(() => locks.stop());
+  const { signal } = await locks.acquire('held');
   signal.addEventListener('abort', () => events.push('locks'));
   return app;
 }
@@ -128,10 +133,21 @@ const LAYOUTS: Record<string, () => DynamicModule[]> = {
   },
 };
 
-/** Resolves when the module has begun to wait for the running work. */
-function startOfWait(): Promise<unknown> {
+/** Resolves when the module has begun to wait for the running work. Rejects if the shutdown goes on without that wait. */
+async function startOfWait(): Promise<void> {
   const wait = jest.spyOn(RunningWork.prototype, 'awaitCurrent');
-  return until(() => wait.mock.calls.length > 0, 'the wait for running work');
+  const finish = jest.spyOn(RunningWork.prototype, 'finish');
+  const hasGoneOn = (): boolean => finish.mock.calls.length > 0 || events.includes('client');
+  await until(() => wait.mock.calls.length > 0 || hasGoneOn(), 'the wait for running work');
+  expect(wait).toHaveBeenCalled();
+}
+
+/** Awaits a promise that a faulty shutdown would leave pending, with the time limit of `until`. */
+async function settled<T>(promise: Promise<T>, what: string): Promise<T> {
+  let isSettled = false;
+  void Promise.allSettled([promise]).then(() => (isSettled = true));
+  await until(() => isSettled, what);
+  return promise;
 }
 
 /** Starts locked work, which lasts until the gate opens. */
@@ -142,7 +158,8 @@ async function startWork(locks: LockService, key = 'report') {
     await resumed.opened;
     events.push(key);
   });
-  await started.opened;
+  cleanups.push(() => resumed.open());
+  await Promise.race([started.opened, work]);
   return { work, resumed };
 }
 
@@ -225,7 +242,7 @@ test('the wait ends at shutdownTimeout', async () => {
   await clock.advance(4_999);
   expect(events).toEqual([]);
   await clock.advance(1);
-  await closed;
+  await settled(closed, 'the end of the shutdown');
   expect(events).toEqual(['client', 'locks']);
   resumed.open();
   await Promise.allSettled([work]);
@@ -237,6 +254,10 @@ test('two services with separate clients both finish their work and release thei
   const owner = moduleOf([], () => [client, other].forEach((one) => one.disconnect()));
   const app = await start([LockModule.forRoot(options()), otherLocks, owner]);
   const locks = app.get<LockService>(lockServiceToken('other'));
+  cleanups.push(async () => {
+    await locks.stop();
+    other.disconnect();
+  });
   await locks.acquire('other');
   const { work, resumed } = await startWork(locks);
   await Promise.all([startOfWait().then(() => resumed.open()), app.close(), work]);
@@ -262,7 +283,7 @@ test('SIGTERM lets running work finish after onModuleDestroy has closed the clie
   app.onLine((line) => lines.push(line));
   await untilReady(() => lines.includes('started'), 'the work to start');
   app.child.kill('SIGTERM');
-  await once(app.child, 'close');
+  await settled(once(app.child, 'close'), 'the exit of the application');
   expect(lines).toEqual(['started', 'finished']);
   expect(await observer.inspect('held')).toBeNull();
   expect(await observer.clearOnce('report')).toBe(true);
