@@ -230,9 +230,12 @@ describe('a MongoDB batch', () => {
   });
 
   it('is cleaned up after a lost response, and its entries are retried if they can wait', async () => {
-    const batching = mongodb(fixture.urlOf(proxy), { maxPoolSize: 2, changeStream: false });
+    const options = { maxPoolSize: 2, changeStream: false, requestTimeout: '30s' } as const;
+    const batching = mongodb(fixture.urlOf(proxy), options);
     const counts = countBatches(batching);
-    const locks = new LockService(batching, { prefix: 'lossy', callTimeout: '5s', wait: '1m', ttl: '10m' });
+    // The releases of the lost batch are retried one at a time, and one call timeout covers the batch and all of them.
+    // That takes over 5 s when mongod has to compete for the CPU.
+    const locks = new LockService(batching, { prefix: 'lossy', callTimeout: '25s', wait: '1m', ttl: '10m' });
     const keys = times(20, String);
     const areFree = async () =>
       (await other.inspectAll!(keys.map((key) => `lossy:${key}`))).every((lock) => lock === null);
