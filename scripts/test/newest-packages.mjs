@@ -1,10 +1,11 @@
 /**
- * `npm run test:newest`: runs the tests that depend on other libraries' internals, on the newest release of each major
- * version that the tests use. It works in a copy of the working tree, so the lockfiles here do not change.
+ * `npm run test:newest`: runs the tests that depend on other libraries' internals, and the contract of each driver. Peer
+ * dependencies get the latest release that our package accepts, and other packages the newest within their ranges. It
+ * works in a copy of the working tree, so the lockfiles here do not change.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../run.mjs';
@@ -25,13 +26,22 @@ async function copyWorkingTree(copy) {
     if (existsSync(join(root, servers))) symlinkSync(join(root, servers), join(copy, servers));
 }
 
+/** The peers that accept any version. For the others, the tests already use the newest accepted major version. */
+function unboundedPeers() {
+  const { peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  return Object.keys(peerDependencies).filter((name) => peerDependencies[name] === '*');
+}
+
 /** @param {string} copy */
 async function installNewest(copy) {
   /** @param {string} folder @param {...string} args */
   const npm = (folder, ...args) => run('npm', args, { cwd: join(copy, folder), timeout: UPDATE_TIMEOUT_MS });
   await Promise.all(PACKAGE_FOLDERS.map((folder) => npm(folder, 'update', '--package-lock-only')));
+  // Other packages may not accept the latest release of a peer yet, but their ranges are not under test.
+  const latest = unboundedPeers().map((name) => `${name}@latest`);
+  await npm('.', 'install', '--package-lock-only', '--force', '--save-dev', ...latest);
   // The test command installs the other folders.
-  await npm('.', 'ci');
+  await npm('.', 'ci', '--force');
 }
 
 await script(async () => {

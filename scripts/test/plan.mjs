@@ -27,11 +27,14 @@ export const INTERNALS_TESTS = [
   'test/{module,nest,integrations,locks/{boundaries,handlers,results}}/*',
   'test/{jobs/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
   'test/backends/{connection/closed-client.e2e,redis/{shared-redis-client.e2e,traced-client},sql/supplied-sessions}',
-  'test/companions/{bullmq,cqrs,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
+  'test/companions/{bullmq,cqrs,error-tracker,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
   'test/companions/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
 ];
 
 const dependsOnInternals = matcher(...INTERNALS_TESTS);
+
+/** The backend contract, once for each driver. ZooKeeper needs no driver. */
+const isDriverContract = matcher('test/conformance/{redis,node-redis,postgres,mysql,mongodb,etcd}');
 
 /** Of those, the ones that are repeated on Nest 10 and 11. */
 const dependsOnNestInternals = matcher('test/{module,nest}/*', 'test/locks/handlers/differential');
@@ -42,6 +45,7 @@ const dependsOnNestInternals = matcher('test/{module,nest}/*', 'test/locks/handl
  * @param {string} file relative to the repository root
  */
 export function checksInternals(project, file) {
+  if (isDriverContract(file)) return project === 'nest-12';
   if (!dependsOnInternals(file) || tierOf('nest-12', file) === 'exhaustive') return false;
   return tierOf(project, file) !== 'exhaustive' || dependsOnNestInternals(file);
 }
