@@ -1,12 +1,13 @@
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { root } from '../scripts/run.mjs';
 import { TABLE } from '../scripts/test/change-table.mjs';
 import { changedPaths, choicesFor, rowsOf } from '../scripts/test/changes.mjs';
-import { longestFirst } from '../scripts/test/durations.mjs';
+import { longestFirst, readCommittedDurations } from '../scripts/test/durations.mjs';
+import { partOf } from '../scripts/test/parts.mjs';
 import { checksInternals, INTERNALS_TESTS, matcher, prerequisitesOf, tierOf } from '../scripts/test/plan.mjs';
 
 it('finds the servers that a test starts through its support modules', () => {
@@ -63,7 +64,74 @@ it('starts files without a recorded duration first, and then the longest', () =>
   ]);
 });
 
+it('refuses npm test on Windows before it installs anything', () => {
+  const cwd = mkdtempSync(join(tmpdir(), 'interlock-windows-'));
+  try {
+    cpSync(join(root, 'scripts'), join(cwd, 'scripts'), { recursive: true });
+    writeFileSync(
+      join(cwd, 'windows.cjs'),
+      "Object.defineProperty(process, 'platform', { value: 'win32' });",
+    );
+    const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+      scripts: { test: string };
+    };
+    const env = { ...process.env, NODE_OPTIONS: '--require ./windows.cjs' };
+    const { status, stderr } = spawnSync(scripts.test, { cwd, env, shell: true, encoding: 'utf8' });
+    expect(stderr).toContain('Use the dev container');
+    expect(stderr).not.toContain('Installing');
+    expect(status).toBe(1);
+  } finally {
+    rmSync(cwd, { recursive: true, force: true });
+  }
+});
+
+describe('the parts of the servers step', () => {
+  const WORKERS = 4;
+  const tests = ['nest-10', 'nest-11', 'nest-12']
+    .flatMap((project) => specs.map((file) => ({ project, file })))
+    .filter(({ project, file }) => tierOf(project, file) === 'ci');
+  const namesOf = (some: typeof tests) => some.map(({ project, file }) => `${project} ${file}`).toSorted();
+
+  /** The parts that GitHub's steps pass to `npm run test:ci`. */
+  function partsOnGitHub(): string[] {
+    const workflow = readFileSync(join(root, '.github/workflows/ci.yml'), 'utf8');
+    const script = readFileSync(join(root, '.ci/run'), 'utf8');
+    return [...script.matchAll(/^step_(\S+)\(\) \{ npm run test:ci -- --part (\S+); \}/gm)]
+      .filter(([, step]) => workflow.includes(`"${step}"`))
+      .map(([, , part = '']) => part);
+  }
+
+  it.each([
+    ['with the stored durations', readCommittedDurations()],
+    ['without a stored duration', {}],
+  ])('cover every file once, %s', (_, durations) => {
+    // Jest may list the files in another order on each machine.
+    const parts = partsOnGitHub().map((part, nth) =>
+      partOf(nth === 1 ? tests.toReversed() : tests, part, durations, WORKERS),
+    );
+    expect(parts).toHaveLength(3);
+    expect(namesOf(parts.flat())).toEqual(namesOf(tests));
+  });
+
+  it('take the same time, in which a file that runs alone occupies every worker', () => {
+    const alone = 'test/faults/stalls/stalls.slow.spec.ts';
+    const durations = { short: 10, [alone]: 10, medium: 30, long: 40 };
+    const some = Object.keys(durations).map((file) => ({ project: 'nest-12', file }));
+    const filesOf = (part: string) => partOf(some, part, durations, WORKERS).map(({ file }) => file);
+    expect(['1/3', '2/3', '3/3'].map(filesOf)).toEqual([['long'], [alone], ['medium', 'short']]);
+  });
+
+  it.each(['', '2', '0/3', '4/3'])('do not include "%s"', (part) => {
+    expect(() => partOf(tests, part, {}, WORKERS)).toThrow(`Invalid part "${part}"`);
+  });
+});
+
 describe('test:newest', () => {
+  it.each(['redis', 'node-redis', 'postgres', 'mysql', 'mongodb', 'etcd'])('runs the %s contract', (name) => {
+    const contracts = specs.filter((file) => matcher(`test/conformance/${name}`)(file));
+    expect(contracts.map((file) => checksInternals('nest-12', file))).toEqual([true]);
+  });
+
   it('names only tests that exist', () => {
     expect(INTERNALS_TESTS.filter((glob) => !specs.some((file) => matcher(glob)(file)))).toEqual([]);
   });
@@ -109,6 +177,11 @@ describe('test:changed', () => {
       expect(selectedBy(path)).toContain('test/locks/call-cost/call-cost.slow.spec.ts');
     },
   );
+
+  it('selects the tests of backends and jobs for the core', () => {
+    const selected = new Set(selectedBy('lib/core/lease/releaser.ts'));
+    expect(inCi.filter((file) => /^test\/(backends|jobs)\//.test(file) && !selected.has(file))).toEqual([]);
+  });
 
   it.each(['package.json', 'lib/new-feature/index.ts', 'lib/backends/new/index.ts', 'test/new/helper.ts'])(
     'selects everything for %s, which has no row',

@@ -21,11 +21,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The steps of .ci/run, or `npm run test:all` at night.
+        # The steps of .ci/run with `servers` in three parts, or `npm run test:all` at night.
         step: >-
           ${{ fromJSON(github.event_name == 'schedule'
             && '["exhaustive"]'
-            || '["check", "test", "servers", "compat", "simulate", "package"]') }}
+            || '["check", "test", "servers-1", "servers-2", "servers-3", "compat", "simulate", "package"]') }}
         node: [24]
         include:
           - { step: test, node: 20 }

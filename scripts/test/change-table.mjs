@@ -62,7 +62,7 @@ export const TABLE = [
   ),
   source('{locks,nest,runtime,integrations}/**', '{companions,monitoring}/*'),
   source('{core,storage,testing}/**', 'conformance/*'),
-  source('core/**', '{faults,leadership}/**/*'),
+  source('core/**', '{backends,faults,jobs,leadership}/**/*'),
   source('storage/**', '{jobs,leadership,sharding,queues,signals,latches}/**/*'),
   { ...source('compat/**', 'module/copies.e2e'), scripts: ['compat'] },
   { paths: 'lib/{common,spi}/**', tests: ['**/*'] },
@@ -85,7 +85,7 @@ export const TABLE = [
   { paths: 'sample/**', tests: ['test/sample/*'] },
   { paths: 'bench/**', tests: ['test/bench/*'] },
   { paths: 'site/**', tests: [], scripts: ['docs:build'] },
-  { paths: 'scripts/test/{change-table.mjs,plan.mjs,durations.json}', tests: ['test/test-plan'] },
+  { paths: 'scripts/test/{change-table.mjs,parts.mjs,plan.mjs,durations.json}', tests: ['test/test-plan'] },
   { paths: 'test/compat/**', tests: [], scripts: ['compat'] },
   { paths: 'test/package/**', tests: ['test/package/*'], scripts: ['smoke'] },
   // the static checks cover these

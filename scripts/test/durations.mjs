@@ -10,8 +10,13 @@ const COMMITTED = join(root, 'scripts/test/durations.json');
 const RECORDED = join(root, '.tmp/durations.json');
 
 /** @returns {Record<string, number>} */
+export function readCommittedDurations() {
+  return JSON.parse(readFileSync(COMMITTED, 'utf8'));
+}
+
+/** @returns {Record<string, number>} */
 export function readDurations() {
-  return JSON.parse(readFileSync(existsSync(RECORDED) ? RECORDED : COMMITTED, 'utf8'));
+  return existsSync(RECORDED) ? JSON.parse(readFileSync(RECORDED, 'utf8')) : readCommittedDurations();
 }
 
 /** @param {readonly { path: string, seconds: number }[]} files */

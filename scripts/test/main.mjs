@@ -2,19 +2,21 @@
  * Runs Jest, after obtaining what the selected tests need. Without arguments it runs the quick tier; `--tier ci` runs the
  * rest of CI's selection, and `--tier all` every test in every variant. `--tier internals` runs the tests that depend on
  * other libraries' internals, and `--tier coverage` reports which lines of `lib/` the tests reach.
+ * `--part 2/3` after a tier runs the second of three parts that take about the same time.
  * `--changed [REV]` runs the static checks and the tests of a change. Other arguments are passed to Jest.
  *
  * Tests whose prerequisites cannot be obtained are listed at the end. With INTERLOCK_REQUIRE_ALL set, that is a failure.
  */
 import { spawnSync } from 'node:child_process';
 import { relative } from 'node:path';
+import './check-platform.mjs';
 import { jest, runTests } from './jest/run-jest.mjs';
 import { ensure, obtain } from '../servers/prerequisites.mjs';
-import { LINUX_ADVICE } from '../servers/programs.mjs';
 import { root, script } from '../run.mjs';
 import { printSummary } from './jest/run-summary.mjs';
 import { changedPaths, selectTests } from './changes.mjs';
-import { longestFirst, readDurations, recordDurations } from './durations.mjs';
+import { longestFirst, readCommittedDurations, readDurations, recordDurations } from './durations.mjs';
+import { partOf } from './parts.mjs';
 import { checksInternals, countsForCoverage, needsBothCores, prerequisitesOf, tierOf } from './plan.mjs';
 
 const PROJECTS = ['nest-12', 'nest-11', 'nest-10'];
@@ -100,14 +102,19 @@ async function runSelection(selection, tier) {
   if (missing.size > 0) reportMissing(tests, missing);
 }
 
-/** @param {string} tier */
-async function runTier(tier) {
+/**
+ * @param {string} tier
+ * @param {string} [part] such as `2/3`
+ */
+async function runTier(tier, part = '1/1') {
   if (!TIERS.includes(tier)) throw new Error(`Unknown tier "${tier}". Choose from: ${TIERS.join(', ')}.`);
   const tests = listTests().filter((test) =>
     tier === 'internals' ? checksInternals(test.project, test.file) : tier === 'all' || test.tier === tier,
   );
-  if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
-  await runSelection(tests, tier);
+  // The local record differs between machines, which must agree on the parts.
+  const selection = partOf(tests, part, readCommittedDurations(), CI_WORKERS);
+  if (selection.length === 0) throw new Error(`Part ${part} of the tier "${tier}" has no tests.`);
+  await runSelection(selection, tier);
 }
 
 /** @param {string} name */
@@ -155,10 +162,10 @@ function runsOnNest10(args) {
 }
 
 await script(async () => {
-  if (process.platform === 'win32') throw new Error(LINUX_ADVICE);
   const args = process.argv.slice(2);
   if (args[0] === '--changed') return runChanged(args[1] ?? 'HEAD');
   if (args[0] === '--tier' && args[1] === 'coverage') return runCoverage();
+  if (args[0] === '--tier' && args[2] === '--part') return runTier(args[1] ?? '', args[3] ?? '');
   if (args.length === 0 || args[0] === '--tier') return runTier(args[1] ?? 'quick');
   const project = runsOnNest10(args) ? 'nest-10' : undefined;
   await ensure(listFiles(args).flatMap((file) => prerequisitesOf(file, project)));
