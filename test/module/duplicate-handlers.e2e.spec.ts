@@ -36,6 +36,10 @@ describe.each([
     ]);
   });
 
+  test('gets the advice of subclasses only if it can have them', async () => {
+    expect((await warningsOf([Feed], [Feed])).join().includes('subclass')).toBe(name !== '@JobHandler');
+  });
+
   test('is not reported for an alias', async () => {
     expect(await warningsOf([Feed, { provide: 'alias', useExisting: Feed }])).toEqual([]);
   });

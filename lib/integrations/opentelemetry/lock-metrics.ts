@@ -115,6 +115,7 @@ export class LockMetrics {
         return this.errors.add(1, this.base);
       case 'elected':
       case 'deposed':
+      case 'handler-failed':
       case 'job-failed':
       case 'message-pushed':
       case 'message-handled':

@@ -21,6 +21,10 @@ export function* duplicateHandlerWarnings(providers: NestProviders): Iterable<st
 }
 
 export function duplicateHandlerWarning(site: string, decorator: string, instances: number): string {
-  const who = decorator === '@JobHandler' ? 'of which only one runs it' : 'each of which runs it';
-  return `${site} has ${decorator}, and its class has ${instances} instances, ${who}; ${PROVIDE_ONCE}.`;
+  // Subclasses would be two job handlers of one name, which fails the startup.
+  const rest =
+    decorator === '@JobHandler'
+      ? 'of which only one runs it; provide the class in one module'
+      : `each of which runs it; ${PROVIDE_ONCE}`;
+  return `${site} has ${decorator}, and its class has ${instances} instances, ${rest}.`;
 }

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { LockService } from 'nestjs-interlock';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { redisError } from '../../../lib/backends/redis/redis-error.js';
 import { Certificate } from '../../support/servers/certificate.js';
@@ -128,10 +129,11 @@ describe('Redis server errors', () => {
     const before = await fixture.admin.config('GET', 'maxclients');
     await set('maxclients', '1');
     try {
-      const { certainty, message } = await failureOf(fixture.connect());
       // retryable, because old instances may still hold their connections
-      expect(certainty).toBe('unknown');
-      expect(message).toContain('it has reached its connection limit: raise maxclients');
+      expect((await failureOf(fixture.connect())).certainty).toBe('unknown');
+      await expect(
+        new LockService(redis(fixture.server.url), { startTimeout: '3s' }).start(),
+      ).rejects.toThrow('it has reached its connection limit: raise maxclients');
     } finally {
       await set('maxclients', String(before[1]));
     }

@@ -1,8 +1,11 @@
 /** The causes that Redis errors name. As an application test, it also runs with ioredis 5. */
+import { once } from 'node:events';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { redis, redlock } from 'nestjs-interlock/redis';
+import { ManualClock } from 'nestjs-interlock/testing';
 import { createClient } from 'redis';
 import { SystemClock } from '../../../lib/common/clock.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
@@ -11,6 +14,7 @@ import { until } from '../../support/until.js';
 
 /** Redlock nodes vote at once only with these settings. */
 const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
+const LIMIT = 'it has reached its connection limit: raise maxclients';
 const log = recordLog();
 const ignore = (): void => undefined;
 const context = { clock: new SystemClock(), identity: 'test', doubt: ignore, report: ignore };
@@ -25,11 +29,35 @@ it('names the connection limit, whatever the client sends when it connects', asy
   try {
     await admin.config('SET', 'maxclients', '1', 'requirepass', 'secret');
     const withLogin = `${server.url.replace('//', '//:secret@')}/2`;
+    // The reason may be known only to a later attempt, which a starting lock service makes.
     for (const backend of [redis(server.url), redis(withLogin), redis(ioredis), redis(nodeRedis)])
-      expect(await failureOf(backend)).toContain('it has reached its connection limit: raise maxclients');
+      await until(async () => (await failureOf(backend)).includes(LIMIT), 'the limit is named', 20_000, 100);
   } finally {
     for (const client of [admin, ioredis]) client.disconnect();
     if (nodeRedis.isOpen) nodeRedis.destroy();
+  }
+});
+
+it('does not wait for the reason of a hang-up, and does not blame the limit for one', async () => {
+  const sockets: Socket[] = [];
+  // Hangs up on each attempt to start, and never responds to the probe that follows it.
+  const server = createServer((socket) => {
+    socket.on('error', ignore).resume();
+    if (sockets.push(socket) % 2 === 1) socket.once('data', () => socket.resetAndDestroy());
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const backend = redis(`redis://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  // On this clock, a wait for the probe would never end.
+  const clock = new ManualClock();
+  try {
+    for (const connections of [2, 4]) {
+      await expect(backend.start({ ...context, clock })).rejects.toThrow('cannot be reached');
+      await until(() => sockets.length === connections, 'the probe connects');
+    }
+  } finally {
+    await clock.advance(1_000);
+    for (const socket of sockets) socket.destroy();
+    server.close();
   }
 });
 

@@ -2,14 +2,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import { FailoverMonitor } from './failover-monitor.js';
 import { fenceName, lockName, prefixOf } from '../operations/key-names.js';
-import {
-  connectErrorOf,
-  probeHealth,
-  healthOf,
-  downStatus,
-  PROBE_OPTIONS,
-  type HealthCheck,
-} from './node-health.js';
+import { probeHealth, healthOf, downStatus, PROBE_OPTIONS, type HealthCheck } from './node-health.js';
 import { OutageReporter } from '../client/outage-reporter.js';
 import { addressOf, isSentinelClient, keyPrefixOf, type RedisNode } from '../client/redis-client.js';
 import { ServerSubscription, type Subscription, type Listener } from '../notifications/subscription.js';
@@ -20,18 +13,11 @@ import { SlotFences } from './slot-fences.js';
 import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
 import { failedCommandOf } from '../client/driver-internals.js';
-import { MINIMAL_HANDSHAKE } from '../client/create-client.js';
-import { isConnectionLimit, messageOf } from '../redis-error.js';
 
 /** Minimum interval between reconnects to an address that led to a replica. */
 const DEMOTED_RECONNECT_MS = 1_000;
 /** The messages of a timeout, and of a node-redis connection that the stall monitor has given up. */
 const UNANSWERED = /no response within|has not responded/;
-/** The messages of a connection that was accepted and then closed. */
-const HUNG_UP =
-  /EPIPE|ECONNRESET|onnection (?:is|was) closed|Socket closed|max retries per request|isn't writeable/;
-/** Leaves out each command that a client sends by itself when it connects. */
-const NO_HANDSHAKE = { ...MINIMAL_HANDSHAKE, username: null, password: null, db: 0, connectionName: null };
 /** Only the application can replace the connection of its client. */
 const CLIENT_REMEDIES = {
   demoted: 'make the supplied client reconnect after a READONLY error (`reconnectOnError` in ioredis)',
@@ -99,22 +85,6 @@ export class SinglePrimary implements RedisServers {
       `Redis at ${address} cannot be used: it is a cluster that does not keep the keys of one lock together; use a non-clustered database.`,
       'denied',
     );
-  }
-
-  /**
-   * At its connection limit, Redis sends the reason and closes the connection. A client's second write then fails before
-   * it has read that reason, so a probe asks again with a single write.
-   */
-  async causeOf(failure: unknown): Promise<unknown> {
-    if (!HUNG_UP.test(messageOf(failure))) return failure;
-    try {
-      const probe = this.client.duplicate({ ...PROBE_OPTIONS, ...NO_HANDSHAKE });
-      const refusal = await connectErrorOf(probe, this.context.clock);
-      return isConnectionLimit(refusal) ? refusal : failure;
-    } catch {
-      // A Sentinel client of node-redis has nothing to duplicate until it has found a primary.
-      return failure;
-    }
   }
 
   fenceName(key: string): string {
