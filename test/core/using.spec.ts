@@ -20,6 +20,16 @@ describe('using', () => {
     expect(await locks.inspect('k')).toBeNull();
   });
 
+  it('releases the key if the body throws between the local expiry and that of the server', async () => {
+    const rig = setUp({ lockDelay: '5s' });
+    const blocking = (): never => {
+      rig.clock.skip(995);
+      throw new Error('sold out');
+    };
+    await expect(rig.locks.using('k', { ttl: '1s' }, blocking)).rejects.toThrow('sold out');
+    expect(await rig.replica().locks.using('k', { wait: 0 }, () => 'ran')).toBe('ran');
+  });
+
   it.each([
     ['an error', new Error('sold out')],
     ['a lock error of its own', new LockTimeoutError('other', { key: 'other', waitedMs: 3 })],
