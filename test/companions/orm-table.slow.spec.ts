@@ -38,6 +38,7 @@ const CANARY_SHAPES: ShapeName[] = [
   'push',
   'manual commit hook that locks',
   'begin helper',
+  'lock, then a commit that is not awaited',
   'forgotten rollback',
 ];
 
@@ -187,6 +188,8 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
         'transaction, then lock': early,
         // MongoDB refuses the second writer, and the shape does not roll back.
         manual: kind === 'mongodb' ? undefined : all.manual && early,
+        'lock, then a commit that is awaited': all['lock, then a commit that is awaited'],
+        'lock, then a commit that is not awaited': all.manual && { ...early, callers: 1 },
       });
     },
   );

@@ -4,6 +4,7 @@ import type { ResolvedLockOptions } from '../input/options.js';
 import { callerContext } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction } from './manual-transaction.js';
+import { commitStorage } from './pending-commit.js';
 import { findRequestScope, enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
@@ -55,7 +56,13 @@ export class Caller {
     // groups, and its leases go to `direct`. Code that has only inherited the transaction uses `detached` for both.
     const own = isStrict ? this.transactions.map((one) => TransactionBoundaries.of(one)) : [];
     const detached = isStrict ? inherited.map((one) => TransactionBoundaries.of(one).detached) : [];
-    this.enclosing = [...requests, ...own.flatMap(({ all }) => all), ...detached];
+    const commit = commitStorage.getStore();
+    this.enclosing = [
+      ...requests,
+      ...own.flatMap(({ all }) => all),
+      ...detached,
+      ...(commit ? [commit] : []),
+    ];
     this.retainers = [
       ...(this.request ? [this.request] : []),
       ...(options.holdUntil === 'return' ? [] : [...own.map(({ direct }) => direct), ...detached]),

@@ -1,6 +1,7 @@
 import type { Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { HeldLease } from '../lease/lease.js';
+import { contains, type AnyBoundary } from './transaction-boundaries.js';
 import { WaitList } from './wait-list.js';
 
 const all = new WeakMap<HeldLock, LockOwners>();
@@ -90,4 +91,17 @@ export class LockOwners {
   remove(owner: object): void {
     if (this.owners.delete(owner)) this.waiters.wake();
   }
+}
+
+/**
+ * Makes the boundary an owner of a lock until the boundary ends, which keeps out the calls that are not inside it.
+ *
+ * @param outerCalls the running calls that hold the lock around the retained call
+ */
+export function addBoundaryOwner(hold: HeldLock, boundary: AnyBoundary, outerCalls: readonly Scope[]): void {
+  const owners = LockOwners.of(hold);
+  // The boundary's other calls can now reach the lock, and must wait for these calls too.
+  owners.addCalls(outerCalls);
+  const aroundBoundary = outerCalls.filter((call) => !contains(boundary, call));
+  if (owners.add(boundary, aroundBoundary)) boundary.onRelease(() => owners.remove(boundary));
 }

@@ -51,6 +51,13 @@ export class SharingWarnings {
     );
   }
 
+  lateCommit(name: string, site: string): void {
+    this.usage.once(
+      `transaction ${site}`,
+      `The lock ${quote(name)} was released before its transaction ended, so the next holder can read stale data (${site}). Await the commit. If the transaction does not need the lock, start it with detached().`,
+    );
+  }
+
   staleSnapshot(name: string, call: LockCall): void {
     const site = siteOf(call);
     this.usage.once(

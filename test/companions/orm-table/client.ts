@@ -10,6 +10,8 @@ export interface Tx {
   readonly increment: () => Promise<void>;
   /** Reads something other than the counter. */
   readonly readCustomer: () => Promise<unknown>;
+  /** Makes the commit last long enough for the next holder to read, on PostgreSQL and MongoDB. */
+  readonly delayCommit: () => Promise<unknown>;
   /** Makes the server end the transaction, without the library's knowledge. */
   readonly terminate: () => Promise<unknown>;
   /** The library's object, as the `transaction` option takes it. */

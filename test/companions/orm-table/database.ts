@@ -27,6 +27,9 @@ export const admin: Query = async (sql) =>
 
 const POSTGRES_SCHEMA = `
   CREATE TABLE deferred (n int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+  CREATE TABLE slow (n int);
+  CREATE OR REPLACE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.05); RETURN NULL; END';
+  CREATE CONSTRAINT TRIGGER delay AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION delay();
   CREATE TABLE fatal (n int);
   CREATE OR REPLACE FUNCTION die() RETURNS trigger LANGUAGE plpgsql AS
     'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1); RETURN NULL; END';
@@ -35,7 +38,7 @@ const POSTGRES_SCHEMA = `
 export async function recreateSchema(): Promise<void> {
   if (mongoAdmin)
     return void (await mongoAdmin.db().collection('stock').replaceOne({}, { n: 0 }, { upsert: true }));
-  await admin('DROP TABLE IF EXISTS stock, customer, visit, deferred, fatal');
+  await admin('DROP TABLE IF EXISTS stock, customer, visit, deferred, slow, fatal');
   await admin('CREATE TABLE stock AS SELECT 0 AS n');
   await admin('CREATE TABLE customer AS SELECT 1 AS id');
   await admin('CREATE TABLE visit (id varchar(36) PRIMARY KEY)');
@@ -61,6 +64,7 @@ export function sqlTx(query: Query): Tx {
       const [row] = await query('SELECT n FROM stock');
       await query(`UPDATE stock SET n = ${Number(row?.['n']) + 1}`);
     },
+    delayCommit: async () => isPostgres && query('INSERT INTO slow VALUES (1)'),
     async terminate() {
       const [row] = await query(`SELECT ${isPostgres ? 'pg_backend_pid()' : 'CONNECTION_ID()'} AS id`);
       const id = Number(row?.['id']);
@@ -77,6 +81,12 @@ export function mongoTx(stock: Collection, session: ClientSession): Tx {
       const row = await stock.findOne({}, { session });
       await stock.updateOne({}, { $set: { n: Number(row?.['n']) + 1 } }, { session });
     },
+    delayCommit: () =>
+      mongoAdmin!.db('admin').command({
+        configureFailPoint: 'failCommand',
+        mode: { times: 1 },
+        data: { failCommands: ['commitTransaction'], blockConnection: true, blockTimeMS: 50 },
+      }),
     // Each version of the driver accepts only its own BSON values.
     async terminate() {
       const { UUID } = await import('mongodb');

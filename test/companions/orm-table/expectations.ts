@@ -94,6 +94,13 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'manual commit hook that locks': when(isManual && hasHooks, commits),
     'begin helper': when(isManual, commits),
     'begin helper outside a request': when(isManual, warns(/A helper began that transaction/)),
+    // MikroORM flushes before its commit can be seen.
+    'lock, then a commit that is not awaited': when(
+      isManual,
+      setup.startsWith('MikroORM') ? warns(/Await the commit/) : ends([], { count: CALLERS }),
+    ),
+    'lock, then a commit that is awaited': when(isManual, ends([], { count: CALLERS })),
+    'once per key, with a refused commit that is not awaited': when(isManual && isPostgres, passes),
     'forgotten rollback': when(
       isManual,
       ends(

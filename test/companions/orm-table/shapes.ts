@@ -201,6 +201,33 @@ export const SHAPES = {
     const tx = await beginInHelper(tools);
     await finish(tx, tools).catch(() => tx.rollback());
   },
+  'lock, then a commit that is not awaited': async (tools) => {
+    let committed: PromiseLike<unknown> | undefined;
+    await tools.locked(async () => {
+      const tx = await beginInHelper(tools);
+      await tx.increment();
+      await tx.delayCommit();
+      committed = tx.commit();
+    });
+    await committed?.then(undefined, () => undefined);
+  },
+  'lock, then a commit that is awaited': (tools) =>
+    tools.locked(async () => {
+      const tx = await beginInHelper(tools);
+      await tx.increment();
+      await tx.commit();
+    }),
+  'once per key, with a refused commit that is not awaited': async ({ locks, begin }) => {
+    const key = randomUUID();
+    let refused: PromiseLike<unknown> | undefined;
+    await locks.once(key, { within: '1h' }, async () => {
+      const tx = await begin();
+      await tx.query!('INSERT INTO deferred VALUES (1), (1)');
+      refused = tx.commit().then(undefined, () => tx.rollback().then(undefined, () => undefined));
+    });
+    await refused;
+    assert.equal(await locks.inspectOnce(key), null);
+  },
   'forgotten rollback': async ({ begin, add, untilWarned }) => {
     const tx = await begin();
     await add(tx);

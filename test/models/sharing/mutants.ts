@@ -96,8 +96,8 @@ export const MUTANTS: readonly Mutant[] = [
     'a boundary releases only its last lease',
     LEAK,
     'boundaries/boundary',
-    'this.retained.splice(0)',
-    'this.retained.splice(-1)',
+    'this.retainedLeases.splice(0)',
+    'this.retainedLeases.splice(-1)',
   ),
   mutant(
     "a library's own transaction is taken for a helper's",

@@ -3,6 +3,7 @@
  * application or Knex calls `commit` or `rollback`, which may be long after that callback has returned.
  */
 import { onSettled } from '../../../common/on-settled.js';
+import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
@@ -133,7 +134,7 @@ function follow(trx: KnexTransaction, transaction: SqlTransaction): KnexTransact
   };
   trx.commit = (...args) => {
     transaction.noteCommit();
-    return awaitRelease(() => commit.apply(trx, args));
+    return awaitRelease(() => runCommit(transaction.tracked, () => commit.apply(trx, args)));
   };
   trx.rollback = (...args) => awaitRelease(() => rollback.apply(trx, args));
   // Replaced instead of observed, so that an unhandled rejection is still reported.

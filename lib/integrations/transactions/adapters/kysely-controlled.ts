@@ -1,5 +1,6 @@
 /** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
 import { onSettled } from '../../../common/on-settled.js';
+import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
 import type { SqlTransaction } from '../sql/sql-transaction.js';
@@ -59,7 +60,7 @@ const derive: Around = async (execute, transaction) => {
 
 const commit: Around = (execute, transaction) => {
   transaction.noteCommit();
-  return end(execute, transaction);
+  return end(() => runCommit(transaction.tracked, execute), transaction);
 };
 
 const end: Around = (execute, transaction) => onSettled(execute, (failure) => transaction.end(failure));

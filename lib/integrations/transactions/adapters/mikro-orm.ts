@@ -3,6 +3,7 @@
  * details. This one makes the transaction known to the caller, because MikroORM reaches that library only later.
  */
 import { onSettled } from '../../../common/on-settled.js';
+import { endCommit, runCommit, watchForLateCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginThrough,
   beginTransaction,
@@ -34,8 +35,13 @@ type Transactional = (this: Connection, work: Work, options: Options) => unknown
 type Begin = (this: Connection, options: Options) => Promise<object>;
 type End = (this: Connection, context: object, ...rest: unknown[]) => unknown;
 
+interface Begun {
+  readonly transaction: Transaction;
+  readonly reportLateCommit: () => void;
+}
+
 /** By the transaction object of the library beneath. */
-const transactions = new WeakMap<object, Transaction>();
+const transactions = new WeakMap<object, Begun>();
 /** The connections whose library beneath is tracked. */
 const followed = new WeakSet<Connection>();
 
@@ -78,7 +84,7 @@ function trackBegin(original: Begin): Begin {
     const transaction = beginTransaction({ connection: this });
     try {
       const context = await beginThrough(transaction, () => original.call(this, options));
-      transactions.set(context, transaction);
+      transactions.set(context, { transaction, reportLateCommit: watchForLateCommit() });
       return context;
     } catch (error) {
       await transaction.end('rolled-back');
@@ -100,20 +106,26 @@ function trackLibraryBeneath(connection: Connection): void {
     if (library.track({ instance, prototype: classOf(instance) })) followed.add(connection);
 }
 
-/** After a failure, such as that of a `beforeTransactionCommit` hook, the transaction may still be open. */
+/**
+ * `em.commit()` flushes before it calls this method, so a call that does not await it has released its lock by now. After
+ * a failure, such as that of a `beforeTransactionCommit` hook, the transaction may still be open.
+ */
 function trackCommit(original: End): End {
   return function (context, ...rest) {
-    const transaction = transactions.get(context);
+    const begun = transactions.get(context);
+    if (!begun) return original.call(this, context, ...rest);
+    const { transaction, reportLateCommit } = begun;
+    reportLateCommit();
     return onSettled(
-      () => original.call(this, context, ...rest),
-      (failure) => (failure && transaction?.isOpen ? undefined : transaction?.end('committed')),
+      () => runCommit(transaction, () => original.call(this, context, ...rest)),
+      (failure) => (failure && transaction.isOpen ? endCommit(transaction) : transaction.end('committed')),
     );
   };
 }
 
 function trackRollback(original: End): End {
   return function (context, ...rest) {
-    const transaction = transactions.get(context);
+    const transaction = transactions.get(context)?.transaction;
     return onSettled(
       () => original.call(this, context, ...rest),
       () => transaction?.end('rolled-back'),

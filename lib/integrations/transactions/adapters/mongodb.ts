@@ -1,6 +1,7 @@
 /** Tracks the MongoDB driver. Every transaction belongs to a session, and `withTransaction` uses the manual methods. */
 import { onSettled, type Failure } from '../../../common/on-settled.js';
 import { callerContext, type Opening } from '../../../core/boundaries/caller-context.js';
+import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
@@ -112,7 +113,7 @@ function trackCommit(original: Method<Session>): Method<Session> {
     if (!state) return original.apply(this, args);
     state.isInDoubt = true;
     return onSettled(
-      () => original.apply(this, args),
+      () => runCommit(state.transaction, () => original.apply(this, args)),
       (failure) => {
         // The driver and applications repeat such a commit, so the locks must stay.
         if (hasLabel(failure, 'UnknownTransactionCommitResult')) return undefined;

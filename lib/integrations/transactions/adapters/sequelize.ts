@@ -1,6 +1,7 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
 import type { AsyncSlot } from '../../../common/async-storage.js';
 import { onSettled } from '../../../common/on-settled.js';
+import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
@@ -110,8 +111,8 @@ function registerSavepoint(savepoint: Tx): Tx {
 function beginManually(transaction: SqlTransaction, begin: () => Promise<Tx>): Promise<Tx> {
   const begun = onSettled(begin, (failure) => failure && transaction.end(failure));
   return begun.then((tx) => {
-    for (const name of ['commit', 'rollback'] as const)
-      PATCHES.sequelize.wrap(classOf(tx), name, awaitRelease);
+    PATCHES.sequelize.wrap(classOf(tx), 'commit', trackCommit);
+    PATCHES.sequelize.wrap(classOf(tx), 'rollback', awaitRelease);
     if (transaction.tracked.isOpen) transaction.tracked.client = tx;
     return bind(tx, transaction);
   });
@@ -123,6 +124,15 @@ function bind(tx: Tx, transaction: SqlTransaction): Tx {
   transaction.isolation = tx.options.isolationLevel ?? undefined;
   transaction.endWith(tx.connection);
   return tx;
+}
+
+function trackCommit(original: Method<Tx>): Method<Tx> {
+  const commit = awaitRelease(original);
+  return function (...args) {
+    const transaction = transactions.get(this);
+    if (!transaction || endedByFindOrCreate.has(transaction)) return commit.apply(this, args);
+    return runCommit(transaction.tracked, () => commit.apply(this, args));
+  };
 }
 
 function awaitRelease(original: Method<Tx>): Method<Tx> {

@@ -1,5 +1,6 @@
 /** Tracks TypeORM, and with it typeorm-transactional. Every transaction runs on a query runner. */
 import { onSettled } from '../../../common/on-settled.js';
+import { endCommit, runCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginLibraryTransaction,
   beginTransaction,
@@ -133,8 +134,8 @@ function trackRunners(original: Method<DataSource, QueryRunner>): Method<DataSou
     trackOperations({ QueryRunner: prototype });
     PATCHES.typeOrm.wrap(prototype, 'startTransaction', trackBegin);
     for (const name of ['query', 'stream'] as const) PATCHES.typeOrm.wrap(prototype, name, trackStatement);
-    for (const name of ['commitTransaction', 'rollbackTransaction'] as const)
-      PATCHES.typeOrm.wrap(prototype, name, trackEnd);
+    PATCHES.typeOrm.wrap(prototype, 'commitTransaction', trackCommit);
+    PATCHES.typeOrm.wrap(prototype, 'rollbackTransaction', trackEnd);
     PATCHES.typeOrm.wrap(prototype, 'release', trackRelease);
     PATCHES.typeOrm.wrap(classOf(runner.broadcaster), 'broadcast', trackHooks);
     return runner;
@@ -183,6 +184,16 @@ function trackHooks(original: Method<{ readonly queryRunner: QueryRunner }>): ty
   };
 }
 
+/** TypeORM awaits its subscribers before it sends the COMMIT, so the statement comes too late to show the call. */
+function trackCommit(original: Method<QueryRunner>): Method<QueryRunner> {
+  const commit = trackEnd(original);
+  return function (...args) {
+    const transaction = transactions.get(this);
+    if (!transaction || !manualTransactions.has(transaction)) return commit.apply(this, args);
+    return runCommit(transaction.tracked, () => commit.apply(this, args));
+  };
+}
+
 /** Resolves after the release of the locks. The other forms wait later, when the pool has its connection back. */
 function trackEnd(original: Method<QueryRunner>): Method<QueryRunner> {
   return function (...args) {
@@ -192,7 +203,7 @@ function trackEnd(original: Method<QueryRunner>): Method<QueryRunner> {
       () => original.apply(this, args),
       () =>
         this.isTransactionActive && transaction.tracked.isOpen
-          ? undefined
+          ? endCommit(transaction.tracked)
           : transaction.tracked.end('unknown'),
     );
   };
