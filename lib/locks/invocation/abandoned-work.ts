@@ -4,6 +4,7 @@ import type { Timer } from '../../common/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import { afterPendingCalls } from '../../nest/internals/pending-calls.js';
+import { TeardownSafeSubscriber } from '../../nest/invocation/teardown-errors.js';
 import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
 import { rawResponseOf } from '../../nest/requests/handler-response.js';
@@ -153,17 +154,19 @@ export function outlastInnerTimeout(
         takeUntil(stopped),
         finalize(() => work.onEnd()),
       )
-      .subscribe({
-        next: (value) => {
-          values++;
-          isOnValue = true;
-          subscriber.next(value);
-          isOnValue = false;
-          stopUnlessAwaited();
-        },
-        error: (error: unknown) => end(() => subscriber.error(error)),
-        complete: () => end(() => subscriber.complete()),
-      });
+      .subscribe(
+        new TeardownSafeSubscriber({
+          next: (value) => {
+            values++;
+            isOnValue = true;
+            subscriber.next(value);
+            isOnValue = false;
+            stopUnlessAwaited();
+          },
+          error: (error: unknown) => end(() => subscriber.error(error)),
+          complete: () => end(() => subscriber.complete()),
+        }),
+      );
   });
 }
 

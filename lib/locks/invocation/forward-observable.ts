@@ -4,6 +4,7 @@ import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
 import { currentScope, runAsSubscriber, type Scope } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';
 import { FollowedSource, markFinished } from '../../nest/invocation/followed-source.js';
+import { endSafely, TeardownSafeSubscriber } from '../../nest/invocation/teardown-errors.js';
 import { AbandonedWork } from './abandoned-work.js';
 import type { RunningCall } from './guarded-call.js';
 import { awaitStreamRead } from './returned-stream.js';
@@ -102,28 +103,30 @@ export function forwardObservable(
       end();
     });
     // `takeUntil`, because the subscriber may leave on a synchronous value, before a Subscription exists
-    followed.values.pipe(takeUntil(ended)).subscribe({
-      next: (value) => {
-        values++;
-        last = value;
-        if (isPromise(value)) watch(value);
-        isOnValue = true;
-        runAsSubscriber(scope, () => subscriber.next(value));
-        isOnValue = false;
-        end();
-      },
-      error: (error: Error) => afterWork(() => reject(error)),
-      complete: () =>
-        afterWork(() => {
-          if (running && !isCut) markFinished(subscriber);
-          observer?.onResult?.({ value: last });
-          const read = running && awaitStreamRead(last, running);
-          // the stream's reader starts only after completion
-          if (read) runAsSubscriber(scope, () => subscriber.complete());
-          else announceRelease();
-          if (scope && !read && !isCut) announceOuterReleases(scope, running.call.site);
-          resolve(read);
-        }),
-    });
+    followed.values.pipe(takeUntil(ended)).subscribe(
+      new TeardownSafeSubscriber({
+        next: (value) => {
+          values++;
+          last = value;
+          if (isPromise(value)) watch(value);
+          isOnValue = true;
+          runAsSubscriber(scope, () => subscriber.next(value));
+          isOnValue = false;
+          end();
+        },
+        error: (error: Error) => afterWork(() => reject(error)),
+        complete: () =>
+          afterWork(() => {
+            if (running && !isCut) markFinished(subscriber);
+            observer?.onResult?.({ value: last });
+            const read = running && awaitStreamRead(last, running);
+            // the stream's reader starts only after completion
+            if (read) runAsSubscriber(scope, () => endSafely(() => subscriber.complete()));
+            else announceRelease();
+            if (scope && !read && !isCut) announceOuterReleases(scope, running.call.site);
+            resolve(read);
+          }),
+      }),
+    );
   });
 }

@@ -3,6 +3,7 @@ import { LockError } from '../../common/errors.js';
 import { currentScope } from '../../core/context/context.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { HeldLease } from '../../core/lease/lease.js';
+import { endSafely } from '../../nest/invocation/teardown-errors.js';
 import { runAsHandler } from '../../nest/requests/handler-call.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { outlastInnerTimeout } from './abandoned-work.js';
@@ -25,6 +26,8 @@ export function observeCall(
 ): Observable<unknown> {
   return new Observable((subscriber) => {
     const unsubscribed = new AbortController();
+    const complete = (): void => endSafely(() => subscriber.complete());
+    const fail = (error: unknown): void => endSafely(() => subscriber.error(error));
     const relay = (result: unknown, lease?: Lease): Promise<void> | undefined =>
       unsubscribed.signal.aborted
         ? undefined
@@ -52,10 +55,10 @@ export function observeCall(
         const source = await (request ? runAsHandler(request, () => call.body(lease)) : call.body(lease));
         if (unsubscribed.signal.aborted) observer?.onIncomplete();
         await relay(source, lease);
-        if (running.size > 0) subscriber.complete();
+        if (running.size > 0) complete();
       } catch (error) {
         if (running.size === 0) throw error;
-        subscriber.error(error);
+        fail(error);
       }
       // An inner interceptor has answered early. The response goes out, and the handler keeps the lock.
       if (running.size > 0) await Promise.allSettled(running);
@@ -63,10 +66,7 @@ export function observeCall(
     // emits undefined too, because Nest treats an empty Observable as an error
     const answers = mapAnswers(call, async (answer) => relay(await answer));
     const ended = runUntil(unsubscribed.signal, { ...call, ...answers, body });
-    ended.then(
-      () => subscriber.complete(),
-      (error: unknown) => subscriber.error(error),
-    );
+    ended.then(complete, fail);
     return () => unsubscribed.abort(new LockError('The subscriber has unsubscribed.'));
   });
 }

@@ -1,6 +1,7 @@
 /** Follows a returned Observable whose work must not depend on a subscriber. */
 import { Observable, ReplaySubject, type Connectable, type Observer } from 'rxjs';
 import { hasConnectableSource, needsSubscriber } from '../../core/lease/lazy-result.js';
+import { TeardownSafeSubscriber } from '../../nest/invocation/teardown-errors.js';
 import { abandon } from '../../nest/requests/abandoned-call.js';
 import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
@@ -25,11 +26,13 @@ export function startIfRunning(
   if (!hasConnectableSource(source) && !started.has(source) && !(once && request)) return guarded;
   let missed: ReplaySubject<unknown> | undefined = new ReplaySubject();
   let sink: Observer<unknown> = missed;
-  const early = guarded.subscribe({
-    next: (value) => sink.next(value),
-    error: (error: unknown) => sink.error(error),
-    complete: () => sink.complete(),
-  });
+  const early = guarded.subscribe(
+    new TeardownSafeSubscriber({
+      next: (value) => sink.next(value),
+      error: (error: unknown) => sink.error(error),
+      complete: () => sink.complete(),
+    }),
+  );
   const giveUp = (): void => {
     missed = undefined;
     abandon({ call: request }, () => early.unsubscribe());

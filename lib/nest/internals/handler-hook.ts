@@ -16,6 +16,7 @@ import { runAsHandler, type HandlerCall } from '../requests/handler-call.js';
 import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
 import { followedByInterceptor, trackHandler } from '../requests/handler-tracking.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
+import { shielded } from '../requests/shielded-interceptors.js';
 import { isHandlerMethod } from './handler-metadata.js';
 import { methodOf, scheduleOf } from './schedule.js';
 import { nestLogSink } from '../logging/log-sink.js';
@@ -216,8 +217,18 @@ function observeRequests(intercept: Consumer['intercept'], hosts: Hosts): Consum
       (hosts.get(instance) ?? hosts.get(prototype)) ||
       (tracksManualTransactions() && lockUsers.has(prototype));
     const request = isScoped ? new ScopedRequest(interceptors ?? []) : undefined;
+    // These locks are released when the interceptors end, not when the handler does.
+    const locksSpanInterceptors = isScoped || interceptors?.some(lockInterceptorOptions);
     const execute = (chain: typeof interceptors, last: Handler): Promise<unknown> =>
-      intercept.call(this, chain, args, instance, method, last, ...rest);
+      intercept.call(
+        this,
+        locksSpanInterceptors ? chain?.map(shielded) : chain,
+        args,
+        instance,
+        method,
+        last,
+        ...rest,
+      );
     // If the class can reach no lock, its result need not be observed. `confine` keeps a manual transaction that it
     // begins from leaking to other handlers, because a transport may start several of them from one async context.
     if (!request && analysed.has(prototype) && !lockUsers.has(prototype))

@@ -1,5 +1,6 @@
 /** Adapts a guarded handler's values to the way in which a microservice packs them. */
 import { Observable } from 'rxjs';
+import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
 
 /**
  * Holds a value of undefined back until the next notification. Nest merges a value with a completion in the same tick,
@@ -13,10 +14,12 @@ export function holdBackUndefined(result: Observable<unknown>): Observable<unkno
       isHeld = false;
       notify();
     };
-    return result.subscribe({
-      next: (value) => flush(() => (value === undefined ? (isHeld = true) : subscriber.next(value))),
-      error: (error: unknown) => flush(() => subscriber.error(error)),
-      complete: () => flush(() => subscriber.complete()),
-    });
+    return result.subscribe(
+      new TeardownSafeSubscriber({
+        next: (value) => flush(() => (value === undefined ? (isHeld = true) : subscriber.next(value))),
+        error: (error: unknown) => flush(() => subscriber.error(error)),
+        complete: () => flush(() => subscriber.complete()),
+      }),
+    );
   });
 }

@@ -4,6 +4,7 @@ import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { FollowedSource } from '../invocation/followed-source.js';
+import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -78,13 +79,15 @@ function reportEnd(source: Observable<unknown>, succeed: () => void, fail: () =>
         takeWhile(() => !subscriber.closed),
         finalize(judge),
       )
-      .subscribe({
-        next: (value) => deliver(() => subscriber.next(value)),
-        error: (error: unknown) => {
-          fail();
-          subscriber.error(error);
-        },
-        complete: () => deliver(() => subscriber.complete()),
-      });
+      .subscribe(
+        new TeardownSafeSubscriber({
+          next: (value) => deliver(() => subscriber.next(value)),
+          error: (error: unknown) => {
+            fail();
+            subscriber.error(error);
+          },
+          complete: () => deliver(() => subscriber.complete()),
+        }),
+      );
   });
 }

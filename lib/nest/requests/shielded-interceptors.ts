@@ -1,0 +1,30 @@
+import { isPromise } from 'node:util/types';
+import type { NestInterceptor } from '@nestjs/common';
+import { isObservable, Observable } from 'rxjs';
+import { endSafely, TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+
+/**
+ * Most versions of Nest lose the completion of an interceptor whose teardown throws, so its request never ends, and would
+ * keep its locks forever. The returned interceptor attaches its teardowns to a subscriber of ours instead.
+ */
+export function shielded(interceptor: NestInterceptor): NestInterceptor {
+  return {
+    intercept: (context, next) => {
+      const result = interceptor.intercept(context, next);
+      return isPromise(result) ? result.then(shield) : shield(result);
+    },
+  };
+}
+
+function shield<T>(result: T): T | Observable<unknown> {
+  if (!isObservable(result)) return result;
+  return new Observable((subscriber) => {
+    const inner = new TeardownSafeSubscriber({
+      next: (value) => subscriber.next(value),
+      error: (error: unknown) => endSafely(() => subscriber.error(error)),
+      complete: () => endSafely(() => subscriber.complete()),
+    });
+    subscriber.add(inner);
+    result.subscribe(inner);
+  });
+}
