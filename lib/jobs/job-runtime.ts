@@ -26,7 +26,7 @@ import type { SharedJobs } from '../nest/invocation/shared-jobs.js';
 import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { implementationFor } from '../runtime/test-doubles.js';
-import type { JobDefinition, RunnableJob } from './definitions/job-definition.js';
+import { siteOf, type JobDefinition, type RunnableJob } from './definitions/job-definition.js';
 import { JobRegistry } from './definitions/job-registry.js';
 import type { TickCall } from './definitions/tick-call.js';
 import { loadRecords, type StoredParts } from './record-loader.js';
@@ -68,7 +68,7 @@ export interface JobRuntimeOptions {
 /** The components that all jobs of one lock service share. `LockModule` injects it into decorated instances. */
 export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   readonly context: RuntimeContext;
-  readonly registry = new JobRegistry();
+  readonly registry = new JobRegistry((first, second) => this.onNameClash(first, second));
   readonly times: CronTicks;
   readonly duplicates: DuplicateRunDetector;
   readonly patterns: PatternWarnings;
@@ -295,6 +295,12 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   ): Promise<void> {
     const run = (): Promise<void> => this.pipeline.runRecorded(job, started, sink, { body });
     return this.scheduler.inBackground(() => this.context.shutdown.track(run));
+  }
+
+  /** Jobs meet only in their records, so two of one name run as if alone if neither has any. */
+  private onNameClash(first: JobDefinition, second: JobDefinition): void {
+    if (this.whyNoRecords === undefined && (first.isRecorded || second.isRecorded))
+      this.runLog.nameClash(first.name, siteOf(first), siteOf(second));
   }
 
   /** The `@JobHandler` methods of this lock service. */

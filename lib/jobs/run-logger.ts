@@ -1,4 +1,5 @@
 import { describeError } from '../common/describe-error.js';
+import { quote } from '../common/errors.js';
 import { BurstLogger } from '../nest/logging/burst-logger.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -38,6 +39,14 @@ export class RunLogger {
 
   tookLong({ job, handler = job }: LoggedJob, message: string): void {
     this.warnings.add({ source: handler, name: job }, () => this.context.log.warn(message));
+  }
+
+  /** Two methods, with these labels, have one job name. */
+  nameClash(job: string, first: string, second: string): void {
+    const methods = first === second ? `Methods of two classes with the same name` : `${first} and ${second}`;
+    this.logger.error(
+      `${methods} are both the job ${quote(job)}, so they can take each other's ticks, and share one history and one pause. Rename a class or method, keep class names in your minifier, or name one of the jobs with @OncePerTick({ job: … }).`,
+    );
   }
 
   flush(): void {

@@ -8,8 +8,11 @@ import { WarnOnce } from '../common/warn-once.js';
 import type { Elections } from './elections.js';
 import type { Term } from './term.js';
 import { CLOSING, skipCall, type AdmissionSteps, type JobTracker } from '../nest/invocation/job-tracker.js';
+import { endSafely } from '../nest/invocation/teardown-errors.js';
 import { leaderKey } from './leadership-settings.js';
 import { HangDetector, LONG_WORK_MS } from '../runtime/hang-detector.js';
+
+const FOLLOWER = { why: 'this instance does not lead' };
 
 /** The result of a call on a follower: undefined (`skip`) or a `NotLeaderError` (`throw`). */
 export type OnFollower = 'skip' | 'throw';
@@ -73,7 +76,7 @@ export class LeaderRunner {
         void this.runIn(term, () => {
           (call.body() as Observable<unknown>).subscribe(subscriber);
           return done;
-        }).catch((error: unknown) => subscriber.error(error));
+        }).catch((error: unknown) => endSafely(() => subscriber.error(error)));
       });
     const term = this.elections.term(call.group);
     if (term) return during(term);
@@ -114,7 +117,7 @@ export class LeaderRunner {
   private async admit(call: LeaderCall, steps: AdmissionSteps): Promise<unknown> {
     const { site, group, body } = call;
     const term = this.elections.term(group) ?? (await this.grantedTerm(group));
-    if (!term) return this.handleOnFollower(call, steps.isTimed);
+    if (!term) return this.handleOnFollower(call, steps);
     return this.runIn(term, () =>
       steps.enter({
         body: () => this.hangs.watch(site, body, call.hasTimeLimit),
@@ -130,7 +133,7 @@ export class LeaderRunner {
 
   private async handleOnFollower(
     { site, group, onFollower }: LeaderCall,
-    isTimed = false,
+    { isTimed = false, onWrongInstance }: Partial<AdmissionSteps> = {},
   ): Promise<undefined> {
     if (onFollower === 'throw') throw await this.refusal(group);
     const { candidate } = this.elections.group(group);
@@ -143,11 +146,13 @@ export class LeaderRunner {
     }
     // a cron tick that no instance runs is reported as missed instead
     if (!isTimed) this.warnIfLockLost(site, group);
+    // the warnings above explain the other skips
+    if (!candidate?.isUndecided && candidate?.lostTerm === undefined) onWrongInstance?.(FOLLOWER.why);
     return skipCall(this.context, this.jobs, {
       site,
       key: leaderKey(group),
       // a run that this instance took just before it resigned is then passed on to the next leader
-      ...(this.elections.isOpen ? { why: 'this instance does not lead' } : CLOSING),
+      ...(this.elections.isOpen ? FOLLOWER : CLOSING),
     });
   }
 

@@ -148,8 +148,11 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     const group = this.groupOf(sharding.group);
     if (this.awaitsAssignment(group)) await this.start(group);
     const { owned } = group;
-    if (owned.length === 0)
-      return decline(this.state === 'closing' ? CLOSING : { why: 'this instance owns no shards' });
+    if (owned.length === 0) {
+      const refusal = this.state === 'closing' ? CLOSING : { why: 'this instance owns no shards' };
+      steps.onWrongInstance?.(refusal.why);
+      return decline(refusal);
+    }
     const due = owned.filter((shard) => !shard.isIn(steps.excludedShards));
     if (due.length === 0) return decline({ why: 'its shards have already run for this tick' });
     const free = due.filter((shard) => this.isFree(shard, guard));

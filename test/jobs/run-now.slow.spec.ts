@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
-import { Cron, Interval } from '@nestjs/schedule';
-import { JobHandler, LeaderOnly, OncePerTick } from 'nestjs-interlock';
+import { Inject, type Type } from '@nestjs/common';
+import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
+import { JobHandler, LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -50,6 +50,82 @@ describe('a direct call of a @OncePerTick method', () => {
     await start([timer(), OncePerTick()]);
     await fixture.pass(20_000);
     expect([fixture.ran.length, fixture.logged]).toEqual([4, []]);
+  });
+});
+
+describe.each<[string, () => MethodDecorator]>([
+  ['@LeaderOnly', () => LeaderOnly()],
+  ['@Sharded', () => Sharded({ group: 'imports', shards: 1 }) as MethodDecorator],
+])('a direct call of a %s method on the instance that does not run it', (_name, guard) => {
+  it.each<[string, () => MethodDecorator]>([
+    ['@Cron', () => Cron('0 5 * * *')],
+    ['@Interval', () => Interval(3_600_000)],
+    ['@Timeout', () => Timeout(3_600_000)],
+  ])('with %s warns once, and names a trigger that runs it', async (_timer, timer) => {
+    const both = [await start([timer(), guard()]), await start([timer(), guard()])];
+    await fixture.pass(30_000);
+    for (const one of [...both, ...both]) await one.call();
+    expect([fixture.ran.length, fixture.logged]).toEqual([
+      2,
+      [expect.stringMatching(/^Job\.run was called directly and did not run.*trigger\("Job\.run"\)/)],
+    ]);
+    await fixture.pass(1_000);
+    await both[1]!.jobs.trigger('Job.run');
+    await fixture.pass(10_000);
+    expect(fixture.ran).toHaveLength(3);
+  });
+
+  it('warns if the application fires the timer itself', async () => {
+    const both = [await start([nightly(), guard()]), await start([nightly(), guard()])];
+    await fixture.pass(30_000);
+    for (const { app } of both) await app.get(SchedulerRegistry).getCronJob('nightly').fireOnTick();
+    await fixture.pass(1_000);
+    expect(fixture.logged).toEqual([expect.stringContaining('Job.run was called directly')]);
+  });
+
+  it('is silent without a schedule', async () => {
+    const both = [await start([guard()]), await start([guard()])];
+    await fixture.pass(30_000);
+    for (const one of both) await one.call();
+    expect([fixture.ran.length, fixture.logged]).toEqual([1, []]);
+  });
+
+  it.each<[string, () => MethodDecorator[]]>([
+    ['a bootstrap hook', () => []],
+    ['a cron job without a guard', () => [Cron('*/10 * * * * *')]],
+    ['an interval without a guard', () => [Interval(10_000)]],
+    ['a timeout without a guard', () => [Timeout(10_000)]],
+    ['a once-per-tick job', () => [Cron('*/10 * * * * *'), OncePerTick()]],
+  ])('is silent in %s, and for its own timer', async (_caller, decorators) => {
+    let calls = 0;
+    const providers = (): Type[] => {
+      const Job = providerWith([Interval(10_000), guard()], () => undefined) as Type;
+      class Caller {
+        constructor(@Inject(Job) private readonly job: { run(): Promise<void> }) {}
+
+        onApplicationBootstrap(): void {
+          if (decorators().length === 0) void this.call();
+        }
+
+        async call(): Promise<void> {
+          await Promise.resolve();
+          calls++;
+          await this.job.run();
+        }
+      }
+      const method = Object.getOwnPropertyDescriptor(Caller.prototype, 'call');
+      Object.defineProperty(
+        Caller.prototype,
+        'call',
+        Reflect.decorate(decorators(), Caller.prototype, 'call', method),
+      );
+      return [Job, Caller];
+    };
+    await fixture.start(providers);
+    await fixture.start(providers);
+    await fixture.pass(40_000);
+    expect(calls).toBeGreaterThan(1);
+    expect(fixture.logged).toEqual([]);
   });
 });
 

@@ -63,3 +63,14 @@ describe('no warning is logged', () => {
     expect(fixture.logged.filter((line) => !line.includes('cleanup:instance-1'))).toEqual([]);
   });
 });
+
+describe('a leader of the same application that has not applied the schedule', () => {
+  it('is named with that cause', async () => {
+    await fixture.start(() => [providerWith([LeaderOnly()], nothing, 'Reports')]);
+    await fixture.start(() => [hourly('Reports')]);
+    await fixture.pass(1_200_000);
+    expect(fixture.logged).toEqual([
+      expect.stringMatching(/^Reports\.run runs on no instance.*PM2.*schedule it on all/),
+    ]);
+  });
+});

@@ -11,6 +11,9 @@ export class JobRegistry {
   private readonly methods = new WeakMap<object, Map<string | symbol, JobDefinition>>();
   private list: readonly JobDefinition[] | undefined;
 
+  /** @param onNameClash called with an enabled job and another method's job of the same name */
+  constructor(private readonly onNameClash?: (first: JobDefinition, second: JobDefinition) => void) {}
+
   /** The same array until a job is added or removed. */
   get all(): readonly JobDefinition[] {
     return (this.list ??= [...this.enabled.values()]);
@@ -39,7 +42,8 @@ export class JobRegistry {
   addDecorated(job: JobDefinition, instance: object, property: string | symbol, isDisabled: boolean): void {
     if (this.get(job.name)?.plan.isRegistered) throw nameInUse(job.name);
     if (isDisabled) this.disabled.set(job.name, this.disabled.get(job.name) ?? job);
-    else if (!this.enabled.has(job.name)) this.set(job);
+    else if (this.enabled.has(job.name)) this.reportClash(job);
+    else this.set(job);
     const identity = providerIdentity(instance);
     const methods = this.methods.get(identity) ?? new Map<string | symbol, JobDefinition>();
     this.methods.set(identity, methods.set(property, job));
@@ -67,8 +71,15 @@ export class JobRegistry {
     for (const job of this.disabled.values()) {
       if (!job.isStarted()) continue;
       this.disabled.delete(job.name);
+      this.reportClash(job);
       this.set(job);
     }
+  }
+
+  /** A class that is provided twice adds the same job twice, which is no clash. */
+  private reportClash(job: JobDefinition): void {
+    const first = this.enabled.get(job.name);
+    if (first && first !== job) this.onNameClash?.(first, job);
   }
 
   private set(job: JobDefinition): void {

@@ -1,29 +1,50 @@
 import { quote } from '../../common/errors.js';
 import { WarnOnce } from '../../common/warn-once.js';
+import { guardsOf } from '../../nest/discovery/guard-record.js';
+import { methodLabel } from '../../nest/discovery/method-label.js';
+import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { isAutomaticCall } from '../../nest/invocation/automatic-calls.js';
+import { runStorage } from '../../nest/invocation/run-storage.js';
+import { hasRefusedPatch } from '../../nest/patching/patches.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
+import { isInTick } from '../schedule/trigger.js';
 import { wallNowMs } from '../wall-clock.js';
 
 /** The calls of a shorter interval can arrive together, as after the wait for a first election. */
 const MIN_INTERVAL_MS = 5_000;
 
-/** Warns once per job when the application calls a once-per-tick method itself, and the call does nothing. */
+/** Warns once per job when the application calls a scheduled method itself, and the call does nothing. */
 export class DirectCallWarner {
   private readonly warned = new WarnOnce();
   private readonly createdMs = wallNowMs();
   /** By job, for intervals. */
   private readonly lastSkipsMs = new Map<string, number>();
 
-  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'shutdown'>) {}
+  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'shutdown' | 'startup'>) {}
 
-  /** Call when a call that no cron timer has made is skipped. */
+  /** Call when a call of `@OncePerTick` that no cron timer has made is skipped. */
   onSkipped({ site, schedule, settings: { job } }: TickCall, why: string): void {
-    const { log, shutdown } = this.context;
-    if (this.warned.isSuppressed(job) || shutdown.closing.aborted) return;
     if (schedule.kind === 'interval' && !this.isTooEarly(job, schedule.everyMs)) return;
-    this.warned.admit(job);
+    this.warn(site, job, `@OncePerTick counts such a call as the latest tick, and ${why}`);
+  }
+
+  /**
+   * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip, unless every instance makes
+   * this call, so that another one runs it: during startup, in a job or timer, or for a signal.
+   */
+  warningFor(call: ScheduledCall): ((why: string) => void) | undefined {
+    const isInJob = runStorage.getStore() !== undefined || isInTick() || isAutomaticCall();
+    // A tick has no mark if the scheduler could not be wrapped.
+    if (isInJob || !this.context.startup.isComplete || hasRefusedPatch('@nestjs/schedule')) return undefined;
+    return (why) => this.warn(call.site, jobNameOf(call), why);
+  }
+
+  private warn(site: string, job: string, why: string): void {
+    const { log, shutdown } = this.context;
+    if (shutdown.closing.aborted || !this.warned.admit(job)) return;
     log.warn(
-      `${site} was called directly and did not run: @OncePerTick counts such a call as the latest tick, and ${why}. To run it now, call JobService.trigger(${quote(job)}).`,
+      `${site} was called directly and did not run: ${why}. To run it now, call JobService.trigger(${quote(job)}).`,
     );
   }
 
@@ -33,4 +54,11 @@ export class DirectCallWarner {
     this.lastSkipsMs.set(job, wallNowMs());
     return everyMs >= MIN_INTERVAL_MS && sinceMs >= 0 && sinceMs <= everyMs / 2;
   }
+}
+
+/** Does not use the registry, because a process without a scheduler can call a job that only other processes have. */
+function jobNameOf({ site, self, property }: ScheduledCall): string {
+  if (property === undefined) return site;
+  const perTick = guardsOf(self).find((one) => one.kind === 'once-per-tick' && one.property === property);
+  return perTick?.subjectOf?.(self) ?? methodLabel(self, property);
 }

@@ -1,7 +1,7 @@
 /** Builds job definitions from decorated methods. */
 import type { LeaderService } from '../../leadership/leader.service.js';
 import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
-import type { Guard } from './guard.js';
+import { admitsRuns, type Guard } from './guard.js';
 import { methodName, type GuardedClass } from './guarded-methods.js';
 import { isSameSchedule, planOf } from '../../jobs/definitions/job-plan.js';
 import type { JobDefinition } from '../../jobs/definitions/job-definition.js';
@@ -30,7 +30,7 @@ export function addDecoratedJobs(found: GuardedClass, context: JobContext): void
   if (!instance) return;
   for (const property of new Set(guards.map((guard) => guard.property))) {
     const schedule = scheduleOf(Reflect.get(type.prototype, property));
-    const own = guards.filter((guard) => guard.property === property && admitsRuns(guard));
+    const own = guards.filter((guard) => guard.property === property && admitsRuns(guard.kind));
     if (!schedule || own.length === 0) continue;
     const job = jobOf({ type, property, schedule, guards: own, instance }, context);
     const isDisabled = schedule.kind === 'cron' && schedule.options.disabled === true;
@@ -55,11 +55,6 @@ export function timerOf(type: GuardedClass['type'], guard: Guard, jobs: JobRunti
 function jobNameOf(type: GuardedClass['type'], property: string | symbol, guard: Guard | undefined): string {
   if (guard?.kind !== 'once-per-tick') return methodName(type, { property });
   return guard.subjectOf?.(type.prototype) ?? guard.subject;
-}
-
-/** Election listeners and `@OncePerKey` leave no job records. */
-function admitsRuns({ kind }: Guard): boolean {
-  return kind !== 'once-per-key' && !kind.startsWith('on-');
 }
 
 interface ScheduledMethod {
