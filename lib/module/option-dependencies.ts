@@ -1,12 +1,13 @@
 /**
- * Breaks the cycle between a lock service and a guarded class that its options depend on. Nest 11 does not detect it:
- * startup never settles, and the process exits with code 0.
+ * Breaks the cycle between a lock service and a guarded class that its options depend on, and reports a cycle that it
+ * cannot break. Nest 10 and 11 detect neither: startup never settles, and the process exits with code 0.
  */
 import type { DynamicModule, Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError } from '../common/errors.js';
 import { dependenciesOf, type Wrapper } from '../nest/internals/dependency-graph.js';
 import { isWaitingFor } from '../nest/internals/pending-provider.js';
+import { cycleThrough } from '../nest/internals/provider-cycle.js';
 import { injectionsOf, removePropertyInjections } from '../nest/internals/property-injection.js';
 import { inventoryToken, isInventory } from './inventory/lock-inventory.js';
 
@@ -23,6 +24,8 @@ interface Recipe {
 export class OptionDependencies {
   private readonly recipes = new Map<unknown, Recipe[]>();
   private readonly seen = new Set<unknown>();
+  /** Whether the options seem to depend on themselves. Tokens alone cannot prove it, because modules may reuse them. */
+  private mayBeCyclic = false;
   /** Covers global modules, which can be seen only once instantiation has begun. Fails startup if that is too late. */
   readonly provider: Provider = {
     provide: Symbol('dependencies of the lock options'),
@@ -51,7 +54,10 @@ export class OptionDependencies {
     for (const { token, metatype, inject } of wrappers)
       loaded.add(token, inject ? { inject } : { type: metatype });
     const late = loaded.detach();
-    await Promise.all(wrappers.filter(({ metatype }) => late.has(metatype)).map((one) => this.check(one)));
+    await Promise.all([
+      ...wrappers.filter(({ metatype }) => late.has(metatype)).map((one) => this.check(one)),
+      ...wrappers.filter(({ token }) => loaded.mayBeCyclic && token === this.options).map(refuseCycle),
+    ]);
   }
 
   private async check(wrapper: Wrapper): Promise<void> {
@@ -66,12 +72,16 @@ export class OptionDependencies {
     const classes = new Set<unknown>();
     // The loop also visits the tokens that it adds.
     const tokens = new Set<unknown>([this.options]);
+    const add = (dependency: unknown): void => {
+      this.mayBeCyclic ||= dependency === this.options;
+      tokens.add(tokenOf(dependency));
+    };
     for (const token of tokens) {
       for (const { type, inject } of this.recipes.get(token) ?? [{ type: token }]) {
-        for (const dependency of inject ?? []) tokens.add(tokenOf(dependency));
+        inject?.forEach(add);
         if (typeof type !== 'function') continue;
         if (removePropertyInjections(type, this.services)) classes.add(type);
-        for (const dependency of injectionsOf(type)) tokens.add(tokenOf(dependency));
+        injectionsOf(type).forEach(add);
       }
     }
     return classes;
@@ -106,6 +116,16 @@ export class OptionDependencies {
   private add(token: unknown, recipe: Recipe): void {
     this.recipes.set(token, [...(this.recipes.get(token) ?? []), recipe]);
   }
+}
+
+/** @throws LockConfigurationError if the options wait for a provider that injects their lock service */
+async function refuseCycle(options: Wrapper): Promise<void> {
+  const cycle = await cycleThrough(options);
+  if (!cycle) return;
+  const names = cycle.map(({ name }): unknown => name).filter((name) => typeof name === 'string');
+  throw new LockConfigurationError(
+    `LockModule.forRootAsync depends on ${names.join(', which injects ')}, and so on the lock service that it creates. Startup would never finish. Move the client or the settings that the options need to a provider of their own, which injects no service of this package.`,
+  );
 }
 
 /** Gives the dependencies of the options their services as soon as those exist, and so before any lifecycle hook. */

@@ -11,8 +11,9 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { LeaderOnly, Locked, LockModule } from 'nestjs-interlock';
+import { JobService, LeaderOnly, Locked, LockModule, LockService, lockServiceToken } from 'nestjs-interlock';
 import { closeLater } from '../support/apps/http-app.js';
 
 declare const NEST_MAJOR: number;
@@ -138,4 +139,40 @@ test('forRootAsync starts with a guarded class of a global module that first wai
   ]);
   Global()(global);
   expect(await run([global, lockModule([])])).toEqual(WORKS);
+});
+
+describe('forRootAsync that depends on a provider which injects a service of the module', () => {
+  function storeWith(inject: (type: Type) => void): Type {
+    @Injectable()
+    class Store {}
+    Inject('CONNECTION')(Store, undefined, 0);
+    inject(Store);
+    return Store;
+  }
+
+  async function start(store: Type, ...others: Provider[]): Promise<string> {
+    const providers = [{ provide: 'CONNECTION', useFactory: () => nextTurn('open') }, store, ...others];
+    const stores = { module: moduleWith([]), providers, exports: [store] };
+    const locks = LockModule.forRootAsync({ imports: [stores], inject: [store], useFactory: () => ({}) });
+    const root = { module: moduleWith([]), imports: [stores, locks] };
+    closeLater(await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false }));
+    return 'started';
+  }
+
+  test.each<[string, (type: Type) => void]>([
+    ['LockService in its constructor', (type) => Inject(LockService)(type, undefined, 1)],
+    ['its token in its constructor', (type) => Inject(lockServiceToken())(type, undefined, 1)],
+    ['JobService in its constructor', (type) => Inject(JobService)(type, undefined, 1)],
+    ['LockService into a property', (type) => Inject(LockService)(type.prototype as object, 'locks')],
+  ])('explains the cycle for %s', async (_, inject) => {
+    // Nest 12 finds the cycle first, and has its own messages.
+    await expect(start(storeWith(inject))).rejects.toThrow(
+      NEST_MAJOR < 12 ? /depends on Store.* Move the client/ : Error,
+    );
+  });
+
+  test('starts if that service is another provider with the same token', async () => {
+    const store = storeWith((type) => Inject(LockService)(type, undefined, 1));
+    expect(await start(store, { provide: LockService, useValue: {} })).toBe('started');
+  });
 });
