@@ -226,13 +226,33 @@ export function keyOfClass(
   return (prototype) => subject.replaceAll(CLASS_PLACEHOLDER, String(classNameOf(prototype)));
 }
 
-/** @throws LockKeyError unless the result of a user's key function is a key or a list */
+/** @throws LockKeyError unless the result of a user's key function is a key or a list of at least one */
 export function checkKeys(keys: unknown, site: string): Keys {
-  if (typeof keys === 'string' || Array.isArray(keys)) return keys as Keys;
+  if (Array.isArray(keys)) return checkKeyList(keys, site);
+  if (keys === '') {
+    throw new LockKeyError(
+      `The key function of ${site} returned an empty string; name the resource to lock, such as 'order:42'. Nothing has run.`,
+      { key: keys },
+    );
+  }
+  if (typeof keys === 'string') return keys;
   const isPromise = keys instanceof Promise;
   // nothing awaits it, so its rejection would end the process
   if (isPromise) keys.catch(() => undefined);
   throw new LockKeyError(
     `The key function of ${site} returned ${isPromise ? 'a Promise, but cannot be async' : show(keys)}; it must return a string or an array of strings. Nothing has run.`,
+  );
+}
+
+function checkKeyList(keys: readonly unknown[], site: string): Keys {
+  if (keys.length === 0) {
+    throw new LockKeyError(
+      `The key function of ${site} returned an empty list; return at least one key, or skip the call if there is nothing to lock. Nothing has run.`,
+    );
+  }
+  const index = keys.findIndex((key) => typeof key !== 'string' || key === '');
+  if (index < 0) return keys as Keys;
+  throw new LockKeyError(
+    `The key function of ${site} returned a list with ${show(keys[index])} at index ${index}; each key must be a non-empty string. Nothing has run.`,
   );
 }

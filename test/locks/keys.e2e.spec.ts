@@ -1,11 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
 import { Injectable, mixin } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
 import {
   KeyParam,
   Locked,
   LockConfigurationError,
   LockInventory,
   LockKeyError,
+  LockModule,
   type KeySource,
   type LockedOptions,
 } from 'nestjs-interlock';
@@ -16,6 +18,7 @@ import {
   turns,
   type GuardedApp,
 } from '../support/apps/guarded-app.js';
+import { closeLater } from '../support/apps/http-app.js';
 
 const probe = new ConcurrencyProbe();
 
@@ -194,6 +197,25 @@ describe('the key of a locked method', () => {
     expect(await failureOf(service.promisingFunction('a'))).toBeInstanceOf(LockKeyError);
     expect(await failureOf(service.throwingFunction('mine'))).toEqual(new RangeError('mine'));
     expect(probe.visits).toEqual([]);
+  });
+
+  it.each([
+    [[], 'an empty list'],
+    ['', 'an empty string'],
+    [['a', ''], 'a list with "" at index 1'],
+  ])('is rejected with the name of its method if a key function returns %j', async (keys, what) => {
+    class Payments {
+      @Locked(() => keys)
+      async settle(): Promise<void> {}
+    }
+    const module = await Test.createTestingModule({
+      imports: [LockModule.forRoot()],
+      providers: [Payments],
+    }).compile();
+    await expect(closeLater(module).get(Payments).settle()).rejects.toMatchObject({
+      name: 'LockKeyError',
+      message: expect.stringContaining(`Payments.settle returned ${what}`),
+    });
   });
 
   it("differs for ('a:b','c') and ('a','b:c')", async () => {
