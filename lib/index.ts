@@ -105,6 +105,7 @@ export type { Shard } from './sharding/shard.js';
 
 // Errors
 export { LockExceptionFilter } from './locks/lock-exception.filter.js';
+export { DelegatingLockExceptionFilter } from './locks/delegating-lock-exception.filter.js';
 export {
   LockConfigurationError,
   LockDuplicateError,

@@ -10,8 +10,7 @@ import {
 } from '@nestjs/common';
 import { ApplicationConfig } from '@nestjs/core';
 import { LockError } from '../common/errors.js';
-import { isObject } from '../common/reflection.js';
-import { caughtTypesOf } from '../nest/internals/enhancer-metadata.js';
+import { catches, caughtTypesOf, globalFiltersOf } from '../nest/internals/enhancer-metadata.js';
 import { isLockExceptionFilter } from './lock-exception.filter.js';
 
 /**
@@ -27,7 +26,7 @@ export class FilterPrecedenceModule implements NestModule {
   configure(): void {
     // In preview mode, Nest calls this without having called the constructor.
     if (!this.config) return;
-    const filters = this.config.getGlobalFilters().filter((filter) => isObject(filter) && 'catch' in filter);
+    const filters = globalFiltersOf(this.config);
     const first = filters.findIndex(isLockExceptionFilter);
     if (first < 0 || first === filters.length - 1) return;
     for (const filter of filters.slice(first)) {
@@ -65,9 +64,4 @@ function forwarderTo(
     }
   }
   return new LockErrorForwarder();
-}
-
-function catches(filter: ExceptionFilter, error: unknown): boolean {
-  const types = caughtTypesOf(filter);
-  return types.length === 0 || types.some((type) => typeof type === 'function' && error instanceof type);
 }

@@ -1,10 +1,17 @@
 /** An application instrumented by Sentry, which wraps listeners and jobs. */
 import 'reflect-metadata';
 import { Controller, Get, Injectable, Param, Post } from '@nestjs/common';
+import { APP_FILTER } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { SentryModule } from '@sentry/nestjs/setup';
-import { currentLease, Locked, OncePerTick } from '../../lib/index.js';
+import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
+import {
+  currentLease,
+  DelegatingLockExceptionFilter,
+  Locked,
+  LockUnavailableError,
+  OncePerTick,
+} from '../../lib/index.js';
 import { serveReplica, Work, type Outcome } from './replica.js';
 
 interface Order {
@@ -43,6 +50,11 @@ class Orders {
     return outcome;
   }
 
+  @Get('outage')
+  outage(): never {
+    throw new LockUnavailableError('unreachable');
+  }
+
   @Get('ticks')
   ticks(): readonly string[] {
     return this.shipping.ticks;
@@ -52,5 +64,9 @@ class Orders {
 await serveReplica({
   imports: [SentryModule.forRoot(), EventEmitterModule.forRoot(), ScheduleModule.forRoot()],
   controllers: [Orders],
-  providers: [Shipping],
+  providers: [
+    Shipping,
+    { provide: APP_FILTER, useClass: DelegatingLockExceptionFilter },
+    { provide: APP_FILTER, useClass: SentryGlobalFilter },
+  ],
 });

@@ -13,6 +13,15 @@ test('locked listeners work when instrumented by Sentry', async () => {
   );
 });
 
+test("Sentry's filter answers the lock errors that DelegatingLockExceptionFilter passes to it", async () => {
+  const response = await fetch(`${(await start(server.url)).url}/orders/outage`);
+  expect([response.status, response.headers.get('retry-after'), await response.json()]).toEqual([
+    503,
+    '1',
+    expect.objectContaining({ code: 'LOCK_UNAVAILABLE' }),
+  ]);
+});
+
 test('a job instrumented by Sentry runs on one of two instances', async () => {
   const replicas = await Promise.all([start(server.url), start(server.url)]);
   const ticks = async () => {

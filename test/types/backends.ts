@@ -24,3 +24,11 @@ export const withUrlFromConfig = [
   postgres(setting('URL'), { ssl: true }),
   redis(setting('URL'), { password: 'secret' }),
 ];
+
+const url = process.env['DB_URL'];
+const options = { host: 'localhost', port };
+
+export const withUrlOrOptions = [mysql(url ?? options), postgres(url ?? options), redis(url ?? options)];
+
+// @ts-expect-error -- a variable that is not set is no address
+export const withUnsetUrl = redis(url);

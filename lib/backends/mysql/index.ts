@@ -59,6 +59,8 @@ export function mysql(url: string | URL, options?: WithStringPort<MysqlOptions>)
  *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
  */
 export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
+/** Creates a backend for MySQL or MariaDB from a URL or connection options, whichever the configuration has. */
+export function mysql(urlOrOptions: string | URL | WithStringPort<MysqlOptions>): LockBackend;
 // The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for MySQL or MariaDB from connection options.

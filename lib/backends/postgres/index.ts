@@ -51,6 +51,8 @@ export function postgres(url: string | URL, options?: WithStringPort<PostgresOpt
  *   opens up to two extra connections with the same options
  */
 export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
+/** Creates a backend for PostgreSQL from a URL or connection options, whichever the configuration has. */
+export function postgres(urlOrOptions: string | URL | WithStringPort<PostgresOptions>): LockBackend;
 // The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for PostgreSQL from connection options.

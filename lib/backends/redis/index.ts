@@ -49,6 +49,8 @@ export function redis(url: string | URL, options?: WithStringPort<RedisOptions>)
  * @param client an application-owned client, which stays open at shutdown
  */
 export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
+/** Creates a backend for Redis or Valkey from a URL or connection options, whichever the configuration has. */
+export function redis(urlOrOptions: string | URL | WithStringPort<RedisOptions>): LockBackend;
 // The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for Redis or Valkey from connection options.

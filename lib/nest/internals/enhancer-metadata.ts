@@ -1,4 +1,8 @@
 /** Reads and writes the enhancers of classes and methods through Nest's private metadata keys. */
+import type { ExceptionFilter } from '@nestjs/common';
+import type { ApplicationConfig } from '@nestjs/core';
+import { isObject } from '../../common/reflection.js';
+
 const FILTERS = '__exceptionFilters__';
 
 /** The classes and instances that `@UseInterceptors` has put on a class or method. */
@@ -18,6 +22,16 @@ export function caughtTypesOf(filter: object): readonly unknown[] {
       | unknown[]
       | undefined) ?? []
   );
+}
+
+export function catches(filter: object, error: unknown): boolean {
+  const types = caughtTypesOf(filter);
+  return types.length === 0 || types.some((type) => typeof type === 'function' && error instanceof type);
+}
+
+/** The global filters that Nest can call. It tries them from last to first. */
+export function globalFiltersOf(config: ApplicationConfig): ExceptionFilter[] {
+  return config.getGlobalFilters().filter((filter) => isObject(filter) && 'catch' in filter);
 }
 
 export function isGateway(type: object): boolean {
