@@ -15,6 +15,7 @@ const BUNDLE = 'main.js';
 const TIMEOUT_MS = 60_000;
 
 interface Instance extends AsyncDisposable {
+  readonly port: number;
   post(path: string, body: object): Promise<[status: number, body: unknown]>;
   log(): Promise<string>;
   /** Sends SIGTERM, and resolves when the instance has stopped listening. */
@@ -86,7 +87,6 @@ async function applyDiff(file: string, diff: string): Promise<void> {
 
 async function addLocks(folder: string): Promise<void> {
   const src = (name: string): string => join(folder, 'src', name);
-  await writeFile(src('locks.module.ts'), blockOf('Register the module'));
   await edit(
     src('app.module.ts'),
     'imports: [',
@@ -102,16 +102,11 @@ async function addLocks(folder: string): Promise<void> {
     "import { UseInterceptors } from '@nestjs/common';\nimport { LockInterceptor } from 'nestjs-interlock';",
   );
 
-  const ownFilter = "import { AllExceptionsFilter } from './all-exceptions.filter';";
+  const [, filter = ''] =
+    /register `(\w+)` in its place/.exec(sectionOf(GUIDE, 'Keep your error format')) ?? [];
   await writeFile(
-    src('lock-errors.filter.ts'),
-    replaced(blockOf('Keep your error format'), /^declare class .*?^}/ms, ownFilter),
-  );
-  await edit(
     src('locks.module.ts'),
-    'useClass: LockExceptionFilter',
-    'useClass: LockErrorsFilter',
-    "import { LockErrorsFilter } from './lock-errors.filter';",
+    replaced(blockOf('Register the module'), /LockExceptionFilter/g, filter),
   );
 }
 
@@ -139,8 +134,7 @@ async function checkTwoInstances(folder: string): Promise<void> {
   await using follower = await start(folder, postgres.url);
   const instances = [leader, follower];
 
-  const bookings = await Promise.all(instances.map((instance) => instance.post('bookings', { seat: '7' })));
-  assert.deepEqual(new Set(bookings.map(([status]) => status)), new Set([201, 410]));
+  await checkRace(folder, postgres.url, leader, follower);
   await until(async () => (await leader.log()).split('Bookings: 1').length > 2, 'two reports', TIMEOUT_MS);
   assert.equal(await reportsOf(follower), 0, 'only the leader reports');
 
@@ -157,6 +151,23 @@ async function checkTwoInstances(folder: string): Promise<void> {
     503,
     refusal('This cannot be done right now; try again soon.'),
   ]);
+}
+
+/** Runs the commands of the guide's step as printed, except for the ports. */
+async function checkRace(
+  folder: string,
+  databaseUrl: string,
+  first: Instance,
+  second: Instance,
+): Promise<void> {
+  const step = replaced(
+    blockOf('Check that the race is closed', 'sh'),
+    '3000 3001',
+    `${first.port} ${second.port}`,
+  );
+  const output = await run('env', [`DATABASE_URL=${databaseUrl}`, 'bash', '-ec', step], { cwd: folder });
+  assert.deepEqual(output.match(/ (?:201|410)$/gm)?.sort(), [' 201', ' 410'], output);
+  assert.match(output, /SeatsService\.report@\S+.* done/);
 }
 
 /** The booking must keep its lock and its database client through the shutdown, and then release the lock. */
@@ -217,6 +228,7 @@ async function start(folder: string, databaseUrl: string): Promise<Instance> {
     throw new Error(`The application did not start:\n${await log()}`, { cause: error });
   }
   return {
+    port,
     post,
     log,
     async terminate() {
