@@ -101,6 +101,7 @@ const PREREQUISITES = [
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
+  [/^test\/companions\/error-tracker\.\w+\.spec/, 'nest-10'],
   [/^test\/companions\/orm-table\.\w+\.spec/, 'mikro-orm-7'],
   [/^test\/(bench|docs\/switching)\//, 'bench'],
   [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle|stalls\/stalls)\.\w+\.spec/, 'mysql'],

@@ -1,12 +1,14 @@
 /** An application in which each kind of handler fails once, and which is idle afterwards. It prints its address. */
 import 'reflect-metadata';
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Injectable, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import {
+  currentLease,
   JobHandler,
   JobService,
   LeaderOnly,
@@ -20,10 +22,12 @@ import {
   OnJobFailed,
   Sharded,
   type JobContext,
+  type JobRecord,
   type Shard,
 } from '../../../lib/index.js';
 import { Consumes, QueueModule, QueueService } from '../../../lib/queues/index.js';
 import { OnSignal, SignalModule, SignalService } from '../../../lib/signals/index.js';
+import { report } from './reports.js';
 
 const EVERY_SECOND = '* * * * * *';
 const failed = new Set<string>();
@@ -36,6 +40,8 @@ function failOnce(message: string): void {
 
 @Injectable()
 class Background {
+  constructor(private readonly locks: LockService) {}
+
   @Cron(EVERY_SECOND)
   @LeaderOnly()
   async lead(): Promise<void> {
@@ -64,8 +70,27 @@ class Background {
     signal.throwIfAborted();
   }
 
+  @JobHandler('invoices')
+  @Locked('invoices', { ttl: '3s' })
+  async invoices(): Promise<void> {
+    await this.loseLock('invoices');
+  }
+
+  @Cron('0 4 1 1 *')
+  @Locked('statements', { ttl: '3s' })
+  async statements(): Promise<void> {
+    await this.loseLock('statements');
+  }
+
+  private async loseLock(key: string): Promise<void> {
+    const signal = currentLease()?.signal;
+    await this.locks.forceRelease(key);
+    await sleep(60_000, undefined, { signal });
+  }
+
   @OnJobFailed()
-  async alert(): Promise<void> {
+  async alert({ job }: JobRecord): Promise<void> {
+    report({ type: 'job-failed', job });
     failOnce('failure listener');
   }
 
@@ -110,6 +135,8 @@ await jobs.register('sync', { cron: EVERY_SECOND }, () => failOnce('registered j
 await jobs.trigger('Background.yearly');
 await jobs.schedule('export:1', { handler: 'export', at: new Date() });
 await jobs.schedule('import:1', { handler: 'import', at: new Date(), atMost: '1s' });
+await jobs.schedule('invoices:1', { handler: 'invoices', at: new Date() });
+await jobs.trigger('Background.statements');
 await app.get(SignalService).broadcast('changed');
 await app.get(QueueService).push('mail', 'hello');
 

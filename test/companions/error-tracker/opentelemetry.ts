@@ -1,7 +1,9 @@
 /** Instruments Nest and the drivers, and passes the finished spans to the parent process. */
-import { createRequire } from 'node:module';
+import { createRequire, syncBuiltinESMExports } from 'node:module';
 import { context, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
+import { GrpcInstrumentation } from '@opentelemetry/instrumentation-grpc';
+import { HttpInstrumentation } from '@opentelemetry/instrumentation-http';
 import { IORedisInstrumentation } from '@opentelemetry/instrumentation-ioredis';
 import { NestInstrumentation } from '@opentelemetry/instrumentation-nestjs-core';
 import { PgInstrumentation } from '@opentelemetry/instrumentation-pg';
@@ -16,7 +18,7 @@ function onEnd(span: ReadableSpan): void {
     name,
     trace: span.spanContext().traceId,
     startMs,
-    isDatabase: isDatabase(attributes),
+    isDatabase: isDatabase(attributes) || name.includes('etcdserverpb'),
   });
 }
 
@@ -27,8 +29,10 @@ export function instrument(sampler: Sampler): void {
   trace.setGlobalTracerProvider(new BasicTracerProvider({ sampler, spanProcessors: [processor] }));
   // By default, the commands of ioredis get a span only inside another one, which would leave the sampler untested.
   const redis = new IORedisInstrumentation({ requireParentSpan: false });
-  for (const library of [new NestInstrumentation(), redis, new PgInstrumentation()]) library.enable();
+  const drivers = [redis, new PgInstrumentation(), new GrpcInstrumentation(), new HttpInstrumentation()];
+  for (const library of [new NestInstrumentation(), ...drivers]) library.enable();
   // Without a loader hook, only `require` instruments a package.
-  ['@nestjs/core', 'ioredis', 'pg'].forEach(createRequire(import.meta.url));
+  ['@nestjs/core', 'ioredis', 'pg', '@grpc/grpc-js', 'http'].forEach(createRequire(import.meta.url));
+  syncBuiltinESMExports();
   flushOnRequest(nothing);
 }

@@ -13,6 +13,8 @@ export type Report =
       readonly startMs: number;
       readonly isDatabase: boolean;
     }
+  /** A call of `@OnJobFailed`, which the application itself reports. */
+  | { readonly type: 'job-failed'; readonly job: string }
   /** Everything that the tracker had when the parent asked has been reported. */
   | { readonly type: 'flushed' };
 

@@ -1,6 +1,6 @@
 /** A transport for Sentry that passes its errors and spans to the parent process instead of a server. */
-import { flush, type Event } from '@sentry/nestjs';
-import { flushOnRequest, isDatabase, report } from './reports.js';
+import type { Event } from '@sentry/nestjs';
+import { isDatabase, report } from './reports.js';
 
 interface Span {
   readonly name?: string | undefined;
@@ -26,7 +26,7 @@ function reportError({ exception, message = '' }: Event): void {
   });
 }
 
-/** Sentry 10 sends a trace as one transaction, and Sentry 11 as a stream of spans. */
+/** Sentry 8 to 10 send a trace as one transaction, and Sentry 11 as a stream of spans. */
 function reportTransaction({ transaction, contexts, start_timestamp, spans = [] }: Event): void {
   [{ ...contexts?.trace, name: transaction, start_timestamp }, ...spans].forEach(reportSpan);
 }
@@ -42,5 +42,3 @@ export const transport = () => ({
   },
   flush: async () => true,
 });
-
-flushOnRequest(() => flush(10_000));
