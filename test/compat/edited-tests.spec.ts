@@ -103,14 +103,13 @@ it('a run executes the edited tests, except those that are listed', () => {
 });
 
 it('the upgrade notes give the reason of each listed change', () => {
-  const page = readFileSync('docs/operations/upgrading.md', 'utf8');
+  const sections = ['upgrading', 'upgrading-early-releases'].flatMap((page) =>
+    readFileSync(`docs/operations/${page}.md`, 'utf8').split(/^## /m),
+  );
   const unexplained = RELEASES.flatMap(({ version, changes = [] }) => {
     // The builds 0.1a to 0.1c share their notes. As a number, 0.10 would be 0.1.
     const release = version.replace(/[a-z]$/, '');
-    // A recent release has a section, and an older one has rows in a table.
-    const section = page.split(/^## /m).find((text) => text.startsWith(`Upgrading from ${release}\n`));
-    const rows = page.split('\n').filter((line) => line.startsWith(`| ${release} `));
-    const notes = section ?? rows.join('\n');
+    const notes = sections.find((text) => text.startsWith(`Upgrading from ${release}\n`)) ?? '';
     return changes.filter(({ note, internal }) => (note ? !notes.includes(note) : !internal));
   });
   expect(unexplained).toEqual([]);

@@ -34,18 +34,21 @@ test('docs/operations/troubleshooting.md indexes exactly the error codes of the 
   const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(
     (code) => !NOT_AN_ERROR_CODE.test(code),
   );
-  const headingsAndLabels = captures(page, /^(#.*|- \*\*.*?\*\*)/gm).join('\n');
+  const headingsAndLabels = captures(page, /^(#.*|\| `\w+`)/gm).join('\n');
   expect(defined).toContain('LOCK_TIMEOUT');
   expect(new Set(captures(headingsAndLabels, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
 });
 
 test('every message of docs/operations/troubleshooting.md occurs in the library', () => {
   const ours = sources();
-  const entries = captures(page.slice(page.indexOf('## Errors and messages')), /^- (.*)/gm);
-  // An entry has an optional code, its messages, an optional server, and after a colon the remedy.
-  // A code is listed even if its message gives the remedy.
+  const index = page.slice(page.indexOf('## Errors and messages'));
+  const entries = captures(index, /^((?:- |\| `).*)/gm);
+  // A list item has its messages, an optional server, and after a colon the remedy. A row has a code, its messages and
+  // an explanation.
   const quoted = entries.flatMap((entry) =>
-    captures(entry, /^(?:\*\*`[A-Z_]+`\*\* )?((?:`[^`]+`(?:, )?)+)(?:(?: \(\w+\))?: \S|(?<=^\*\*.*)$)/g),
+    entry.startsWith('-')
+      ? captures(entry, /^- ((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g)
+      : captures(entry, /^\| `[A-Z_]+` +\| ((?:`[^`]+`(?:, )?)+) +\| [^\s|]/g),
   );
   expect(quoted).toHaveLength(entries.length);
   const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));
