@@ -26,9 +26,7 @@ const SERVERS = [
   { kind: 'mysql', start: () => MariadbServer.start() },
 ] as const;
 
-/** The queue routines have not changed since 0.3. */
-function outdatedWarning(release: string, name: string): unknown {
-  if (releasesFrom('0.3').includes(release)) return undefined;
+function outdatedWarning(name: string): unknown {
   return expect.stringMatching(
     new RegExp(`schema is outdated.*nestjs-interlock sql \\w+ .*--name ${name}`, 's'),
   );
@@ -185,19 +183,19 @@ describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => 
         for (const statement of statements[kind]) await database.query(statement);
         const url = Object.assign(new URL(server.url), { username: 'app', password: 'app' }).href;
         const peer = await current('mail', 'restricted', true, url);
-        expect(peer.store.warning).toEqual(outdatedWarning(release, 'restricted'));
+        expect(peer.store.warning).toEqual(outdatedWarning('restricted'));
         await peer.store.expectCommits!('mail');
         await peer.push('2');
         expect(await peer.data()).toBe('12');
       });
 
     if (kind !== 'redis')
-      it('works on the released schema with create: false, and warns if it is outdated', async () => {
+      it('works on the released schema with create: false, and warns that it is outdated', async () => {
         await using installed = await startOld('unmigrated');
         await installed.do('push', 'mail', 1, { key: 'k' });
         const peer = await current('mail', 'unmigrated', false);
         const { store } = peer;
-        expect(store.warning).toEqual(outdatedWarning(release, 'unmigrated'));
+        expect(store.warning).toEqual(outdatedWarning('unmigrated'));
         await peer.push('2', { key: 'k', metadata });
         const first = await peer.take();
         expect(await peer.keep(first!, 60_000)).toBe('renewed');

@@ -51,6 +51,11 @@ export interface SqlDialect {
   forceIndex(index: string): string;
   /** Compares the first column of an index with a value, such that an ORDER BY of its columns selects that index. */
   leadsIndex(column: string, value: string): string;
+  /**
+   * Converts a qualified name for the body of a routine. MySQL looks an unqualified name up in the routine's own
+   * database, so a copy of that database uses its own tables. PostgreSQL would use the caller's search path.
+   */
+  nameInRoutine(name: string): string;
   /** Calls a stored routine that returns rows. */
   call(routine: string, values: string): string;
   /** Returns the rows of a single-column query from a stored routine, and exits it. */
@@ -83,6 +88,7 @@ export const DIALECTS: ByKind<SqlDialect> = {
     forceIndex: () => '',
     // The planner drops a column that is compared with `=` from the sort order, which lets other indexes qualify.
     leadsIndex: (column, value) => `${column} = ANY (ARRAY[${value}])`,
+    nameInRoutine: (name) => name,
     call: (routine, values) => `SELECT ${routine}(${values})`,
     returnRows: (select) => `RETURN QUERY ${select};\n    RETURN;`,
   },
@@ -109,6 +115,7 @@ export const DIALECTS: ByKind<SqlDialect> = {
     whereLocked: (_, name) => `WHERE name = ${name}`,
     forceIndex: (index) => ` FORCE INDEX (${index})`,
     leadsIndex: (column, value) => `${column} = ${value}`,
+    nameInRoutine: (name) => name.replace(/^`.*`\.(?=`\w+`$)/s, ''),
     call: (routine, values) => `CALL ${routine}(${values})`,
     returnRows: (select) => `${select};\n    LEAVE step;`,
   },

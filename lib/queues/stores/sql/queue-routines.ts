@@ -1,12 +1,11 @@
 /** Creates and calls the stored routines of queues. */
 import { DIALECTS, type SqlDialect, type SqlKind } from '../../../storage/sql/dialect.js';
 import { placeholders, preparedName } from '../../../storage/sql/statements.js';
-import { provide, provideTable } from '../../../storage/sql/schema/feature-table.js';
+import { provide, provideTable, type FallbackLink } from '../../../storage/sql/schema/feature-table.js';
 import { migrationCommand } from '../../../storage/sql/schema/migration-command.js';
 import { mayLackSchema, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { LockConfigurationError } from '../../../common/errors.js';
-import type { SqlLink } from '../../../spi/server-link.js';
 import {
   entryRoutines,
   queueRoutineGroups,
@@ -24,6 +23,7 @@ type OlderVersion = Exclude<RoutineVersion, typeof VERSION>;
 
 /** The consequences of falling back to each older version. */
 const LIMITATIONS: Readonly<Record<OlderVersion, string>> = {
+  4: 'without the rejection of single messages',
   3: 'with more work beside long transactions, slower renewals, and transactional pushes that can be delayed or overtaken',
   2: 'in smaller and slower batches, without prefetching, and on PostgreSQL with commits that delay one another',
   1: 'without transactional pushes, prefetching, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry',
@@ -48,7 +48,7 @@ export class QueueRoutines {
   private calls: Readonly<Record<EntryKind, PreparedCall>>;
   private fallback: { readonly version: OlderVersion; readonly serverMessage: string } | undefined;
 
-  constructor(private readonly link: SqlLink) {
+  constructor(private readonly link: FallbackLink) {
     this.sql = DIALECTS[link.kind];
     this.calls = this.callsOf(VERSION);
   }
@@ -130,8 +130,9 @@ export class QueueRoutines {
     if (!(error instanceof BackendError)) throw error;
     const serverMessage = schemaProblemOf(error.cause instanceof BackendError ? error.cause : error);
     if (serverMessage === undefined) throw error;
-    for (const version of [3, 2, 1] as const) {
+    for (const version of [4, 3, 2, 1] as const) {
       if (!(await this.isUsable(version))) continue;
+      await this.link.checkOlderRoutines?.();
       this.calls = this.callsOf(version);
       this.fallback = { version, serverMessage };
       return;

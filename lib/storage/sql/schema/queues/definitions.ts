@@ -1,5 +1,5 @@
 /** The names, versions and definitions of all queue tables and routines. Each routine is a file in `postgres/` or `mysql/`. */
-import type { SqlKind } from '../../dialect.js';
+import { DIALECTS, type SqlKind } from '../../dialect.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
 import { scripts as mysql } from './mysql/scripts.generated.js';
 import { scripts as postgres } from './postgres/scripts.generated.js';
@@ -28,8 +28,8 @@ export interface EntryRoutine extends Omit<QueueRoutine, 'definition'> {
 export type EntryKind = 'push' | 'step';
 
 /** A change to any routine increments it for all, and the old ones stay for older releases. */
-export const VERSION = 4;
-export type RoutineVersion = 1 | 2 | 3 | typeof VERSION;
+export const VERSION = 5;
+export type RoutineVersion = 1 | 2 | 3 | 4 | typeof VERSION;
 
 export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
 
@@ -39,6 +39,7 @@ const ARITIES: Readonly<Record<RoutineVersion, Readonly<Record<EntryKind, number
   2: { push: 7, step: 17 },
   3: { push: 7, step: 18 },
   4: { push: 7, step: 18 },
+  5: { push: 7, step: 18 },
 };
 
 interface Language {
@@ -101,14 +102,16 @@ export function entryRoutines(
 export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] {
   const { kind, nameOf } = namespace;
   const language = LANGUAGES[kind];
-  const routineName = (routine: string): string => nameOf(`queue_${routine}_v${VERSION}`);
-  const routines = Object.keys(language.sources).map((routine) => [routine, routineName(routine)] as const);
-  const names = { ...queueNames(namespace), ...Object.fromEntries(routines) };
+  const inBody = (part: string): string => DIALECTS[kind].nameInRoutine(nameOf(part));
+  const partOf = (routine: string): string => `queue_${routine}_v${VERSION}`;
+  const routines = Object.keys(language.sources).map((one) => [one, inBody(partOf(one))] as const);
+  const names = { ...queueNames({ kind, nameOf: inBody }), ...Object.fromEntries(routines) };
   const entries = Object.values(entryRoutines(namespace, VERSION));
   return Object.entries(language.sources).map(([routine, source]) => {
-    const name = routineName(routine);
+    const name = nameOf(partOf(routine));
     const probeSql = entries.find((entry) => entry.name === name)?.probeSql ?? language.probe(name, source);
-    return { name, definition: expand(source, kind, names), probeSql };
+    // A routine names itself only in its CREATE clause, which needs the qualifier.
+    return { name, definition: expand(source, kind, { ...names, [routine]: name }), probeSql };
   });
 }
 

@@ -52,7 +52,7 @@ const MACROS: SqlMacros = {
 /**
  * `{{name}}` is a table, a routine, a constant above or `now`, the server's time in µs. `{{name(a, b)}}` is a macro.
  *
- * @param names the qualified names of the tables and routines
+ * @param names the quoted names of the tables and routines
  */
 export function expand(template: string, kind: SqlKind, names: Readonly<Record<string, string>>): string {
   return expandPlaceholders(template, { ...CONSTANTS, ...names, now: DIALECTS[kind].nowUs }, MACROS);
