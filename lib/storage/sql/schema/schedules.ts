@@ -1,8 +1,8 @@
 /** The table of stored jobs, and the routines that write to it. */
-import { DIALECTS, type SqlDialect } from '../dialect.js';
+import { DIALECTS, type ByKind, type SqlDialect } from '../dialect.js';
 import type { FeatureTable } from './feature-table.js';
 import type { QueueRoutine, SqlNamespace } from './queues/definitions.js';
-import { definitionOf } from './routine.js';
+import { definitionOf, type Routine } from './routine.js';
 import { typeOf } from './queues/tables.js';
 
 const LENGTHS = { name: 1_900, prefix: 64, handler: 400, state: 16, version: 32, content: 'long' } as const;
@@ -39,6 +39,14 @@ export const SCHEDULES: FeatureTable = {
   columns: { postgres: columnsOf('postgres'), mysql: columnsOf('mysql') },
 };
 
+/** Version 2 differs only on MySQL, where its body names no database. */
+const VERSIONS: ByKind<number> = { postgres: 1, mysql: 2 };
+
+export interface ScheduleRoutine extends QueueRoutine {
+  /** The routine of older releases, which takes the same parameters; undefined if they have the same one. */
+  readonly previous: Omit<QueueRoutine, 'definition'> | undefined;
+}
+
 const PARAMETERS = { p_prefix: LENGTHS.prefix, p_count: 'number' } as const;
 /** The fields of a conditional change. */
 const CHANGE_FIELDS = {
@@ -59,10 +67,10 @@ const IS_WRITTEN = "CASE WHEN COALESCE(v_stored, '') = f_version THEN '1' ELSE '
  * This is a routine because a MySQL statement reports only how many rows it changed. Reading them afterwards would
  * mistake a change for a conflict if another one had followed it.
  */
-export function scheduleRoutine({ kind, nameOf }: SqlNamespace): QueueRoutine {
-  const sql = DIALECTS[kind];
-  const name = nameOf('schedule_write_v1');
-  const definition = definitionOf(sql, name, {
+export function scheduleRoutine(namespace: SqlNamespace): ScheduleRoutine {
+  const sql = DIALECTS[namespace.kind];
+  const table = sql.nameInRoutine(namespace.nameOf(SCHEDULES.part));
+  return versioned(namespace, 'schedule_write', {
     parameters: PARAMETERS,
     variables: { v_stored: LENGTHS.version, v_result: 'long' },
     cursorFields: CHANGE_FIELDS,
@@ -70,13 +78,12 @@ export function scheduleRoutine({ kind, nameOf }: SqlNamespace): QueueRoutine {
   OPEN given;
   WHILE LENGTH(v_result) < p_count DO
     FETCH given INTO ${Object.keys(CHANGE_FIELDS).join(', ')};
-    ${conditionalWrite(sql, nameOf(SCHEDULES.part))}
+    ${conditionalWrite(sql, table)}
     SET v_result = CONCAT(v_result, ${IS_WRITTEN});
   END WHILE;
   CLOSE given;
   ${sql.returnRows('SELECT v_result')}`,
   });
-  return { name, definition, probeSql: sql.call(name, `'', 0, '[]'`) };
 }
 
 /**
@@ -88,12 +95,11 @@ export function scheduleRoutine({ kind, nameOf }: SqlNamespace): QueueRoutine {
  *
  * A process that has paused since its read can therefore not apply a change again. Callers sort by the name of the job.
  */
-export function scheduleApplyRoutine({ kind, nameOf }: SqlNamespace): QueueRoutine {
-  const sql = DIALECTS[kind];
-  const name = nameOf('schedule_apply_v1');
-  const table = nameOf(SCHEDULES.part);
+export function scheduleApplyRoutine(namespace: SqlNamespace): ScheduleRoutine {
+  const sql = DIALECTS[namespace.kind];
+  const table = sql.nameInRoutine(namespace.nameOf(SCHEDULES.part));
   const cursorFields = { f_step: 8, ...CHANGE_FIELDS };
-  const definition = definitionOf(sql, name, {
+  return versioned(namespace, 'schedule_apply', {
     parameters: PARAMETERS,
     variables: {
       v_stored: LENGTHS.version,
@@ -131,7 +137,17 @@ export function scheduleApplyRoutine({ kind, nameOf }: SqlNamespace): QueueRouti
   CLOSE given;
   ${sql.returnRows('SELECT v_result')}`,
   });
-  return { name, definition, probeSql: sql.call(name, `'', 0, '[]'`) };
+}
+
+function versioned({ kind, nameOf }: SqlNamespace, part: string, routine: Routine): ScheduleRoutine {
+  const sql = DIALECTS[kind];
+  const inVersion = (version: number): Omit<QueueRoutine, 'definition'> => {
+    const name = nameOf(`${part}_v${version}`);
+    return { name, probeSql: sql.call(name, `'', 0, '[]'`) };
+  };
+  const current = inVersion(VERSIONS[kind]);
+  const previous = VERSIONS[kind] > 1 ? inVersion(1) : undefined;
+  return { ...current, definition: definitionOf(sql, current.name, routine), previous };
 }
 
 /** Applies the change in {@link CHANGE_FIELDS}, and reads the row's version into `v_stored`. */
