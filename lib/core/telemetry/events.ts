@@ -3,6 +3,7 @@ import { channel } from 'node:diagnostics_channel';
 import { Subject, type Observable } from 'rxjs';
 import type { Certainty } from '../../spi/backend-error.js';
 import type { LockMode } from '../../spi/lock-backend.js';
+import { isAboutMovedRoutines } from '../../spi/moved-routines.js';
 import type { LossReason } from '../../common/errors.js';
 import { safeStream } from '../../common/safe-stream.js';
 import { detached } from '../context/scope-storage.js';
@@ -201,7 +202,7 @@ export interface EventLog {
   allWell(): void;
   /** Reports unsafe usage. */
   warn?(message: string): void;
-  /** @internal Reports a problem that keeps the application from starting. */
+  /** @internal Reports a problem that keeps the application from starting, or makes it work on other data than its own. */
   error?(message: string): void;
   listenerThrew(error: unknown): void;
   /** Called after the last event. */
@@ -238,7 +239,9 @@ export class LockEvents {
 
   /** Like `emit`, but also logs the event. */
   alert(event: LockEvent): void {
-    this.log?.write(event);
+    if (event.type === 'backend-error' && isAboutMovedRoutines(event.error))
+      this.log?.error?.(event.error.message);
+    else this.log?.write(event);
     this.onAlert?.(event);
     if (this.observed) this.emit(event);
   }
