@@ -1,6 +1,7 @@
 /** Selects the backend, migration and diagnostics for a server URL. */
 import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
+import { isAboutMovedRoutines } from '../spi/moved-routines.js';
 import { show } from '../common/errors.js';
 import { UsageError, type StorageOptions } from './command-line.js';
 
@@ -11,9 +12,11 @@ const create = false;
 
 const redis: BackendFactory = async (url) => (await loadRedis()).redis(url);
 const postgres: BackendFactory = async (url, storage) =>
-  (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create });
+  refusingMovedRoutines(
+    (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create }),
+  );
 const mysql: BackendFactory = async (url, storage) =>
-  (await import('../backends/mysql/index.js')).mysql(url, { ...storage, create });
+  refusingMovedRoutines((await import('../backends/mysql/index.js')).mysql(url, { ...storage, create }));
 const zookeeper: BackendFactory = async (url) =>
   (await import('../backends/zookeeper/index.js')).zookeeper(url, { create });
 const etcd: BackendFactory = async (url) => (await import('../backends/etcd/index.js')).etcd(url);
@@ -133,6 +136,23 @@ function checkStorage(scheme: string, storage: StorageOptions): void {
         `--${flag} applies only to ${appliesTo}; on ${server}, use ${valid.join(' and ') || '--prefix'} to select the locks.`,
       );
   }
+}
+
+/** A command has no log in which to report this, and on a copy of a database it must not change the original. */
+function refusingMovedRoutines(backend: LockBackend): LockBackend {
+  const start = backend.start.bind(backend);
+  backend.start = async (context) => {
+    let moved: Error | undefined;
+    const report = (error: Error): void => {
+      if (isAboutMovedRoutines(error)) moved = error;
+      context.report(error);
+    };
+    await start({ ...context, report });
+    if (!moved) return;
+    await backend.stop();
+    throw moved;
+  };
+  return backend;
 }
 
 /** On a busy machine, loading node-redis would use up the start timeout. */
