@@ -47,6 +47,8 @@ const CODE =
 const TRANSIENT_CODES = /^(?:ASK|BUSY|CLUSTERDOWN|LOADING|MASTERDOWN|NOREPLICAS|READONLY|TRYAGAIN)$/;
 const CONNECTION_LIMIT = /^ERR max number of clients .*reached/;
 const DENIED_KEY = /^NOPERM .* keys?\b/;
+/** Older versions of Envoy say "unsupported". Without SENTINEL or CLUSTER, a server is of another kind instead. */
+const MISSING_COMMAND = /^(?:ERR )?(?:unknown|unsupported) command [`'](?!sentinel|cluster)(\w+)/i;
 
 export function codeOf(message: string): string | undefined {
   return CODE.exec(message)?.[1];
@@ -63,6 +65,9 @@ function refusalOf(message: string, keyName = ''): string | undefined {
   if (prefix !== undefined)
     return `the user's ACL does not allow its keys, which start with a brace: add the pattern ~{${prefix}*, or ~KEY_PREFIX{${prefix}* if the client has a keyPrefix`;
   if (CONNECTION_LIMIT.test(message)) return 'it has reached its connection limit: raise maxclients';
+  const command = MISSING_COMMAND.exec(message)?.[1]?.toUpperCase();
+  if (command !== undefined)
+    return `it lacks the command ${command}: undo its \`rename-command\`, or connect without a proxy that does not support it`;
   // with RESP2
   if (message.endsWith(' are allowed in this context')) return SUBSCRIBER_MODE;
   const code = codeOf(message);
@@ -86,6 +91,10 @@ export function messageOf(reason: unknown): string {
 
 export function isMissingScript(reason: unknown): boolean {
   return messageOf(reason).startsWith('NOSCRIPT');
+}
+
+export function isMissingCommand(reason: unknown): boolean {
+  return MISSING_COMMAND.test(messageOf(reason));
 }
 
 export function isConnectionLimit(reason: unknown): boolean {

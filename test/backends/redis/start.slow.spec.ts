@@ -58,6 +58,11 @@ describe('starting on a Redis server', () => {
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
+  it.each(['SCRIPT', 'INFO', 'EVAL', 'TIME'])('names the missing command %s', async (command) => {
+    await using server = await RedisServer.start('--rename-command', command, '');
+    expect(await refusal(redis(server.url))).toContain(`cannot be used: it lacks the command ${command}: `);
+  });
+
   it('explains a missing password', async () => {
     await fixture.admin.config('SET', 'requirepass', 'secret');
     try {

@@ -1,7 +1,7 @@
 /** Detects servers that restrict which keys one script may access. */
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisClient } from '../client/redis-client.js';
-import { codeOf, messageOf } from '../redis-error.js';
+import { codeOf, isMissingCommand, messageOf } from '../redis-error.js';
 import { lockName } from '../operations/key-names.js';
 
 /** Cannot collide with a lock, because prefixes contain no `#`. */
@@ -26,8 +26,8 @@ export async function canAccessTogether(
   } catch (error) {
     const message = messageOf(error);
     if (/CROSSSLOT|same slot|non local key/i.test(message)) return false;
-    // An ACL or transient error is inconclusive.
-    if (codeOf(message) !== 'ERR') return true;
+    // An ACL or transient error is inconclusive, and the check of the server reports a missing command.
+    if (codeOf(message) !== 'ERR' || isMissingCommand(error)) return true;
     throw new BackendError(
       `Redis at ${address} cannot be used: its scripts cannot access the keys of a lock (${message}); use a standard Redis or Valkey database.`,
       'denied',
