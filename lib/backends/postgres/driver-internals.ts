@@ -1,6 +1,7 @@
 /** The uses of pg's undocumented members, each covered by a canary test. */
 import type { EventEmitter } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { followCredentials } from '../shared/connection/current-credentials.js';
 import { baseClassOf } from '../../common/reflection.js';
 import type { Stream } from '../shared/sql/pool.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
@@ -62,6 +63,10 @@ export function poolLike(
     password,
     ...options,
     Client: extend(Client),
+  });
+  followCredentials(clone.options, () => {
+    const current = pool.options as KnownPoolOptions;
+    return { user: current.user, password: current.password, connectionString: current.connectionString };
   });
   clone.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
   return clone;

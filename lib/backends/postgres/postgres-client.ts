@@ -76,6 +76,7 @@ export interface KnownPoolOptions {
   readonly port?: number;
   readonly max?: number;
   readonly lock_timeout?: unknown;
+  readonly user?: string;
   readonly password?: unknown;
 }
 

@@ -42,6 +42,34 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
   const thereAre = (count: number): Promise<void> =>
     until(async () => (await trial.connections()) === count, `${count} connections`);
 
+  it('open spare connections with the current credentials of the pool', async () => {
+    // The tables must belong to neither role.
+    await trial.connect();
+    await trial.stopAll();
+    await trial.server.query(
+      'CREATE ROLE first LOGIN IN ROLE postgres; CREATE ROLE second LOGIN IN ROLE postgres',
+    );
+    const { port } = trial.server;
+    const mine = pool({
+      connectionString: undefined,
+      host: '127.0.0.1',
+      port,
+      database: 'postgres',
+      user: 'first',
+    });
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    await granted(backend, trial.claim({ key: 'trial:before' }));
+
+    await trial.server.query('ALTER ROLE first NOLOGIN');
+    mine.options.user = 'second';
+    for (const client of loans.splice(0)) client.release(true);
+    await trial.server.terminate();
+    await exhaust(mine);
+    const claim = trial.claim({ key: 'trial:after' });
+    await until(() => granted(backend, claim).then(Boolean, () => false), 'a grant on a spare connection');
+  });
+
   it('are neither lost nor released late', async () => {
     const mine = pool({ max: 5 });
     const locks = new Locks(postgres(mine), { prefix: 'busy', ttl: '6s', callTimeout: '3s' });

@@ -124,10 +124,14 @@ export interface KnownOptions {
   readonly port?: number;
   readonly path?: string | null;
   readonly db?: number;
+  readonly username?: string | null;
+  readonly password?: string | null;
   readonly name?: string | null;
   readonly sentinels?: readonly { readonly host?: string; readonly port?: number }[] | null;
   readonly sentinelUsername?: string | null;
   readonly sentinelPassword?: string | null;
+  /** Only node-redis has one. */
+  readonly sentinelCredentialsProvider?: unknown;
   readonly sentinelTLS?: object;
   readonly sentinelCommandTimeout?: number;
   readonly tls?: unknown;

@@ -2,7 +2,12 @@
 import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient } from '../client/create-client.js';
-import type { RedisCluster, RedisNode } from '../client/redis-client.js';
+import {
+  knownOptions,
+  type KnownOptions,
+  type RedisCluster,
+  type RedisNode,
+} from '../client/redis-client.js';
 import { sendHeartbeat } from '../client/stalled-connection-monitor.js';
 import {
   unsubscribeQuietly,
@@ -30,6 +35,7 @@ interface NodeSubscription {
 export class ClusterSubscription implements Subscription {
   readonly shared = false;
   private readonly subscriptions = new Map<RedisNode, NodeSubscription>();
+  private readonly initialPassword: KnownOptions['password'];
   private attempts = 0;
   private timer: Timer | undefined;
   private wasLost = false;
@@ -48,7 +54,9 @@ export class ClusterSubscription implements Subscription {
     private readonly cluster: RedisCluster,
     private readonly listener: Listener,
     private readonly clock: Clock,
-  ) {}
+  ) {
+    this.initialPassword = knownOptions(cluster).redisOptions?.password;
+  }
 
   connections(): readonly RedisNode[] {
     return [...this.subscriptions.values()].flatMap(({ client, isDedicated }) =>
@@ -88,7 +96,9 @@ export class ClusterSubscription implements Subscription {
 
   private async listenTo(node: RedisNode): Promise<boolean> {
     const isDedicated = !usesResp3(node);
-    const client = isDedicated ? subscriberConnection(node, { retryStrategy: null }) : node;
+    const client = isDedicated
+      ? subscriberConnection(node, { retryStrategy: null }, () => this.loginOf(node))
+      : node;
     const entry: NodeSubscription = { client, isDedicated, onClose: () => this.onLost(node, entry) };
     // The command connections report the same errors.
     if (isDedicated) client.on('error', () => undefined);
@@ -109,6 +119,14 @@ export class ClusterSubscription implements Subscription {
     this.attempts = 0;
     this.isDenied = false;
     return true;
+  }
+
+  /** A connected node keeps its first password if the application renews only that of the cluster. */
+  private loginOf(node: RedisNode): KnownOptions {
+    const { redisOptions = {} } = knownOptions(this.cluster);
+    const own = knownOptions(node);
+    if (redisOptions.password === this.initialPassword) return own;
+    return { username: own.username ?? null, ...redisOptions };
   }
 
   /** Closes the subscriptions on demoted primaries and on node clients that the cluster client has discarded. */

@@ -1,4 +1,5 @@
 /** Maintains the pub/sub subscription for wake-up notifications. */
+import { followCredentials } from '../../shared/connection/current-credentials.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { OutageReporter } from '../client/outage-reporter.js';
 import {
@@ -7,7 +8,7 @@ import {
   DISCONNECT_TIMEOUT_MS,
   SENTINEL_TIMEOUT_MS,
 } from '../client/create-client.js';
-import { isConnected, knownOptions, type RedisNode } from '../client/redis-client.js';
+import { isConnected, knownOptions, type KnownOptions, type RedisNode } from '../client/redis-client.js';
 import { forgetSubscription, usesResp3 } from '../client/driver-internals.js';
 
 export interface Listener {
@@ -115,8 +116,13 @@ export class ServerSubscription implements Subscription {
   }
 }
 
-export function subscriberConnection(client: RedisNode, settings: object): RedisNode {
-  return client.duplicate({
+/** @param login returns the options that have the current credentials */
+export function subscriberConnection(
+  client: RedisNode,
+  settings: object,
+  login = (): KnownOptions => knownOptions(client),
+): RedisNode {
+  const connection = client.duplicate({
     lazyConnect: true,
     enableOfflineQueue: false,
     enableReadyCheck: false,
@@ -128,6 +134,11 @@ export function subscriberConnection(client: RedisNode, settings: object): Redis
     disconnectTimeout: DISCONNECT_TIMEOUT_MS,
     ...settings,
   });
+  followCredentials(connection.options, () => {
+    const { username, password, sentinelUsername, sentinelPassword } = login();
+    return { username, password, sentinelUsername, sentinelPassword };
+  });
+  return connection;
 }
 
 export function unsubscribeQuietly(connection: RedisNode, channel: string): Promise<void> {

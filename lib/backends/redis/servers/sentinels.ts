@@ -1,4 +1,5 @@
 /** Creates direct connections to Sentinels and the servers they monitor, with a Sentinel client's settings. */
+import { followCredentials } from '../../shared/connection/current-credentials.js';
 import { PROBE_OPTIONS } from './node-health.js';
 import { DISCONNECT_TIMEOUT_MS } from '../client/create-client.js';
 import { knownOptions, type RedisNode, type ServerAddress } from '../client/redis-client.js';
@@ -9,14 +10,20 @@ export function sentinelsOf(client: RedisNode): ServerAddress[] {
 }
 
 export function sentinelConnection(client: RedisNode, address: ServerAddress, settings: object): RedisNode {
-  const { sentinelUsername, sentinelPassword, sentinelTLS } = knownOptions(client);
-  return directConnection(client, address, {
-    username: sentinelUsername ?? null,
-    password: sentinelPassword ?? null,
+  const credentials = (): Record<string, string | null> => {
+    const { sentinelUsername, sentinelPassword } = knownOptions(client);
+    return { username: sentinelUsername ?? null, password: sentinelPassword ?? null };
+  };
+  const { sentinelCredentialsProvider, sentinelTLS } = knownOptions(client);
+  const connection = directConnection(client, address, {
+    ...credentials(),
+    credentialsProvider: sentinelCredentialsProvider,
     tls: sentinelTLS,
     db: 0,
     ...settings,
   });
+  followCredentials(connection.options, credentials);
+  return connection;
 }
 
 export function directConnection(client: RedisNode, address: ServerAddress, settings: object): RedisNode {

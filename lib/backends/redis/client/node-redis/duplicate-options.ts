@@ -1,4 +1,5 @@
 /** Translates between the option names of ioredis, which the backend uses, and those of a node-redis connection. */
+import { followCredentials } from '../../../shared/connection/current-credentials.js';
 import type { KnownOptions } from '../redis-client.js';
 import type { NodeRedisOptions, NodeRedisSentinelOptions, NodeRedisSocket } from './node-redis-client.js';
 
@@ -8,6 +9,7 @@ export interface DuplicateOptions {
   readonly port?: number;
   readonly username?: string | null;
   readonly password?: string | null;
+  readonly credentialsProvider?: unknown;
   readonly tls?: unknown;
   readonly db?: number;
   readonly connectTimeout?: number;
@@ -29,14 +31,14 @@ const RESET_OPTIONS = {
 /** Returns the options of a duplicate. It targets the same server unless the settings name another. */
 export function duplicateOptions(options: NodeRedisOptions, settings: DuplicateOptions): NodeRedisOptions {
   const { db = options.database ?? 0 } = settings;
-  return {
+  const duplicate = {
     ...options,
     ...RESET_OPTIONS,
-    ...('password' in settings && credentialsOf(settings)),
     ...(settings.disableClientInfo && { disableClientInfo: true }),
     database: db,
     socket: socketOf(options.socket, settings),
   };
+  return followCredentials(duplicate, () => credentialsOf('password' in settings ? settings : options));
 }
 
 /** Translates to ioredis option names. node-redis never resends written commands. */
@@ -55,24 +57,25 @@ export function knownOptionsOf({ socket, database, keyPrefix }: NodeRedisOptions
 
 export function knownOptionsOfSentinels(options: NodeRedisSentinelOptions): KnownOptions {
   const { name, sentinelRootNodes = [], sentinelClientOptions, nodeClientOptions, nodeAddressMap } = options;
-  const { username, password, socket } = sentinelClientOptions ?? {};
+  const { username, password, credentialsProvider, socket } = sentinelClientOptions ?? {};
   return {
     ...knownOptionsOf({ ...nodeClientOptions, ...(options.keyPrefix && { keyPrefix: options.keyPrefix }) }),
     name: name ?? 'the primary',
     sentinels: sentinelRootNodes,
     sentinelUsername: username ?? null,
     sentinelPassword: password ?? null,
+    sentinelCredentialsProvider: credentialsProvider,
     ...(socket?.tls && { sentinelTLS: socket }),
     natMap: nodeAddressMap,
   };
 }
 
-function credentialsOf({ username, password }: DuplicateOptions): object {
-  return {
-    username: username ?? undefined,
-    password: password ?? undefined,
-    credentialsProvider: undefined,
-  };
+function credentialsOf({
+  username,
+  password,
+  credentialsProvider,
+}: DuplicateOptions): Record<string, unknown> {
+  return { username: username ?? undefined, password: password ?? undefined, credentialsProvider };
 }
 
 /** Drops `socketTimeout`, which closes any idle connection, and a subscription is mostly idle. */

@@ -68,6 +68,7 @@ export interface NodeRedisOptions {
   readonly url?: string | undefined;
   readonly username?: string;
   readonly password?: string;
+  readonly credentialsProvider?: unknown;
   readonly database?: number;
   readonly maintNotifications?: string;
   readonly keyPrefix?: string;
