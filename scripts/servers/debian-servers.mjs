@@ -52,14 +52,15 @@ export function writeLaunchers(installed = '/usr/bin') {
   const plugins = namesIn(join(usr, 'lib'))
     .map((name) => join(usr, 'lib', name, 'libmariadb3', 'plugin'))
     .find((path) => existsSync(path));
-  launch(join(usr, 'bin'), ['mariadb'], plugins && `--plugin-dir=${plugins}`);
+  launch(join(usr, 'bin'), ['mariadb', 'mariadb-dump'], plugins && `--plugin-dir=${plugins}`);
   launch(join(usr, 'lib', 'chromium'), ['chromium']);
   launch(join(usr, 'sbin'), ['pgbouncer', 'nats-server']);
   // last, where it overrules its own defaults
   launch(join(usr, 'bin'), ['mariadb-install-db'], `--basedir=${usr}`);
   launch(join(usr, 'sbin'), ['mariadbd'], `--basedir=${usr}`);
   const versions = join(usr, 'lib', 'postgresql');
-  for (const version of namesIn(versions)) launch(join(versions, version, 'bin'), ['initdb', 'postgres']);
+  for (const version of namesIn(versions))
+    launch(join(versions, version, 'bin'), ['initdb', 'postgres', 'pg_dump', 'psql']);
   const machines = join(usr, 'lib', 'jvm');
   for (const machine of namesIn(machines)) {
     if (!existsSync(join(machines, machine, 'bin', 'java'))) continue;

@@ -11,8 +11,11 @@ import { AppProcess, identifier, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
-/** The lock routines have not changed since 0.4. */
-const WITH_CURRENT_ROUTINES = releasesFrom('0.4');
+/** The lock routines of PostgreSQL have not changed since 0.4. */
+const WITH_CURRENT_ROUTINES: Readonly<Record<SqlDatabase['kind'], readonly string[]>> = {
+  postgres: releasesFrom('0.4'),
+  mysql: [],
+};
 
 /**
  * Checks current guards against the statements of each release, and the current backend on a release's routines.
@@ -67,7 +70,7 @@ export function describeSqlRoutines(
       const fixture = new BackendFixture();
       try {
         const { backend, reports } = await fixture.start(database.backend(url, 2, { name, create }));
-        const warnings = WITH_CURRENT_ROUTINES.includes(release)
+        const warnings = WITH_CURRENT_ROUTINES[database.kind].includes(release)
           ? []
           : [expect.stringContaining('Run the migration')];
         expect(reports.map(({ message }) => message)).toEqual(warnings);

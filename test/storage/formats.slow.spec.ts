@@ -14,7 +14,7 @@ const fingerprintOf = (text: string): string => createHash('sha256').update(text
 describe('the tables and routines of a database', () => {
   it.each([
     ['PostgreSQL', postgres, 'v8', '7e959ca63edbfbfd'],
-    ['MySQL and MariaDB', mysql, 'v10', '20c7f5c1146d3aae'],
+    ['MySQL and MariaDB', mysql, 'v11', '2e23c6777e0a531c'],
   ])(
     'of %s change only with their version, because existing objects are never replaced',
     (_, migration, number, fingerprint) => {
@@ -35,16 +35,23 @@ describe('the tables and routines of a database', () => {
   });
 
   it.each([
-    ['PostgreSQL', 'postgres', 'ad342b93d307f40b', '03b6276de72741ce'],
-    ['MySQL and MariaDB', 'mysql', '1b043cce22ffccad', '7783eb4131a43b0c'],
-  ] as const)('of %s change only with their version for stored jobs too', (_, kind, fingerprint, ofApply) => {
-    const own = featureObjects({ kind, nameOf: (part) => part }).filter(({ name }) =>
-      name.startsWith('schedule_'),
-    );
-    // After a change, increment the version in lib/storage/sql/schema/schedules.ts and docs/reference/stored-formats.md, then update the
-    // fingerprint.
-    expect(own.map(({ name }) => name)).toEqual(['schedule_v1', 'schedule_write_v1', 'schedule_apply_v1']);
-    const [table, write, apply = ''] = own.map(({ definition }) => definition);
-    expect([fingerprintOf(`${table}\n${write}`), fingerprintOf(apply)]).toEqual([fingerprint, ofApply]);
-  });
+    ['PostgreSQL', 'postgres', 'v1', 'ad342b93d307f40b', '03b6276de72741ce'],
+    ['MySQL and MariaDB', 'mysql', 'v2', 'bcc6441ce652469f', '11f3187cc87c5aad'],
+  ] as const)(
+    'of %s change only with their version for stored jobs too',
+    (_, kind, version, fingerprint, ofApply) => {
+      const own = featureObjects({ kind, nameOf: (part) => part }).filter(({ name }) =>
+        name.startsWith('schedule_'),
+      );
+      // After a change, increment the version in lib/storage/sql/schema/schedules.ts and docs/reference/stored-formats.md, then update the
+      // fingerprint.
+      expect(own.map(({ name }) => name)).toEqual([
+        'schedule_v1',
+        `schedule_write_${version}`,
+        `schedule_apply_${version}`,
+      ]);
+      const [table, write, apply = ''] = own.map(({ definition }) => definition);
+      expect([fingerprintOf(`${table}\n${write}`), fingerprintOf(apply)]).toEqual([fingerprint, ofApply]);
+    },
+  );
 });

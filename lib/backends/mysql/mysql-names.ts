@@ -2,9 +2,9 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
 /** A change to any procedure increments it for all, so that two releases can share one database. */
-export const VERSION = 10;
+export const VERSION = 11;
 /** Newest first. They take the same parameters, and serve a process that cannot install the current procedures. */
-export const PREVIOUS_VERSIONS = [9, 8, 7] as const;
+export const PREVIOUS_VERSIONS = [10, 9, 8, 7] as const;
 export type RoutineVersion = typeof VERSION | (typeof PREVIOUS_VERSIONS)[number];
 
 export const TABLES = ['lock', 'holder', 'waiter', 'gone', 'floor'] as const;

@@ -6,6 +6,7 @@ import { postgresConfig } from './connection-config.js';
 import { addressOf, withClient } from './connections.js';
 import { locateLocks } from './lock-location.js';
 import { differenceOf } from './migration.js';
+import { originOf } from './moved-functions.js';
 import { type PostgresClient, rowsOf } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames } from './postgres-names.js';
@@ -80,7 +81,8 @@ export function differenceAt(url: string, given: TableLocation): Promise<string>
       [names.schema],
     );
     const has = new Set(found.map(([name]) => name));
-    const isDue = (await changesOf(client, where)).length > 0;
+    const [[isMoved] = []] = await rowsOf(client, `SELECT (${originOf(names)} IS NOT NULL)::text`);
+    const isDue = isMoved === 'true' || (await changesOf(client, where)).length > 0;
     return differenceOf(names, (name) => has.has(name), isDue);
   });
 }

@@ -1,6 +1,7 @@
 /** Assembles the PostgreSQL migration script. */
 import { featureObjects } from '../../storage/sql/schema/registry.js';
 import { withoutApiGrants } from './api-roles.js';
+import { repairFunctions } from './moved-functions.js';
 import { namedIn, type PostgresNames } from './postgres-names.js';
 import { lockFunctions } from './routines/definitions.js';
 import { changeTables } from './table-changes.js';
@@ -18,6 +19,7 @@ export function migrationOf(names: PostgresNames): string {
  * The script for the objects of all features that a database lacks; '' if it has them all.
  *
  * @param has whether there is a table or a function of that full name
+ * @param isDue whether an existing table or function must be changed
  */
 export function differenceOf(names: PostgresNames, has: (name: string) => boolean, isDue: boolean): string {
   const missing = [
@@ -29,7 +31,8 @@ export function differenceOf(names: PostgresNames, has: (name: string) => boolea
       .filter(({ name }) => !has(name))
       .map(({ definition }) => `${definition};`),
   ];
-  return missing.length > 0 || isDue ? textOf(names, missing, (ddl) => withoutApiGrants(names, ddl)) : '';
+  if (missing.length === 0 && !isDue) return '';
+  return textOf(names, [...missing, repairFunctions(names)], (ddl) => withoutApiGrants(names, ddl));
 }
 
 function textOf(

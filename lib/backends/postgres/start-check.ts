@@ -1,12 +1,14 @@
 /** Verifies a PostgreSQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { originalUnusable, worksOnOriginal } from '../shared/sql/moved-routines.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { createPrivately } from './api-roles.js';
 import { migrationOf, migrationLock } from './migration.js';
+import { originOf, repairFunctions, type Origin } from './moved-functions.js';
 import { type PostgresConnection, rowsOf } from './postgres-client.js';
 import { isBusy, refusalOf } from './postgres-error.js';
-import { previousNames, type PostgresNames } from './postgres-names.js';
+import { namedIn, previousNames, type PostgresNames } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { changeTables, pendingChanges, type TableChange } from './table-changes.js';
 import { tablesOf } from './tables.js';
@@ -26,6 +28,7 @@ interface DatabaseState {
   readonly complete: boolean;
   readonly wasDropped: boolean;
   readonly due: readonly TableChange[];
+  readonly origin: Origin | null;
 }
 
 export interface ConnectionTraits {
@@ -37,6 +40,8 @@ export interface ConnectionTraits {
   readonly skipped: readonly TableChange[];
   /** Whether the lock table had existed before, and had to be created again. */
   readonly wasDropped: boolean;
+  /** Whether functions named another schema, which {@link checkMovedFunctions} then has to resolve. */
+  readonly wasMoved: boolean;
 }
 
 /**
@@ -120,8 +125,32 @@ async function checkVersion(
     names,
     skipped,
     wasDropped: state.wasDropped,
+    wasMoved: state.origin !== null,
     relayed: typeof connection.processID === 'number' && connection.processID !== state.process,
   };
+}
+
+/**
+ * Recreates the functions that name another schema, if that is allowed.
+ *
+ * @returns the error to log if some remain, and may work on the original
+ * @throws BackendError if locks cannot work
+ */
+export async function checkMovedFunctions(
+  connection: PostgresConnection,
+  server: string,
+  { names, create }: Pick<ResolvedPostgresSettings, 'names' | 'create'>,
+): Promise<BackendError | undefined> {
+  if (create)
+    await repairSchema(connection, names).catch((error: unknown) => {
+      if (refusalOf(error) !== 'permission') throw error;
+    });
+  const { origin } = await readState(connection, names);
+  if (!origin) return undefined;
+  const link = { kind: 'postgres', nameOf: (part: string) => namedIn(names, part) } as const;
+  const finding = `routines in the schema "${names.schema}" refer to the schema "${origin.schema}"`;
+  if (origin.breaksLocks) throw originalUnusable({ server, link, finding });
+  return worksOnOriginal({ server, link, finding });
 }
 
 /** Makes another attempt at the changes that startup skipped, and returns those that remain. */
@@ -145,7 +174,7 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
        'isolation', current_setting('transaction_isolation'), 'recovering', pg_is_in_recovery(),
        'readOnly', current_setting('transaction_read_only')::boolean,
        'hasTables', ${hasTables(names)}, 'complete', ${isComplete(names)}, 'wasDropped', ${wasDropped(names)},
-       'due', ${pendingChanges(names)})::text`,
+       'due', ${pendingChanges(names)}, 'origin', ${originOf(names)})::text`,
   )) as DatabaseState;
 }
 
@@ -188,6 +217,12 @@ async function createSchema(connection: PostgresConnection, names: PostgresNames
     EXECUTE $migration$${createPrivately(names, migrationOf(names))}$migration$;
   END IF;
 END $make$`);
+}
+
+/** Safe to run concurrently, like {@link createSchema}. */
+async function repairSchema(connection: PostgresConnection, names: PostgresNames): Promise<void> {
+  await connection.query(`SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = ${START_LIMIT_MS};
+SELECT ${migrationLock(names)}; ${repairFunctions(names)}`);
 }
 
 /** Skips optional changes if another process is already migrating. */

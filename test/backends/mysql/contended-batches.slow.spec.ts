@@ -242,10 +242,10 @@ describe.each(MYSQL_FLAVORS)('a batch of contended keys on $name', (flavor) => {
       warn: log,
     });
     closers.push(() => backend.stop());
-    await fixture.server.query('DROP PROCEDURE dropped_batch_v10');
+    await fixture.server.query('DROP PROCEDURE dropped_batch_v11');
     for (const outcome of ['skipped', 'granted'])
       expect(await contendedOutcomes(backend, [claim('ann', 'a')])).toEqual([outcome]);
-    expect(warnings).toEqual([expect.stringContaining('grant EXECUTE on `dropped_batch_v10`')]);
+    expect(warnings).toEqual([expect.stringContaining('grant EXECUTE on `dropped_batch_v11`')]);
   });
 
   // MySQL can neither block only commits nor give up on a lock at once.

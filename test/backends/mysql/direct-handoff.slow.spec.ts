@@ -228,7 +228,7 @@ describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
 
   it('is not requested by an empty channel under EMPTY_STRING_IS_NULL', async () => {
     await round();
-    await admin.query(`CALL interlock_claim_v10(?, 'eve', 'p', 2, 5, 2000, 0, 1, NULL)`, [KEY]);
+    await admin.query(`CALL interlock_claim_v11(?, 'eve', 'p', 2, 5, 2000, 0, 1, NULL)`, [KEY]);
     expect(await trial.server.query(`SELECT take FROM interlock_waiter WHERE owner = 'eve'`)).toEqual([
       { take: 2 },
     ]);

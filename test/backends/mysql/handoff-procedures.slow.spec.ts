@@ -67,21 +67,21 @@ describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ sta
   }
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'leave_v10 releases a key that is %s only for its holder, and keeps the wait queue',
+    'leave_v11 releases a key that is %s only for its holder, and keeps the wait queue',
     async (lock) => {
       const waiters = ['A', 'z'];
-      const [, [row] = [], entries] = (await outcomeOf(`leave_v10(@key, 'nobody')`, lock, waiters, '')).sets;
+      const [, [row] = [], entries] = (await outcomeOf(`leave_v11(@key, 'nobody')`, lock, waiters, '')).sets;
       const [, lease_until, closed_until] = LOCKS[lock];
       expect(row).toMatchObject({ lease_until, closed_until });
       const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
-      expect((await outcomeOf(`leave_v10(@key, 'holder')`, lock, waiters, '')).sets).toEqual(
+      expect((await outcomeOf(`leave_v11(@key, 'holder')`, lock, waiters, '')).sets).toEqual(
         lock === 'held' ? [[{ reply: '1' }], [opened], entries] : [[{ reply: '' }], [row], entries],
       );
     },
   );
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'batch_v10 claims a key that is %s as claim_v10 does, or leaves an unusual case unchanged',
+    'batch_v11 claims a key that is %s as claim_v11 does, or leaves an unusual case unchanged',
     async (lock) => {
       for (const waiters of QUEUES)
         for (const [gone, queue] of [
@@ -94,26 +94,26 @@ describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ sta
           if (gone === 'me' && (/me/i.test(waiters.join()) || lock === 'handed to the claimant')) continue;
           const setsOf = async (call: string) => (await outcomeOf(call, lock, waiters, gone)).sets;
           const entry = `JSON_ARRAY(JSON_ARRAY(@key, 'me', 2000, ${queue}, ''))`;
-          const [reply, ...rows] = await setsOf(`batch_v10(${entry}, 300, 1)`);
+          const [reply, ...rows] = await setsOf(`batch_v11(${entry}, 300, 1)`);
           const isUnusual = gone === 'me' || lock === 'shared' || /[A-Z]/.test(waiters.join());
           // An empty batch shows the rows unchanged.
           const expected =
             isUnusual && reply?.[0]?.['reply'] === '-'
-              ? [reply, ...(await setsOf(`batch_v10('[]', 0, 1)`)).slice(1)]
-              : await setsOf(`claim_v10(@key, 'me', 'e', 1, 1, 2000, 300, ${queue}, '')`);
+              ? [reply, ...(await setsOf(`batch_v11('[]', 0, 1)`)).slice(1)]
+              : await setsOf(`claim_v11(@key, 'me', 'e', 1, 1, 2000, 300, ${queue}, '')`);
           expect([waiters, gone, queue, reply, ...rows]).toEqual([waiters, gone, queue, ...expected]);
         }
     },
   );
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'batch_v10 releases a key that is %s as leave_v10 does, or leaves it unchanged',
+    'batch_v11 releases a key that is %s as leave_v11 does, or leaves it unchanged',
     async (lock) => {
       for (const waiters of [[], ['z', 'a'], ['A', 'z']]) {
         const setsOf = async (call: string) => (await outcomeOf(call, lock, waiters, '')).sets;
         const applies = lock === 'held' && !waiters.includes('A');
-        const [, ...rows] = await setsOf(`leave_v10(@key, '${applies ? 'holder' : 'nobody'}')`);
-        expect(await setsOf(`batch_v10(JSON_ARRAY(JSON_ARRAY(@key, 'holder', 0, 0, '')), 0, 1)`)).toEqual([
+        const [, ...rows] = await setsOf(`leave_v11(@key, '${applies ? 'holder' : 'nobody'}')`);
+        expect(await setsOf(`batch_v11(JSON_ARRAY(JSON_ARRAY(@key, 'holder', 0, 0, '')), 0, 1)`)).toEqual([
           [{ reply: applies ? '1' : '-' }],
           ...rows,
         ]);
@@ -122,8 +122,8 @@ describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ sta
   );
 
   describe.each([
-    ['enter_v10(', 'claim_v10('],
-    ["rejoin_v10('holder', ", "pass_v10('holder', "],
+    ['enter_v11(', 'claim_v11('],
+    ["rejoin_v11('holder', ", "pass_v11('holder', "],
   ])('%s…) is equivalent to %s…)', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
       'for a key that is %s, with any waiters and tombstones',

@@ -40,7 +40,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
   });
 
   it.each([
-    { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v10('', 100)" },
+    { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v11('', 100)" },
     { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
   ])('refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
     const { backend } = await trial.connect();
@@ -67,7 +67,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
         await renewing.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
         await renewing.beginTransaction();
         const asked = JSON.stringify(Array.from({ length: 3 }, () => [claim.key, claim.owner, 20_000]));
-        await renewing.query('CALL interlock_renew_step_v10(?, @reply)', [asked]);
+        await renewing.query('CALL interlock_renew_step_v11(?, @reply)', [asked]);
         expect(await backend.renew([living])).toEqual(['renewed']);
         await granted(backend, trial.claim({ key: 'trial:dead' }));
       } finally {
@@ -151,7 +151,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     expect(next.fence).toBeGreaterThan(first.fence);
     await backend.release(next);
     await trial.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
-    await trial.server.query(`CALL interlock_sweep_v10('', 100)`);
+    await trial.server.query(`CALL interlock_sweep_v11('', 100)`);
     expect(await trial.server.query('SELECT CAST(fence AS CHAR) AS fence FROM interlock_floor')).toEqual([
       { fence: String(next.fence - 2n * HOUR_US) },
     ]);

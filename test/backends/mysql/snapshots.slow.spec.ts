@@ -25,14 +25,14 @@ describe('MariaDB with innodb_snapshot_isolation', () => {
     const connection = await pool.getConnection();
     await connection.query('BEGIN');
     await connection.query('UPDATE interlock_lock SET fence = fence + 1');
-    const abandoning = pool.query(`CALL interlock_abandon_v10('trial:key', 'late', 60000)`);
+    const abandoning = pool.query(`CALL interlock_abandon_v11('trial:key', 'late', 60000)`);
     await Promise.all([abandoning, sleep(100).then(() => connection.query('COMMIT'))]);
     connection.release();
   });
 
   it('grants a new key to exactly one of many concurrent claims, without errors', async () => {
     const attempt = async (key: string, owner: string): Promise<string> => {
-      const call = `CALL interlock_claim_v10(?, ?, 'e', 1, 1, 20000, 0, 0, '')`;
+      const call = `CALL interlock_claim_v11(?, ?, 'e', 1, 1, 20000, 0, 0, '')`;
       const [sets] = await pool.query<RowDataPacket[][]>(call, [key, owner]);
       return String(sets[0]?.[0]?.['reply']);
     };

@@ -165,7 +165,7 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
     expect(await refusal(backend(false))).toContain('the lock tables are missing');
     const { backend: running } = await trial.connect(backend(true));
     const grant = await granted(running, trial.claim());
-    await trial.server.query('DROP PROCEDURE dumped_renew_v10');
+    await trial.server.query('DROP PROCEDURE dumped_renew_v11');
     await expect(running.renew([grant])).rejects.toThrow('the lock routines are missing');
     expect(await refusal(backend(false))).toMatch(
       /the lock routines are missing .* mysqldump without --routines/,

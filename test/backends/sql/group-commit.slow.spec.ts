@@ -69,7 +69,7 @@ const MYSQL = variants([...new Set([MARIADB, ...MYSQL_FLAVORS])]).map(({ name, s
   guard: mysqlGuard,
   protocol: MysqlProxyConnection,
   key: '`key`',
-  sweep: `CALL interlock_sweep_v10('', 100)`,
+  sweep: `CALL interlock_sweep_v11('', 100)`,
   rejectBadKey: `CREATE TRIGGER bad BEFORE INSERT ON interlock_lock FOR EACH ROW
     IF NEW.key = 'trial:bad' THEN SIGNAL SQLSTATE '45000'; END IF`,
   acceptBadKey: 'DROP TRIGGER bad',
@@ -512,7 +512,7 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     const log = ({ message }: Error): void => void warnings.push(message);
     await old.start({ clock, identity: 'old', doubt: () => undefined, report: log, warn: log });
     const locks = await service(mysql(fixture.server.url, { create: false, connectionLimit: 2 }));
-    await fixture.server.query('DROP PROCEDURE interlock_batch_uncontended_v10');
+    await fixture.server.query('DROP PROCEDURE interlock_batch_uncontended_v11');
     for (; offsetMs < 120_000; offsetMs += 60_000)
       expect(await batch(old, [claim('a')])).toEqual(['skipped']);
     expect(warnings).toEqual([expect.stringContaining('`npx nestjs-interlock sql mysql`')]);

@@ -180,7 +180,7 @@ describe.each(MYSQL_FLAVORS)('a million keys that were locked once, in a databas
     };
     const length = await count();
     const before = await rowsScanned();
-    await trial.server.query(`CALL interlock_sweep_v10('${keyOf(300_000)}', 200)`);
+    await trial.server.query(`CALL interlock_sweep_v11('${keyOf(300_000)}', 200)`);
     expect((await rowsScanned()) - before).toBeLessThan(HISTORY / 10);
     expect(await count()).toBe(length - 200);
   });

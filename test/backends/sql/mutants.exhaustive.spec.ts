@@ -215,7 +215,7 @@ const POSTGRES = {
 const MARIADB = {
   open: () => MysqlFixture.open(),
   statements: (name: string) => migrationStatements({ name }),
-  sweep: (name: string) => `CALL ${name}_sweep_v10('', 100)`,
+  sweep: (name: string) => `CALL ${name}_sweep_v11('', 100)`,
 };
 
 const DATABASES: readonly Database[] = [

@@ -7,6 +7,8 @@ const HOST = '127.0.0.1';
 export abstract class TcpProxy implements AsyncDisposable {
   /** Assigned by the system in `listen`. */
   port = 0;
+  /** The number of clients so far. */
+  accepted = 0;
   /** The open sockets of both sides. */
   protected readonly sockets = new Set<Socket>();
   private readonly listener;
@@ -16,6 +18,7 @@ export abstract class TcpProxy implements AsyncDisposable {
     allowHalfOpen = false,
   ) {
     this.listener = createServer({ allowHalfOpen }, (client) => {
+      this.accepted++;
       const server = createConnection(this.target, HOST);
       for (const socket of [client, server]) {
         this.sockets.add(socket.setNoDelay(true));

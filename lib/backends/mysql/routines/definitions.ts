@@ -6,7 +6,7 @@ import { COMMIT, NOW, ROLLBACK } from '../../../storage/sql/mysql/fragments.js';
 import { expandPlaceholders, type SqlMacros } from '../../../storage/sql/schema/placeholders.js';
 import { ADMITS_US, RECOUNT_THRESHOLD, REFUSES_US, SUMMARY_PREFIX } from '../../shared/sql/holder-summary.js';
 import { keyRange, releaseClause } from '../fast-path-sql.js';
-import { procedureName, type MysqlNames } from '../mysql-names.js';
+import { namesIn, procedureName, type MysqlNames } from '../mysql-names.js';
 import { WAITER_TTL_US } from '../tables.js';
 import { SLEEP_MS, wakeupNameSql } from '../wakeup-sql.js';
 import { scripts as fragments } from './fragments/scripts.generated.js';
@@ -49,7 +49,9 @@ const MACROS: SqlMacros = {
 };
 
 /** Returns idempotent statements. Their order is free, because procedures are bound when they run. */
-export function procedureDefinitions(names: MysqlNames): readonly string[] {
+export function procedureDefinitions(qualified: MysqlNames): readonly string[] {
+  // A body names no database, so that a copy of the database uses its own tables.
+  const names = namesIn(undefined, qualified.name, qualified.version);
   const values = {
     ...CONSTANTS,
     ...Object.fromEntries(PROCEDURES.map((procedure) => [procedure, procedureName(names, procedure)])),
@@ -64,5 +66,8 @@ export function procedureDefinitions(names: MysqlNames): readonly string[] {
     ([fragment, source]) => [fragment, expandPlaceholders(source, values, MACROS)] as const,
   );
   const all = { ...values, ...Object.fromEntries(expanded) };
-  return Object.values(procedures).map((source) => expandPlaceholders(source, all, MACROS));
+  // A procedure names itself only in its CREATE clause, which needs the qualifier.
+  return Object.entries(procedures).map(([procedure, source]) =>
+    expandPlaceholders(source, { ...all, [procedure]: procedureName(qualified, procedure) }, MACROS),
+  );
 }

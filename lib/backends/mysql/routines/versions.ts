@@ -33,6 +33,7 @@ const REQUIRED: Readonly<Record<RoutineVersion, readonly string[]>> = {
   7: OF_VERSION_7,
   8: [...OF_VERSION_7, 'guarded', 'renew_guarded', 'renew_guarded_step'],
   9: PROCEDURES.filter((procedure) => procedure !== 'batch_key'),
+  10: PROCEDURES,
   [VERSION]: PROCEDURES,
 };
 

@@ -1,0 +1,56 @@
+/**
+ * Finds and repairs functions that name another schema. PostgreSQL stores their bodies as text, which neither
+ * `ALTER SCHEMA … RENAME` nor a restore changes.
+ */
+import type { PostgresNames } from './postgres-names.js';
+
+type Namespace = Pick<PostgresNames, 'schema' | 'name'>;
+
+/** A schema that functions name instead of their own. */
+export interface Origin {
+  readonly schema: string;
+  /** Whether the lock functions in use are among them, and this user cannot reach the locks there. */
+  readonly breaksLocks: boolean;
+}
+
+/** A pattern for the start of a qualified table or function name, which captures the schema. */
+function referencePattern({ name }: Namespace): string {
+  return `'"([^"]+)"[.]"${name}_'`;
+}
+
+/** Covers all features and versions, because triggers and older releases still call older functions. */
+function selectMoved(names: Namespace): string {
+  const { schema, name } = names;
+  const foreignText = `replace(prosrc, '"${schema}"."${name}_', '')`;
+  return `SELECT oid, proname, proowner, substring(${foreignText} FROM ${referencePattern(names)}) AS origin FROM pg_proc
+     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_[a-z_]+_v[0-9]+$'
+       AND strpos(${foreignText}, '"."${name}_') > 0`;
+}
+
+/** An SQL expression for an {@link Origin} as JSON; NULL if all functions name their own schema. */
+export function originOf(names: PostgresNames): string {
+  const sweep = `'${names.name}_sweep_v${names.version}'`;
+  // A lookup by qualified name would fail in a schema that the user may not use.
+  const isReachable = `EXISTS (SELECT FROM pg_namespace AS n
+      JOIN pg_class AS c ON c.relnamespace = n.oid AND c.relname = '${names.name}_lock'
+      JOIN pg_proc AS p ON p.pronamespace = n.oid AND p.proname = moved.proname
+     WHERE n.nspname = moved.origin AND has_schema_privilege(n.oid, 'USAGE')
+       AND has_table_privilege(c.oid, 'UPDATE') AND has_function_privilege(p.oid, 'EXECUTE'))`;
+  return `(SELECT json_build_object('schema', origin, 'breaksLocks', proname = ${sweep} AND NOT ${isReachable})
+    FROM (${selectMoved(names)}) AS moved ORDER BY proname = ${sweep} DESC LIMIT 1)`;
+}
+
+/** Returns a statement that recreates such functions of this role with their own schema. They keep their grants. */
+export function repairFunctions(names: Namespace): string {
+  return `DO $repair$
+DECLARE
+  v_function oid;
+BEGIN
+  -- A function may refer to a table that a feature has yet to create.
+  PERFORM set_config('check_function_bodies', 'off', true);
+  FOR v_function IN SELECT oid FROM (${selectMoved(names)}) AS moved WHERE pg_has_role(proowner, 'USAGE')
+  LOOP
+    EXECUTE regexp_replace(pg_get_functiondef(v_function), ${referencePattern(names)}, '"${names.schema}"."${names.name}_', 'g');
+  END LOOP;
+END $repair$;`;
+}
