@@ -35,10 +35,12 @@ const REWORDED = {
   '(there are: _seatId, _more)': '(there are: _seatId, _more, buyer)',
   '@Cron or @Interval, or use @Locked or @LeaderOnly instead.':
     '@Cron or @Interval, or if its schedule is set at run time, use a stored job: JobService.schedule() with @JobHandler.',
+  // The MySQL lock procedures, which some tests call or drop by name.
+  _v10: '_v11',
 };
 
 /**
- * Updates the messages that have been reworded since 0.5, in a test of any release.
+ * Updates the messages and names that have changed since 0.5, in a test of any release.
  * @param {string} source
  */
 export function reword(source) {
