@@ -49,6 +49,8 @@ const CONNECTION_LIMIT = /^ERR max number of clients .*reached/;
 const DENIED_KEY = /^NOPERM .* keys?\b/;
 /** Older versions of Envoy say "unsupported". Without SENTINEL or CLUSTER, a server is of another kind instead. */
 const MISSING_COMMAND = /^(?:ERR )?(?:unknown|unsupported) command [`'](?!sentinel|cluster)(\w+)/i;
+/** The reply to an unknown command repeats its arguments, which may be a script or a password. */
+const ECHOED_ARGUMENTS = /, with args beginning with:.*/s;
 
 export function codeOf(message: string): string | undefined {
   return CODE.exec(message)?.[1];
@@ -86,7 +88,7 @@ export function messageOf(reason: unknown): string {
   if (typeof reason !== 'object' || reason === null) return String(reason);
   // A cluster client's own message only says that no node responded.
   if ('lastNodeError' in reason && reason.lastNodeError) return messageOf(reason.lastNodeError);
-  return String('message' in reason ? reason.message : reason);
+  return String('message' in reason ? reason.message : reason).replace(ECHOED_ARGUMENTS, '');
 }
 
 export function isMissingScript(reason: unknown): boolean {

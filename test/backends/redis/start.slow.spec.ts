@@ -60,7 +60,9 @@ describe('starting on a Redis server', () => {
 
   it.each(['SCRIPT', 'INFO', 'EVAL', 'TIME'])('names the missing command %s', async (command) => {
     await using server = await RedisServer.start('--rename-command', command, '');
-    expect(await refusal(redis(server.url))).toContain(`cannot be used: it lacks the command ${command}: `);
+    const message = await refusal(redis(server.url));
+    expect(message).toContain(`cannot be used: it lacks the command ${command}: `);
+    expect(message).not.toContain('with args');
   });
 
   it('explains a missing password', async () => {
