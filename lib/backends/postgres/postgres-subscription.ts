@@ -6,8 +6,8 @@ import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../../common/timeouts.js';
-import { rowsOf, type PostgresClient } from './postgres-client.js';
-import { READ_ONLY_DATABASE } from './primary-check.js';
+import type { PostgresClient } from './postgres-client.js';
+import { selectReadOnly } from './primary-check.js';
 import { presence } from '../../storage/sql/postgres/presence.js';
 import { destroyClient } from './driver-internals.js';
 import { RESPONSE_TIMEOUT_MS } from './connections.js';
@@ -16,8 +16,6 @@ import { RESPONSE_TIMEOUT_MS } from './connections.js';
 const PING_INTERVAL_MS = 5_000;
 /** Disables the idle session timeout of PostgreSQL 14 and later. */
 const STAY_CONNECTED = `SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'`;
-/** Unlike a standby, the old server of a switchover accepts LISTEN, but no notification arrives there. */
-const LEFT_BEHIND = 'it has reached a read-only server, as after a switchover';
 
 /** Returns the channel of waiters that accept a direct handoff. */
 export function handoffChannelOf(channel: string): string {
@@ -82,11 +80,10 @@ export class PostgresSubscription {
 
   private async listen(client: PostgresClient): Promise<void> {
     await client.connect();
+    await this.assertOnPrimary(await selectReadOnly(client, STAY_CONNECTED));
     await client.query(
-      `${STAY_CONNECTED}; LISTEN "${this.channel}"; LISTEN "${handoffChannelOf(this.channel)}"`,
+      `LISTEN "${this.channel}"; LISTEN "${handoffChannelOf(this.channel)}"; ${this.presence}`,
     );
-    const readOnlyIn = await this.announce(client);
-    if (readOnlyIn && !(await this.isPrimary(readOnlyIn))) throw new Error(LEFT_BEHIND);
     if (this.client !== client) return;
     const isReconnect = this.attempt > 0;
     this.attempt = 0;
@@ -99,13 +96,18 @@ export class PostgresSubscription {
 
   /**
    * Acquires the advisory lock that shows a live listener. Repeated, because the previous connection may still hold it.
-   *
-   * @returns the ID of the database if the session is read-only
    */
-  private async announce(client: PostgresClient): Promise<string | undefined> {
-    const lock = `pg_try_advisory_lock(${presence(`'${handoffChannelOf(this.channel)}'`)})`;
-    const [[, readOnlyIn] = []] = await rowsOf(client, `SELECT ${lock}, ${READ_ONLY_DATABASE}`);
-    return readOnlyIn;
+  private get presence(): string {
+    return `SELECT pg_try_advisory_lock(${presence(`'${handoffChannelOf(this.channel)}'`)})`;
+  }
+
+  /**
+   * Unlike a standby, the old server of a switchover accepts LISTEN, but no notification arrives there. A failure of the
+   * pool says nothing about this connection, and the next ping asks again.
+   */
+  private async assertOnPrimary(readOnlyIn: string | undefined): Promise<void> {
+    if (readOnlyIn && !(await this.isPrimary(readOnlyIn).catch(() => true)))
+      throw new Error('it has reached a read-only server, as after a switchover');
   }
 
   /**
@@ -114,11 +116,10 @@ export class PostgresSubscription {
    */
   private async ping(client: PostgresClient): Promise<void> {
     try {
-      const readOnlyIn =
-        this.hints.takeDemand() &&
-        (await within(this.context.clock, RESPONSE_TIMEOUT_MS, this.announce(client)));
-      // A failure of the pool says nothing about this connection, and the next ping asks again.
-      if (readOnlyIn && !(await this.isPrimary(readOnlyIn).catch(() => true))) throw new Error(LEFT_BEHIND);
+      if (this.hints.takeDemand()) {
+        const response = selectReadOnly(client, this.presence);
+        await this.assertOnPrimary(await within(this.context.clock, RESPONSE_TIMEOUT_MS, response));
+      }
       if (this.client === client) this.arm(PING_INTERVAL_MS, () => void this.ping(client));
     } catch (error) {
       this.lose(client, error);
