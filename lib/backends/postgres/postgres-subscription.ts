@@ -7,6 +7,7 @@ import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../../common/timeouts.js';
 import type { PostgresClient } from './postgres-client.js';
+import { selectReadOnly } from './primary-check.js';
 import { presence } from '../../storage/sql/postgres/presence.js';
 import { destroyClient } from './driver-internals.js';
 import { RESPONSE_TIMEOUT_MS } from './connections.js';
@@ -32,9 +33,13 @@ export class PostgresSubscription {
   private closed = false;
   private reported = false;
 
-  /** @param createClient returns an unconnected client */
+  /**
+   * @param createClient returns an unconnected client
+   * @param isPrimary whether locks are written to the database in which the connection is read-only
+   */
   constructor(
     private readonly createClient: () => PostgresClient,
+    private readonly isPrimary: (databaseId: string) => Promise<boolean>,
     private readonly channel: string,
     private readonly hints: NotificationRouter,
     private readonly context: BackendContext,
@@ -75,7 +80,7 @@ export class PostgresSubscription {
 
   private async listen(client: PostgresClient): Promise<void> {
     await client.connect();
-    await client.query(STAY_CONNECTED);
+    await this.assertOnPrimary(await selectReadOnly(client, STAY_CONNECTED));
     await client.query(
       `LISTEN "${this.channel}"; LISTEN "${handoffChannelOf(this.channel)}"; ${this.presence}`,
     );
@@ -97,13 +102,24 @@ export class PostgresSubscription {
   }
 
   /**
+   * Unlike a standby, the old server of a switchover accepts LISTEN, but no notification arrives there. A failure of the
+   * pool says nothing about this connection, and the next ping asks again.
+   */
+  private async assertOnPrimary(readOnlyIn: string | undefined): Promise<void> {
+    if (readOnlyIn && !(await this.isPrimary(readOnlyIn).catch(() => true)))
+      throw new Error('it has reached a read-only server, as after a switchover');
+  }
+
+  /**
    * Distinguishes a dead peer from an idle one. Without waiters or subscribers it leaves that to TCP keep-alive, because
    * some providers bill for activity.
    */
   private async ping(client: PostgresClient): Promise<void> {
     try {
-      if (this.hints.takeDemand())
-        await within(this.context.clock, RESPONSE_TIMEOUT_MS, client.query(this.presence));
+      if (this.hints.takeDemand()) {
+        const response = selectReadOnly(client, this.presence);
+        await this.assertOnPrimary(await within(this.context.clock, RESPONSE_TIMEOUT_MS, response));
+      }
       if (this.client === client) this.arm(PING_INTERVAL_MS, () => void this.ping(client));
     } catch (error) {
       this.lose(client, error);

@@ -58,6 +58,13 @@ describe('starting on a Redis server', () => {
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
+  it.each(['SCRIPT', 'INFO', 'EVAL', 'TIME'])('names the missing command %s', async (command) => {
+    await using server = await RedisServer.start('--rename-command', command, '');
+    const message = await refusal(redis(server.url));
+    expect(message).toContain(`cannot be used: it lacks the command ${command}: `);
+    expect(message).not.toContain('with args');
+  });
+
   it('explains a missing password', async () => {
     await fixture.admin.config('SET', 'requirepass', 'secret');
     try {
