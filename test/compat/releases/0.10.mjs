@@ -10,4 +10,11 @@ export default {
   excluded: [],
   // these only let its programs compile against the public declarations
   replacements: previous.replacements,
+  changes: [
+    {
+      file: 'storage/formats.*',
+      titles: ['change only with their version'],
+      internal: 'the versions and fingerprints of the SQL routines',
+    },
+  ],
 };
