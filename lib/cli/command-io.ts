@@ -1,10 +1,12 @@
 /** Terminal output, confirmation prompts and table formatting. */
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { abridge, collapseWhitespace } from '../common/abridge.js';
 import { oneLine, printable } from '../common/errors.js';
 
 /** Longer cells do not affect the width of their column. The key of a tick has 26 characters besides its job's name. */
 const MAX_COLUMN_WIDTH = 100;
+const MAX_ERROR_WIDTH = 500;
 
 /** One line, or several. A line break within a line is escaped, as are control characters. */
 export type Lines = string | readonly string[];
@@ -80,6 +82,11 @@ export function table(head: readonly string[], given: readonly (readonly string[
       .join('  ')
       .trimEnd();
   return [head, ...rows].map(line);
+}
+
+/** Formats an error message for the last column of a table. */
+export function errorCell(message = ''): string {
+  return abridge(collapseWhitespace(message), MAX_ERROR_WIDTH);
 }
 
 /** Formats a duration. */

@@ -1,10 +1,11 @@
+import { abridge } from './abridge.js';
 import { show } from './errors.js';
 
 const MAX_MESSAGE_LENGTH = 500;
 const MAX_STACK_LENGTH = 1_500;
 const MAX_ERRORS = 5;
 
-/** The description of a thrown value, as stored in job records and dead letters. */
+/** The description of a thrown value. */
 export interface ErrorDescription {
   /** The message, followed by those of its causes and aggregated errors. Never empty. */
   readonly error: string;
@@ -12,22 +13,38 @@ export interface ErrorDescription {
   readonly stack?: string;
 }
 
-/** Reads only messages, codes and stacks: other properties, such as request headers, may hold secrets. */
+/** The whole description, for the log. */
 export function describeError(thrown: unknown): ErrorDescription {
+  return describe(thrown, Infinity);
+}
+
+/** The description of limited size that job records and dead letters store. */
+export function describeForStorage(thrown: unknown): ErrorDescription {
+  const description = describe(thrown, MAX_STACK_LENGTH);
+  return { ...description, error: abridgeForStorage(description.error) };
+}
+
+export function abridgeForStorage(message: string): string {
+  return abridge(message, MAX_MESSAGE_LENGTH);
+}
+
+/** Keeps the beginning, which in a stack trace has the innermost frames. */
+export function truncate(text: string, length: number): string {
+  return text.length > length ? `${text.slice(0, length)}… (${text.length} characters)` : text;
+}
+
+/** Reads only messages, codes and stacks: other properties, such as request headers, may hold secrets. */
+function describe(thrown: unknown, maxStackLength: number): ErrorDescription {
   try {
     const chain = chainOf(thrown);
     const error = chain
       .map(messageOf)
       .reduce((text, next) => (text.includes(next) ? text : `${text}: ${next}`));
-    const stack = chain.map(stackOf).join('\nCaused by: ');
-    return { error: truncate(error), ...(chain.some((one) => textAt(one, 'stack')) && { stack }) };
+    const stack = chain.map((one) => truncate(stackOf(one), maxStackLength)).join('\nCaused by: ');
+    return { error, ...(chain.some((one) => textAt(one, 'stack')) && { stack }) };
   } catch {
     return { error: 'The handler threw a value whose properties cannot be read.' };
   }
-}
-
-export function truncate(text: string, length = MAX_MESSAGE_LENGTH): string {
-  return text.length > length ? `${text.slice(0, length)}… (${text.length} characters)` : text;
 }
 
 function chainOf(thrown: unknown): unknown[] {
@@ -47,8 +64,7 @@ function messageOf(value: unknown): string {
 /** A long message must not push the frames out. */
 function stackOf(value: unknown): string {
   const message = messageOf(value);
-  const stack = (textAt(value, 'stack') ?? message).replace(message, () => truncate(message));
-  return truncate(stack, MAX_STACK_LENGTH);
+  return (textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(message));
 }
 
 function textAt(value: unknown, property: string): string | undefined {

@@ -200,11 +200,15 @@ export function joinedLines(sql: string): string {
 
 const MAX_QUOTE_LENGTH = 200;
 
+/** Quotes untrusted text on one line, however long it is. */
+export function quoteWhole(text: string): string {
+  return printable(JSON.stringify(text));
+}
+
 /** Quotes untrusted text on one line, truncated if long. */
 export function quote(text: string): string {
-  const inQuotes = (some: string): string => printable(JSON.stringify(some));
-  if (text.length <= MAX_QUOTE_LENGTH) return inQuotes(text);
-  return `${inQuotes(`${text.slice(0, MAX_QUOTE_LENGTH)}…`)} (${text.length} characters)`;
+  if (text.length <= MAX_QUOTE_LENGTH) return quoteWhole(text);
+  return `${quoteWhole(`${text.slice(0, MAX_QUOTE_LENGTH)}…`)} (${text.length} characters)`;
 }
 
 /** Formats a value for a message, with bounded length and without credentials. */

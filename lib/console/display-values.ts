@@ -1,4 +1,5 @@
 /** Derives display values: truncated strings and grant times. */
+import { abridge, abridgeToSize, collapseWhitespace } from '../common/abridge.js';
 
 /** Longer than the names that actions refer to, which must stay intact. */
 const MAX_LENGTH = 500;
@@ -11,9 +12,22 @@ export function ellipsize(text: string, maxLength = MAX_LENGTH): string {
 /** Shortens a string until its JSON form, without the quotes, fits into `maxBytes`. */
 export function ellipsizeBytes(text: string, maxBytes: number): string {
   let short = ellipsize(text, maxBytes);
-  while (Buffer.byteLength(JSON.stringify(short)) - 2 > maxBytes)
-    short = ellipsize(text, Math.floor(short.length * 0.9));
+  while (jsonBytesOf(short) > maxBytes) short = ellipsize(text, Math.floor(short.length * 0.9));
   return short;
+}
+
+/** Shortens an error message, keeping its beginning and its end. */
+export function abridgeError(message: string, maxLength = MAX_LENGTH): string {
+  return abridge(message, maxLength);
+}
+
+/** An error message on one line for a list, whose JSON form fits into `maxBytes`. */
+export function errorSummary(message: string, maxBytes: number): string {
+  return abridgeToSize(collapseWhitespace(message), maxBytes, jsonBytesOf);
+}
+
+function jsonBytesOf(text: string): number {
+  return Buffer.byteLength(JSON.stringify(text)) - 2;
 }
 
 const EARLIEST_MS = Date.UTC(2020, 0);

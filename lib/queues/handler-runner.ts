@@ -5,8 +5,9 @@ import type { LockEvent } from '../core/telemetry/events.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { MarkedMethod } from '../nest/discovery/marked-method.js';
+import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { Clock } from '../common/clock.js';
-import { errorMessage, LockError, quote } from '../common/errors.js';
+import { errorMessage, LockError, quoteWhole } from '../common/errors.js';
 import type { Consumer } from './consumes.decorator.js';
 import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
 import type { Message } from './message.js';
@@ -19,6 +20,7 @@ class HandlerTimeout extends LockError {}
 
 /** Runs `@Consumes` handlers and settles each message according to the result. */
 export class HandlerRunner {
+  private readonly logger = nestLogSink('QueueService');
   private readonly running = new Map<Message, Promise<Outcome>>();
   private readonly timeouts: HandlerTimeouts;
   private isInterrupted = false;
@@ -88,9 +90,7 @@ export class HandlerRunner {
       error = thrown;
       outcome = thrown instanceof HandlerTimeout ? 'timed-out' : 'failed';
       if (this.isInterrupted) outcome = 'interrupted';
-      lockContext.log.warn(
-        `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(describeError(error).error)}`,
-      );
+      this.logFailure(site, message, error);
       this.emitFailure(site, message, error);
     }
     const settled = message.ended ? undefined : this.settle(message, outcome, error);
@@ -119,8 +119,16 @@ export class HandlerRunner {
     return outcome;
   }
 
-  private emitFailure(site: string, { hold }: Message, error: unknown): void {
-    if (error instanceof HandlerTimeout || isAbortOf(hold.signal, error)) return;
+  private logFailure(site: string, message: Message, thrown: unknown): void {
+    const { id, queue, deliveries } = message;
+    const { error, stack } = describeError(thrown);
+    const line = `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quoteWhole(error)}`;
+    if (this.isInterrupted || wasStopped(message, thrown)) this.lockContext.log.warn(line);
+    else this.logger.error(line, stack);
+  }
+
+  private emitFailure(site: string, message: Message, error: unknown): void {
+    if (wasStopped(message, error)) return;
     emitHandlerFailure(this.lockContext, { kind: 'consumer', site, error });
   }
 
@@ -161,4 +169,9 @@ export class HandlerRunner {
     const delayMs = redeliveryDelayMs(message.backoffMs ?? DEFAULT_BACKOFF_MS, message.deliveries);
     return message.settle('nack', delayMs, error);
   }
+}
+
+/** Whether the error comes from the handler's timeout or signal, and not from its own code. */
+function wasStopped({ hold }: Message, error: unknown): boolean {
+  return error instanceof HandlerTimeout || isAbortOf(hold.signal, error);
 }

@@ -1,5 +1,6 @@
 /** A received queue message and the methods that settle it. */
-import { describeError } from '../common/describe-error.js';
+import { abridge } from '../common/abridge.js';
+import { describeForStorage } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { readOptions } from '../core/input/options.js';
@@ -131,11 +132,7 @@ export class Message<T = unknown> implements AsyncDisposable {
    *   visibility timeout
    */
   async reject(reason = 'rejected'): Promise<boolean> {
-    if (typeof reason !== 'string')
-      throw new LockConfigurationError(
-        `The reason passed to reject is ${show(reason)}; pass a string or omit it.`,
-      );
-    return this.finish('bury', 0, truncate(reason, MAX_REASON_LENGTH));
+    return this.finish('bury', 0, storedReasonOf(reason));
   }
 
   /**
@@ -199,11 +196,19 @@ export class Message<T = unknown> implements AsyncDisposable {
   }
 }
 
+/** @throws LockConfigurationError unless the reason of a rejection is a string */
+export function storedReasonOf(reason: unknown): string {
+  if (typeof reason === 'string') return shorten(reason, MAX_REASON_LENGTH);
+  throw new LockConfigurationError(
+    `The reason passed to reject is ${show(reason)}; pass a string or omit it.`,
+  );
+}
+
 function describe(error: unknown): string {
-  return truncate(typeof error === 'string' ? error : describeError(error).error, MAX_ERROR_LENGTH);
+  return shorten(typeof error === 'string' ? error : describeForStorage(error).error, MAX_ERROR_LENGTH);
 }
 
 /** Also replaces lone surrogates, which cannot be sent. */
-function truncate(text: string, length: number): string {
-  return Buffer.from(text.slice(0, length)).toString();
+function shorten(text: string, length: number): string {
+  return Buffer.from(abridge(text, length)).toString();
 }

@@ -82,7 +82,7 @@ export interface Death {
   readonly deliveries: number;
   /** Milliseconds between dead-lettering and this delivery. */
   readonly agoMs: number;
-  /** The error of the last attempt, if the consumer reported one. Long text is truncated. */
+  /** The error of the last attempt, if the consumer reported one. Long text keeps its beginning and end. */
   readonly error?: string;
 }
 
@@ -173,7 +173,7 @@ export interface Settlement {
   readonly fence: string;
   readonly delayMs: number;
   readonly reason: string;
-  /** Stored as {@link Death.error} if this `nack` or `bury` dead-letters the message. The store truncates it. */
+  /** Stored as {@link Death.error} if this `nack` or `bury` dead-letters the message. The store shortens it. */
   readonly error?: string;
 }
 

@@ -1,4 +1,5 @@
 /** Encodings that all queue stores share. Processes of earlier releases read them too. */
+import { abridgeToSize } from '../common/abridge.js';
 import {
   DEAD_LETTER_CURSOR,
   type NewMessage,
@@ -45,18 +46,21 @@ export function decodePayload(stored: string): Payload {
 }
 
 /** Returns `reason` or `reason,error`, URL-encoded; '' for a settlement that cannot dead-letter its message. */
-export function encodeCause({ action, reason, error }: Settlement): string {
+export function encodeCause({
+  action,
+  reason,
+  error,
+}: Pick<Settlement, 'action' | 'reason' | 'error'>): string {
   if (action === 'ack' || action === 'return') return '';
-  let cause = action === 'nack' ? 'nack' : encodeURIComponent(reason);
+  const cause = action === 'nack' ? 'nack' : encodeText(reason);
   if (!error) return cause;
-  cause += ',';
-  // The round trip through UTF-8 replaces lone surrogates, which cannot be URL-encoded.
-  for (const character of Buffer.from(error.slice(0, MAX_CAUSE_LENGTH)).toString()) {
-    const encoded = encodeURIComponent(character);
-    if (cause.length + encoded.length > MAX_CAUSE_LENGTH) break;
-    cause += encoded;
-  }
-  return cause;
+  const room = MAX_CAUSE_LENGTH - cause.length - 1;
+  return `${cause},${encodeText(abridgeToSize(error, room, (text) => encodeText(text).length))}`;
+}
+
+/** The round trip through UTF-8 replaces lone surrogates, which cannot be URL-encoded. */
+function encodeText(text: string): string {
+  return encodeURIComponent(Buffer.from(text).toString());
 }
 
 /** @param stored `time,deliveries,cause`, or '' if the message is not a dead letter; `time` has the unit of `now` */

@@ -5,7 +5,8 @@ import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
-import { errorMessage, quote } from '../common/errors.js';
+import { describeError } from '../common/describe-error.js';
+import { quote } from '../common/errors.js';
 import type { SignalSubscriber } from './subscriber-registry.js';
 import type { SignalRuntime } from './signal-runtime.js';
 import type { SignalEnvelope } from './signal-envelope.js';
@@ -155,7 +156,7 @@ class SignalMethod implements SignalSubscriber {
       await this.hangs.watch(site, () => call(signalOf(envelope), ...values));
     } catch (error) {
       this.context.log.warn(
-        `${site} failed to handle the signal ${quote(envelope.name)}: ${errorMessage(error)}`,
+        `${site} failed to handle the signal ${quote(envelope.name)}: ${describeError(error).error}`,
         error,
       );
       emitHandlerFailure(this.context, { kind: 'signal', site, error });

@@ -119,12 +119,12 @@ describe('an instance', () => {
 });
 
 describe('the stored history of a job', () => {
-  it('truncates long errors and marks them', async () => {
+  it('keeps the beginning and the end of a long error', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('wordy', one);
     const [run] = await jobsOf(one).runs('Reports.wordy');
-    expect(run?.error).toMatch(/^(é\n){250}… \(2000 characters\)$/);
+    expect(run?.error).toMatch(/^(é\n){99} … \n(é\n){149}$/);
   });
 
   it('is no larger after 3,000 runs than after 300, and retains the last failure', async () => {

@@ -249,17 +249,21 @@ describe('@Consumes', () => {
   }
 
   it.each([
-    ['throws', fail, 'broken'],
-    ['hangs past its timeout', never, 'exceeded its timeout'],
-  ])('that %s is logged, retried and dead-lettered, beside other messages', async (_, bad, cause) => {
-    const { done } = await consume(bad, { timeout: '5s' });
-    await apps.clock.advance(15_000);
+    ['throws', fail, 'broken', 2],
+    ['hangs past its timeout', never, 'exceeded its timeout', 0],
+  ])(
+    'that %s is logged, retried and dead-lettered, beside other messages',
+    async (_, bad, cause, errorCount) => {
+      const { done } = await consume(bad, { timeout: '5s' });
+      await apps.clock.advance(15_000);
 
-    expect(done).toEqual(['good']);
-    expect(lines.warn).toEqual(
-      [cause, cause, 'was dead-lettered'].map((text) => expect.stringContaining(text)),
-    );
-  });
+      expect(done).toEqual(['good']);
+      expect(lines.error).toHaveLength(errorCount);
+      expect([...lines.error, ...lines.warn]).toEqual(
+        [cause, cause, 'was dead-lettered'].map((text) => expect.stringContaining(text)),
+      );
+    },
+  );
 
   it('that hangs without a timeout occupies one slot, and is reported after 20 times its visibility', async () => {
     const { done } = await consume(never, { concurrency: 2 });

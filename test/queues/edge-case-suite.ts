@@ -132,11 +132,14 @@ export function describeEdgeCases(fixture: () => VirtualTimeStore, isSql: boolea
       expect(await takeDead()).toMatchObject({ data: '1', death: { reason: 'invalid' } });
     });
 
-    it('truncates a long error and accepts any characters in it', async () => {
+    it('keeps both ends of a long error and accepts any characters in it', async () => {
       const reason = '語'.repeat(200);
       await peer.push('1');
       await peer.end(await peer.take(), 'bury', { reason, error: `\ud800\0${'🔒'.repeat(5_000)}` });
-      expect((await takeDead())?.death).toMatchObject({ reason, error: `\ufffd\0${'🔒'.repeat(11)}` });
+      expect((await takeDead())?.death).toMatchObject({
+        reason,
+        error: `\ufffd\0${'🔒'.repeat(3)} … ${'🔒'.repeat(7)}`,
+      });
     });
 
     it('leaves the room of a duplicate to the next batch', async () => {

@@ -4,7 +4,7 @@ import { QueueService } from '../../queues/queue.service.js';
 import { quote } from '../../common/errors.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
-import { msText, table, type CommandIo } from '../command-io.js';
+import { errorCell, msText, table, type CommandIo } from '../command-io.js';
 
 const PAGE_SIZE = 100;
 
@@ -34,13 +34,13 @@ async function list(queues: QueueService, call: CommandCall, io: CommandIo): Pro
       ? `No dead letters found in ${quote(queue)} ${underPrefix(call)}.`
       : table(
           ['ID', 'KEY', 'AGE', 'DELIVERIES', 'REASON', 'ERROR'],
-          page.messages.map(({ id, key = '', death: { agoMs, deliveries, reason, error = '' } }) => [
+          page.messages.map(({ id, key = '', death: { agoMs, deliveries, reason, error } }) => [
             id,
             key,
             msText(agoMs),
             `${deliveries}`,
             reason,
-            error.split('\n', 1)[0] ?? '',
+            errorCell(error),
           ]),
         ),
   );

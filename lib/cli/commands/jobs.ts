@@ -3,7 +3,7 @@ import type { JobRecords } from '../../jobs/records/job-records.js';
 import type { JobInfo, JobRecord } from '../../jobs/records/job-views.js';
 import { quote } from '../../common/errors.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
-import { msText, table, type CommandIo } from '../command-io.js';
+import { errorCell, msText, table, type CommandIo } from '../command-io.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
 import type { StoredJobs } from '../../jobs/stored/stored-jobs.js';
 import type { StoredJobState } from '../../jobs/stored/stored-job.js';
@@ -72,7 +72,7 @@ export async function listRuns(jobs: JobRecords, call: CommandCall, io: CommandI
             durationText(run),
             outcomeText(run),
             run.replica,
-            run.error ?? '',
+            errorCell(run.error),
           ]),
         ),
   );

@@ -6,7 +6,7 @@ import { leaderKey } from '../../leadership/leadership-settings.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import type { QueueService } from '../../queues/queue.service.js';
-import { ellipsize } from '../display-values.js';
+import { abridgeError } from '../display-values.js';
 import { InvalidActionError } from '../http/request-errors.js';
 import type { SnapshotPoller } from '../readers/snapshot-poller.js';
 import { holderQueriesOf } from '../readers/holder-queries.js';
@@ -69,7 +69,7 @@ export class AdminActions {
     const failures: string[] = [];
     const attempt = (action: SingleAction): Promise<ConsoleAnswer> =>
       this.actOnOne(action, by).catch((error: unknown) => {
-        if (error instanceof InvalidActionError) return { done: false, says: ellipsize(error.message) };
+        if (error instanceof InvalidActionError) return { done: false, says: abridgeError(error.message) };
         throw error;
       });
     for (const batch of chunksOf(actions, CONCURRENCY))
@@ -101,7 +101,7 @@ export class AdminActions {
     } catch (error) {
       if (error instanceof LockConfigurationError || error instanceof LockKeyError)
         throw new InvalidActionError(error.message);
-      if (error instanceof LockError) return { done: false, says: ellipsize(errorMessage(error)) };
+      if (error instanceof LockError) return { done: false, says: abridgeError(errorMessage(error)) };
       throw error;
     }
   }

@@ -19,7 +19,7 @@ import { QUEUE_CONDITIONS } from '../readers/queue-health.js';
 import { Query } from './query.js';
 import { SnapshotTexts, type Serializer } from './snapshot-texts.js';
 import { AdminActions } from '../actions/admin-actions.js';
-import { ellipsize } from '../display-values.js';
+import { abridgeError, ellipsize } from '../display-values.js';
 
 /** A request that has passed the host's access control. */
 export interface ConsoleRequest {
@@ -89,7 +89,7 @@ export class ConsoleRouter {
         throw new HttpError(503, 'The console has too many open requests. Try again later.');
       return await this.route(call);
     } catch (error) {
-      const refused: ConsoleAnswer = { done: false, says: ellipsize(errorMessage(error)) };
+      const refused: ConsoleAnswer = { done: false, says: abridgeError(errorMessage(error)) };
       if (error instanceof HttpError) return json(refused, error.status, error.headers);
       if (error instanceof LockError) return json(refused, 503);
       // other errors may contain confidential details

@@ -1,5 +1,5 @@
 /** Collects everything that needs an operator's attention, with true totals and a few examples. */
-import { ellipsizeBytes } from '../display-values.js';
+import { errorSummary } from '../display-values.js';
 import type {
   Alert,
   AlertItem,
@@ -165,5 +165,5 @@ function stuckMessageItem({ queue, waiting, stuck }: QueueListRow): AlertItem[] 
 }
 
 function shortened(item: AlertItem): AlertItem {
-  return item.detail === undefined ? item : { ...item, detail: ellipsizeBytes(item.detail, DETAIL_BYTES) };
+  return item.detail === undefined ? item : { ...item, detail: errorSummary(item.detail, DETAIL_BYTES) };
 }

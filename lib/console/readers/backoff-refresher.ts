@@ -1,7 +1,7 @@
 /** Tracks the failures of one periodic console read. */
 import type { Clock } from '../../common/clock.js';
 import { errorMessage } from '../../common/errors.js';
-import { ellipsize } from '../display-values.js';
+import { abridgeError } from '../display-values.js';
 import { Backoff } from '../../common/backoff.js';
 
 /** Each rejected request adds a line to the server's log, but a view must come back within 15 s after a stall. */
@@ -37,7 +37,7 @@ export class BackoffRefresher {
       this.hasData ||= commands > 0;
       return commands;
     } catch (error) {
-      this.problem = ellipsize(errorMessage(error));
+      this.problem = abridgeError(errorMessage(error));
       this.nextAtMs = this.clock.now() + this.backoff.nextMs();
       return 1;
     }

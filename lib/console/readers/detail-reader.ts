@@ -6,7 +6,7 @@ import type { SnapshotPoller } from './snapshot-poller.js';
 import { ReadLimiter } from './read-limiter.js';
 import { HttpError } from '../http/request-errors.js';
 import type { DeadLetterList, MessageList, RunDetails } from '../state.js';
-import { ellipsize, ellipsizeBytes } from '../display-values.js';
+import { abridgeError, ellipsize, ellipsizeBytes } from '../display-values.js';
 
 /** Lower than for locks, because a page of dead letters carries its payloads. */
 const MAX_IN_FLIGHT = 8;
@@ -52,7 +52,7 @@ export class DetailReader {
       deliveries,
       diedMs: Math.round(this.poller.nowMs - agoMs),
       ...(key !== undefined && { key: ellipsize(key) }),
-      ...(error !== undefined && { error: ellipsize(error, MAX_TEXT_LENGTH) }),
+      ...(error !== undefined && { error: abridgeError(error, MAX_TEXT_LENGTH) }),
       ...(showsPayloads && { data: ellipsize(JSON.stringify(data), MAX_TEXT_LENGTH) }),
     }));
     return { rows, ...(page.cursor !== undefined && { next: page.cursor }) };

@@ -5,7 +5,7 @@ import { LockConfigurationError } from '../../common/errors.js';
 import { rulesOf } from '../../jobs/definitions/job-definition.js';
 import { cronOptionsOf, type PlanSchedule } from '../../jobs/definitions/job-plan.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';
-import { ellipsize, ellipsizeBytes } from '../display-values.js';
+import { abridgeError, ellipsize, ellipsizeBytes, errorSummary } from '../display-values.js';
 import { HttpError } from '../http/request-errors.js';
 import type {
   JobCondition,
@@ -146,7 +146,8 @@ export class JobPages {
           ticks: this.ticksOf({ ...schedule, isStored: true, sinceMs }, sinceMs),
         };
       } catch (error) {
-        if (error instanceof LockConfigurationError) return { ticks: [], problem: ellipsize(error.message) };
+        if (error instanceof LockConfigurationError)
+          return { ticks: [], problem: abridgeError(error.message) };
         throw error;
       }
     });
@@ -202,7 +203,7 @@ export class JobPages {
       conditions,
       history: runs.slice(-LIST_POINTS).map((run) => this.pointOf(run)),
       ...(lastRunMs !== undefined && { lastRunMs }),
-      ...(problem?.error !== undefined && { error: ellipsizeBytes(problem.error, ERROR_BYTES) }),
+      ...(problem?.error !== undefined && { error: errorSummary(problem.error, ERROR_BYTES) }),
       ...(problem?.canRerun && { rerun: problem.lastAttempt ?? problem.id }),
       canTrigger: hasInstance && !hasManualOrder(state.data),
       ...(activity && { activity }),

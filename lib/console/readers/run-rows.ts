@@ -4,7 +4,7 @@ import type { StoredRun } from '../../jobs/records/state/job-data.js';
 import type { JobState } from '../../jobs/records/state/job-state.js';
 import { firstAttemptId, isPostponed, replicaName } from '../../jobs/records/state/run-id.js';
 import { missedTickCount } from '../../jobs/records/state/run-reasons.js';
-import { ellipsize } from '../display-values.js';
+import { abridgeError, ellipsize } from '../display-values.js';
 import type { PendingRunRow, RunRow } from '../state.js';
 
 /** The instances, as far as one job is concerned. */
@@ -75,7 +75,7 @@ function runRowOf(job: string, run: StoredRun, liveness: Liveness): RunRow {
     startedMs: Math.trunc(beganMs),
     outcome: outcome ?? (liveness.isLive(replica) ? 'running' : 'died'),
     ...(endedMs !== undefined && { endedMs: Math.trunc(endedMs) }),
-    ...(error !== undefined && { error: ellipsize(error) }),
+    ...(error !== undefined && { error: abridgeError(error) }),
     ...(missedTicks > 1 && { missedTicks }),
     ...(by !== undefined && { by: ellipsize(by) }),
     ...(cancelledBy !== undefined && { cancelledBy: ellipsize(cancelledBy) }),

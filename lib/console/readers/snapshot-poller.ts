@@ -23,7 +23,7 @@ import { JobPages } from './job-pages.js';
 import { jobTotalsOf } from './job-health.js';
 import { holderQueriesOf } from './holder-queries.js';
 import type { ConsoleState, ConsoleSummary, ServerRow } from '../state.js';
-import { ellipsize } from '../display-values.js';
+import { abridgeError, ellipsize } from '../display-values.js';
 
 /** The result of one poll. */
 export interface ConsoleSnapshot {
@@ -206,7 +206,7 @@ export class SnapshotPoller {
       return await this.readAll();
     } catch (error) {
       const before = this.snapshot ?? { summary: EMPTY_SUMMARY, cluster: {}, lists: () => ({}) };
-      const problems = [ellipsize(errorMessage(error))];
+      const problems = [abridgeError(errorMessage(error))];
       this.publish({
         ...before,
         summary: { ...before.summary, atMs: this.nowMs, stale: this.staleness, problems },
@@ -285,7 +285,7 @@ export class SnapshotPoller {
         instanceTotals: instanceTotalsOf(replicas),
         locks: index.counts,
         ...(this.isStale && { stale: this.staleness }),
-        problems: [...new Set(problems)].map((text) => ellipsize(text)),
+        problems: [...new Set(problems)].map((text) => abridgeError(text)),
       },
       cluster,
       lists: () => ({ ...jobs.lists(assessed), ...queues.lists(nowMs) }),
@@ -302,6 +302,6 @@ function serverOf(health: LockHealth['nodes'][number]): ServerRow {
     ...(latencyMs !== undefined && { latencyMs: Math.round(latencyMs * 10) / 10 }),
     ...(connections !== undefined && { connections }),
     ...(version !== undefined && { version }),
-    ...(error !== undefined && { error: ellipsize(error) }),
+    ...(error !== undefined && { error: abridgeError(error) }),
   };
 }

@@ -1,4 +1,4 @@
-import { errorMessage } from '../../common/errors.js';
+import { describeError } from '../../common/describe-error.js';
 import { markedMethods, type MarkedMethod } from '../../nest/discovery/marked-method.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { BurstLogger } from '../../nest/logging/burst-logger.js';
@@ -59,7 +59,7 @@ export class FailureNotifier {
         .track(notify)
         .catch((failure: unknown) => {
           this.listenerErrors.add({ source: site, kind: site }, () =>
-            this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`),
+            this.logger.warn(`${site} threw while handling a failed job: ${describeError(failure).error}`),
           );
           emitHandlerFailure(this.context, { kind: 'failure-listener', site, error: failure });
         })

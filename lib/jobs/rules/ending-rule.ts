@@ -1,5 +1,5 @@
 /** Decides how a run has ended: its outcome, whether it is retried or reported, and whether its claim stays. */
-import { truncate } from '../../common/describe-error.js';
+import { abridgeForStorage } from '../../common/describe-error.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';
@@ -60,7 +60,7 @@ export function decideEnding(run: EndedRun, exit: RunExit): EndingDecision {
 
 function skipOf(run: EndedRun, { error, reason }: Explanation): EndingDecision {
   const { job, order, isNoted, isCancelled } = run;
-  const skip = { outcome: 'skipped', error: truncate(error), reason } as const;
+  const skip = { outcome: 'skipped', error: abridgeForStorage(error), reason } as const;
   // If this instance has claimed the tick, or the run was requested, as a retry is, it belongs to this instance alone.
   const isOnlyHere = job.isOncePerTick || order.cause !== 'cron';
   // No other instance would run it on its own, so an immediate next attempt is requested through the records.

@@ -1,5 +1,6 @@
 import { withJitter } from '../../common/backoff.js';
-import { errorMessage, quote } from '../../common/errors.js';
+import { describeError } from '../../common/describe-error.js';
+import { quote } from '../../common/errors.js';
 import { pause } from '../../common/timeouts.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { Refusal } from '../../nest/invocation/job-tracker.js';
@@ -52,7 +53,7 @@ export class ClaimTakeover {
       }
     } catch (error) {
       // No caller awaits this run, so its error is logged here.
-      log.warn(`${site} (${key}) failed: ${errorMessage(error)}`);
+      log.warn(`${site} (${key}) failed: ${describeError(error).error}`);
     } finally {
       this.watched--;
     }

@@ -1,6 +1,6 @@
 /** The last step of the pipeline: calls a job's body, and determines how its run has ended. */
 import { forgetAbort, onceAborted } from '../../common/abort.js';
-import { describeError } from '../../common/describe-error.js';
+import { describeForStorage } from '../../common/describe-error.js';
 import { LockError } from '../../common/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
@@ -169,7 +169,7 @@ export class RunExecutor {
       return result;
     } catch (error) {
       const reason = started.interruption || execution.mayHaveStoppedForShutdown ? 'interrupted' : 'error';
-      end({ failure: { ...describeError(error), reason } });
+      end({ failure: { ...describeForStorage(error), reason } });
       if (!scope.isAbort(error)) emitHandlerFailure(this.context, { kind: 'job', site: siteOf(job), error });
       throw error;
     } finally {

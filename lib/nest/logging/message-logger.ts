@@ -1,6 +1,6 @@
 import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
+import { quote, quoteWhole } from '../../common/errors.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';
 
@@ -69,7 +69,7 @@ function describe(event: LoggedEvent): string {
   const message = `message ${event.id} of queue ${event.queue}`;
   switch (event.type) {
     case 'message-dead':
-      return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quote(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
+      return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quoteWhole(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
     case 'message-lost':
       return `${event.site ?? 'A consumer'} was interrupted. ${event.error.message}`;
     case 'message-held-long':

@@ -5,16 +5,19 @@ import { useState } from 'preact/hooks';
 const LIMIT = 72;
 /** Truncation keeps this many final characters, because names often differ only there. */
 const TAIL = 20;
+/** An error keeps this share of its limit at the end, where an ORM puts the reason. */
+const ERROR_TAIL_SHARE = 0.6;
 
 interface TextProps {
   readonly text: string;
   readonly limit?: number;
+  readonly tail?: number;
 }
 
-function shortened(text: string, limit: number): string {
+function shortened(text: string, limit: number, tail = TAIL): string {
   const letters = Array.from(text);
   if (letters.length <= limit) return text;
-  return `${letters.slice(0, limit - TAIL).join('')}…${letters.slice(-TAIL).join('')}`;
+  return `${letters.slice(0, limit - tail).join('')}…${letters.slice(-tail).join('')}`;
 }
 
 /** A link whose label is untrusted. A long one is truncated, and shown in full on the linked page. */
@@ -27,7 +30,7 @@ export function TextLink({ text, href }: { readonly text: string; readonly href:
 }
 
 /** Never interprets markup, and isolates the writing direction. Long text is truncated and expands on click. */
-export function Text({ text, limit = LIMIT }: TextProps): JSX.Element {
+export function Text({ text, limit = LIMIT, tail }: TextProps): JSX.Element {
   const [isExpanded, setExpanded] = useState(false);
   if (text.length <= limit) return <bdi class="text">{text}</bdi>;
   return (
@@ -38,7 +41,12 @@ export function Text({ text, limit = LIMIT }: TextProps): JSX.Element {
       title={isExpanded ? 'Show less' : 'Show full text'}
       onClick={() => setExpanded(!isExpanded)}
     >
-      <bdi>{isExpanded ? text : shortened(text, limit)}</bdi>
+      <bdi>{isExpanded ? text : shortened(text, limit, tail)}</bdi>
     </button>
   );
+}
+
+/** An untrusted error message. */
+export function ErrorText({ text, limit }: Required<Omit<TextProps, 'tail'>>): JSX.Element {
+  return <Text text={text.trim()} limit={limit} tail={Math.round(limit * ERROR_TAIL_SHARE)} />;
 }

@@ -4,7 +4,7 @@ import { useContext } from 'preact/hooks';
 import type { Alert, AlertItem, ConsoleSummary } from '../../state.js';
 import { ActionButton } from '../components/action-dialog.js';
 import { Ago } from '../components/clock.js';
-import { Text, TextLink } from '../components/text.js';
+import { ErrorText, Text, TextLink } from '../components/text.js';
 import { count } from '../format.js';
 import { ALERT_LABELS, headlineOf, type AlertLabel } from '../labels.js';
 import { StaleContext } from '../stale-context.js';
@@ -50,7 +50,7 @@ function HeadlineItem({ item, label }: ItemProps): JSX.Element {
       )}
       {detail !== undefined && (
         <span class="why">
-          <Text text={detail} limit={160} />
+          <ErrorText text={detail} limit={160} />
         </span>
       )}
     </li>
@@ -152,7 +152,7 @@ export function Alerts({ summary }: { readonly summary: ConsoleSummary }): JSX.E
           ))}
           {notes.map((note) => (
             <li key={note}>
-              <Text text={note} limit={160} />
+              <ErrorText text={note} limit={160} />
             </li>
           ))}
         </ul>

@@ -5,7 +5,7 @@ import type { DeadLetterRow, MessageRow } from '../../state.js';
 import { ActionButton } from '../components/action-dialog.js';
 import { Ago, Since, Until } from '../components/clock.js';
 import { LoadStatus } from '../components/section.js';
-import { Text } from '../components/text.js';
+import { ErrorText, Text } from '../components/text.js';
 import { count } from '../format.js';
 import { ONCE, useResource } from '../use-resource.js';
 
@@ -62,7 +62,7 @@ function Message({
       )}
       {dead?.error !== undefined && (
         <span class="why bad">
-          <Text text={dead.error} limit={200} />
+          <ErrorText text={dead.error} limit={200} />
         </span>
       )}
       {data !== undefined && (

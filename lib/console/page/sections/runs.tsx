@@ -6,7 +6,7 @@ import { Replica } from '../components/replica-badges.js';
 import { causeLabel, outcomeClass, outcomeLabel } from '../outcomes.js';
 import { itemLink } from '../route.js';
 import { ActionButton } from '../components/action-dialog.js';
-import { Text } from '../components/text.js';
+import { ErrorText, Text } from '../components/text.js';
 import { dateTime, duration } from '../format.js';
 
 export function RunActions({ run }: { readonly run: RunRow }): JSX.Element {
@@ -73,7 +73,7 @@ export function Run({ run }: { readonly run: RunRow }): JSX.Element {
               <Text text={note} limit={120} />{' '}
             </span>
           )}
-          {error !== undefined && <Text text={error} limit={200} />}
+          {error !== undefined && <ErrorText text={error} limit={200} />}
         </span>
       )}
       {result !== undefined && (

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { ServerRow } from '../../state.js';
 import { Section } from '../components/section.js';
-import { Text } from '../components/text.js';
+import { ErrorText, Text } from '../components/text.js';
 import { Sparkline } from '../components/sparkline.js';
 import { count, duration } from '../format.js';
 import { LatencyContext } from '../latency-history.js';
@@ -32,7 +32,7 @@ function Server({ server }: { readonly server: ServerRow }): JSX.Element {
       <span class="figure">{isUp && latencyMs !== undefined ? duration(latencyMs) : ''}</span>
       {error !== undefined && (
         <span class="why">
-          <Text text={error} limit={160} />
+          <ErrorText text={error} limit={160} />
         </span>
       )}
     </li>

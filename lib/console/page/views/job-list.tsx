@@ -7,7 +7,7 @@ import { Ago, CountAge, Until } from '../components/clock.js';
 import { Filters, Pager, Search } from '../components/list-controls.js';
 import { RunChart } from '../components/run-chart.js';
 import { LoadStatus, View } from '../components/section.js';
-import { Text, TextLink } from '../components/text.js';
+import { ErrorText, TextLink } from '../components/text.js';
 import { count, number } from '../format.js';
 import { JOB_LABELS } from '../labels.js';
 import { itemLink } from '../route.js';
@@ -101,7 +101,7 @@ function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
           </small>
           {error !== undefined && (
             <small class="bad">
-              <Text text={error} limit={160} />
+              <ErrorText text={error} limit={160} />
             </small>
           )}
         </span>

@@ -7,7 +7,7 @@ import { Filters, Pager } from '../components/list-controls.js';
 import { Replica } from '../components/replica-badges.js';
 import { RunChart } from '../components/run-chart.js';
 import { Fact, LoadStatus, Section, View } from '../components/section.js';
-import { Text } from '../components/text.js';
+import { ErrorText, Text } from '../components/text.js';
 import { count, dateTime, duration, exactDuration, number } from '../format.js';
 import { outcomeLabel } from '../outcomes.js';
 import { itemLink, listLink, type Route } from '../route.js';
@@ -30,7 +30,7 @@ function Problem({ run }: { readonly run: RunRow }): JSX.Element {
       </header>
       {error !== undefined && (
         <p>
-          <Text text={error} limit={500} />
+          <ErrorText text={error} limit={500} />
         </p>
       )}
       {replica !== '' && <a href={itemLink('run', id)}>View the stack trace and log</a>}
@@ -55,7 +55,7 @@ function Stalled({ run }: { readonly run: RunRow }): JSX.Element {
         </h3>
         {isHung && <RunActions run={run} />}
       </header>
-      <p>{isHung ? <Replica replica={replica} /> : <Text text={error ?? ''} limit={500} />}</p>
+      <p>{isHung ? <Replica replica={replica} /> : <ErrorText text={error ?? ''} limit={500} />}</p>
       {isHung ? (
         <a href={itemLink('run', id)}>View its log</a>
       ) : (
