@@ -2,6 +2,8 @@
 import type { CronOptions, Schedule } from '../../nest/internals/schedule.js';
 
 const MAX_PREVIOUS = 6;
+/** Shorter intervals are not recorded, because each run would cost two requests. */
+export const MIN_RECORDED_INTERVAL_MS = 5_000;
 
 /** The stored form of a schedule. */
 export interface PlanSchedule {

@@ -3,7 +3,7 @@ import type { LeaderService } from '../../leadership/leader.service.js';
 import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
 import type { Guard } from './guard.js';
 import { methodName, type GuardedClass } from './guarded-methods.js';
-import { isSameSchedule, planOf } from '../../jobs/definitions/job-plan.js';
+import { isSameSchedule, MIN_RECORDED_INTERVAL_MS, planOf } from '../../jobs/definitions/job-plan.js';
 import type { JobDefinition } from '../../jobs/definitions/job-definition.js';
 import type { JobRuntime } from '../../jobs/job-runtime.js';
 import { leaderKey } from '../../leadership/leadership-settings.js';
@@ -13,9 +13,6 @@ import { shardSettings } from '../../sharding/shard-settings.js';
 import type { ShardService } from '../../sharding/shard.service.js';
 import { inheritedLabels } from '../../nest/discovery/method-label.js';
 import { asTick } from '../../nest/invocation/handler-ticks.js';
-
-/** Shorter intervals are not recorded, because each run would cost two requests. */
-const MIN_RECORDED_INTERVAL_MS = 5_000;
 
 export interface JobContext {
   readonly jobs: JobRuntime;
