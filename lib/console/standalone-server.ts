@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { userInfo } from 'node:os';
+import { terminalUser } from '../common/terminal-user.js';
 import type { LockSettings } from '../core/input/settings.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
@@ -36,7 +36,7 @@ export async function serveStandalone(
   { port, write, title }: StandaloneOptions,
 ): Promise<StandaloneServer> {
   const locks = new LockService(backend, settings);
-  const by = `${currentUser()} at a terminal`;
+  const by = terminalUser();
   try {
     await locks.start();
     const router = new ConsoleRouter(locks, { title, isStandalone: true });
@@ -63,13 +63,5 @@ export async function serveStandalone(
   } catch (error) {
     await locks.stop();
     throw error;
-  }
-}
-
-function currentUser(): string {
-  try {
-    return userInfo().username;
-  } catch {
-    return 'somebody';
   }
 }

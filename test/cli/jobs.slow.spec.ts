@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { userInfo } from 'node:os';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { redis } from 'nestjs-interlock/redis';
@@ -81,7 +82,9 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
 
   it('pauses, resumes and triggers a job, and cancels the run', async () => {
     expect((await run('pause', JOB)).output).toBe(`Paused ${JOB}; no new runs will start.\n`);
-    expect((await run('jobs')).output).toMatch(/ paused by cli:\d+ /);
+    expect((await run('jobs')).output).toMatch(
+      new RegExp(` paused by ${userInfo().username} at a terminal since \\d{4}-\\S+Z `),
+    );
     const [, id = ''] = /seconds: (\S+)\n$/.exec((await run('trigger', JOB)).output) ?? [];
     expect((await logs.read(JOB)).order(id)).toMatchObject({ cause: 'manual' });
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
@@ -147,6 +150,24 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('remove', 'retired')).toMatchObject({ code: 1 });
     expect(await run('remove', 'retired', '--yes')).toMatchObject({ code: 0 });
     expect((await run('jobs')).output).not.toContain('retired');
+  });
+
+  it('says that a job with a short interval keeps no history, and that a slower one has no runs yet', async () => {
+    for (const ms of [4_999, 5_000])
+      await logs.add(`poll${ms}`, { type: 'plan', plan: { job: `poll${ms}`, pattern: `every ${ms} ms` } });
+    expect((await run('runs', 'poll4999')).output).toContain('keeps no history');
+    expect((await run('runs', 'poll5000')).output).toContain('are recorded yet');
+  });
+
+  it('lists held locks before tick markers, and counts the markers that it leaves out', async () => {
+    for (let nth = 10; nth < 22; nth++) await locks.acquire(`tick:Job:${nth}`);
+    await using _ = await locks.acquire('zone:1');
+    const lines = (await run('ls')).output.trimEnd().split('\n');
+    expect(lines).toHaveLength(13);
+    expect(lines[1]).toMatch(/^zone:1 /);
+    expect(lines[12]).toBe('Not shown: 2 more tick markers; `ls tick:` lists all.');
+    expect((await run('ls', 'tick:')).output.match(/^tick:/gm)).toHaveLength(12);
+    expect(JSON.parse((await run('ls', '--json')).output)).toHaveLength(13);
   });
 
   it('rejects an unknown job and an invalid run id', async () => {

@@ -2,6 +2,8 @@
 import type { JobRecords } from '../../jobs/records/job-records.js';
 import type { JobInfo, JobRecord } from '../../jobs/records/job-views.js';
 import { quote } from '../../common/errors.js';
+import { terminalUser } from '../../common/terminal-user.js';
+import { keepsHistory, MIN_RECORDED_INTERVAL_MS } from '../../jobs/definitions/job-plan.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { errorCell, msText, table, type CommandIo } from '../command-io.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
@@ -21,7 +23,7 @@ export async function listJobs(jobs: JobRecords, call: CommandCall, io: CommandI
             job,
             pattern,
             timeZone,
-            dateText(nextTick),
+            state.stopped ? '' : dateText(nextTick),
             stateText(state),
             `${replicas.length}`,
             dateText(last?.startedAt),
@@ -47,7 +49,7 @@ export async function listSchedules(stored: StoredJobs, call: CommandCall, io: C
             info.pattern,
             info.timeZone ?? '',
             dateText(info.nextTick),
-            info.state,
+            info.paused ? stateText(info) : info.state,
             `${info.replicas.length}`,
             info.last?.outcome ?? '',
           ]),
@@ -60,9 +62,14 @@ export async function listSchedules(stored: StoredJobs, call: CommandCall, io: C
 export async function listRuns(jobs: JobRecords, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: job = '' } = call;
   const runs = await jobs.runs(job, { limit: 100 });
+  const { plan } = (await jobs.open(job)).state.data;
+  const noHistory =
+    plan && !keepsHistory(plan)
+      ? `${quote(job)} keeps no history of its scheduled runs, because its interval is shorter than ${MIN_RECORDED_INTERVAL_MS / 1_000} s.`
+      : undefined;
   io.print(runs, () =>
     runs.length === 0
-      ? `No runs of ${quote(job)} are recorded yet ${underPrefix(call)}.`
+      ? (noHistory ?? `No runs of ${quote(job)} are recorded yet ${underPrefix(call)}.`)
       : table(
           ['RUN', 'CAUSE', 'STARTED', 'DURATION', 'OUTCOME', 'INSTANCE', 'ERROR'],
           runs.map((run) => [
@@ -76,6 +83,7 @@ export async function listRuns(jobs: JobRecords, call: CommandCall, io: CommandI
           ]),
         ),
   );
+  if (noHistory !== undefined && (io.json || runs.length > 0)) io.note(noHistory);
   return 0;
 }
 
@@ -99,7 +107,7 @@ export async function reschedule(
   { subject: job = '', schedule }: CommandCall,
   io: CommandIo,
 ): Promise<number> {
-  await jobs.reschedule(job, schedule ?? null);
+  await jobs.reschedule(job, schedule ?? null, { by: terminalUser() });
   const warning = schedule && foreignPatternWarning(job, schedule.cron);
   if (warning) io.note(warning);
   io.print(
@@ -116,7 +124,7 @@ export async function removeJob(
   io: CommandIo,
 ): Promise<number> {
   const removed = yes || (await io.confirm(`Stop ${quote(job)} on all instances and delete its history?`));
-  if (removed) await jobs.remove(job);
+  if (removed) await jobs.remove(job, { by: terminalUser() });
   io.print({ job, removed }, () => (removed ? `Removed ${job}.` : 'Nothing was removed.'));
   return removed ? 0 : 1;
 }
@@ -127,9 +135,10 @@ export async function runJobAction(
   subject: string,
   io: CommandIo,
 ): Promise<number> {
+  const actor = { by: terminalUser() };
   switch (verb) {
     case 'trigger': {
-      const run = await jobs.trigger(subject);
+      const run = await jobs.trigger(subject, actor);
       io.print(
         { job: subject, run },
         () => `Triggered ${subject}; an instance will run it within seconds: ${run}`,
@@ -137,23 +146,23 @@ export async function runJobAction(
       return 0;
     }
     case 'rerun': {
-      const run = await jobs.rerun(subject);
+      const run = await jobs.rerun(subject, actor);
       io.print({ run }, () => `An instance will run the tick again within seconds: ${run}`);
       return 0;
     }
     case 'pause':
-      await jobs.pause(subject);
+      await jobs.pause(subject, actor);
       io.print({ job: subject, paused: true }, () => `Paused ${subject}; no new runs will start.`);
       return 0;
     case 'resume':
-      await jobs.resume(subject);
+      await jobs.resume(subject, actor);
       io.print(
         { job: subject, paused: false },
         () => `Resumed ${subject}; it runs again from its next tick.`,
       );
       return 0;
     case 'cancel': {
-      const cancelled = await jobs.cancel(subject);
+      const cancelled = await jobs.cancel(subject, actor);
       io.print({ run: subject, cancelled }, () =>
         cancelled
           ? 'Cancellation requested; the run will be signalled within seconds.'
@@ -164,10 +173,11 @@ export async function runJobAction(
   }
 }
 
-function stateText({ pausedBy, rescheduledBy, pending = [] }: Partial<JobInfo>): string {
+function stateText({ pausedBy, pausedAt, stopped, rescheduledBy, pending = [] }: Partial<JobInfo>): string {
   const [next] = pending;
   const parts = [
-    pausedBy !== undefined && `paused by ${pausedBy}`,
+    pausedBy !== undefined && `paused by ${pausedBy} since ${dateText(pausedAt)}`,
+    stopped && 'timer stopped on all instances',
     rescheduledBy !== undefined && `rescheduled by ${rescheduledBy}`,
     next && `${pending.length} pending (${next.cause} at ${dateText(next.dueAt)})`,
   ];

@@ -1,5 +1,6 @@
 /** The commands that show and release locks. */
 import { quote } from '../../common/errors.js';
+import { terminalUser } from '../../common/terminal-user.js';
 import {
   countText,
   describeDeadlock,
@@ -22,6 +23,10 @@ import { msText, table, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { modeText, waitingText } from '../mode-text.js';
 
+const TICK_PREFIX = 'tick:';
+/** Each tick of a job leaves a marker for a while, and these would bury the locks that are held. */
+const MAX_TICK_MARKERS = 10;
+
 export async function ls(locks: Locks, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject } = call;
   const found: LockInfo[] = [];
@@ -30,7 +35,7 @@ export async function ls(locks: Locks, call: CommandCall, io: CommandIo): Promis
   found.sort((a, b) => (a.key < b.key ? -1 : 1));
   const which = subject ? ` starting with ${quote(subject)}` : '';
   const none = `No locks${which} ${unmatched.length > 0 ? 'are known to ' : ''}have holders or waiters ${underPrefix(call)}.`;
-  io.print(found, () => (found.length === 0 ? none : listText(found)));
+  io.print(found, () => (found.length === 0 ? none : listText(found, subject)));
   if (unmatched.length > 0) io.note(unmatchedKeysText(subject ?? '', unmatched));
   return 0;
 }
@@ -64,7 +69,7 @@ export async function release(locks: Locks, call: CommandCall, io: CommandIo): P
     if (!(await io.confirm(question))) return finish(false, 'Nothing was released.');
   }
   const fences = holders.map((holder) => holder.fence);
-  return (await locks.onServer.evictFences(key, fences, undefined))
+  return (await locks.onServer.evictFences(key, fences, terminalUser()))
     ? finish(true, `${quote(key)} was released.`)
     : finish(false, `${quote(key)} is no longer held by that holder. Nothing was released.`);
 }
@@ -79,12 +84,32 @@ export async function contention(locks: Locks, call: CommandCall, io: CommandIo)
   return problems.length > 0 ? 1 : 0;
 }
 
-function listText(locks: readonly LockInfo[]): string[] {
+/** Lists the locks that are in use first. The tick markers come last, and are limited unless the prefix selects them. */
+function listText(locks: readonly LockInfo[], prefix = ''): string[] {
+  const markers = locks.filter(isTickMarker);
+  const others = locks.filter((lock) => !isTickMarker(lock));
+  const omitted = prefix.startsWith(TICK_PREFIX) ? [] : markers.splice(MAX_TICK_MARKERS);
+  const shown = [...others.filter(isInUse), ...others.filter((lock) => !isInUse(lock)), ...markers];
   const head = ['KEY', 'MODE', 'HELD BY', 'FENCE', 'EXPIRES IN', 'WAITING', 'HELD FOR', 'METHOD'];
   const deadlocks = new Map(
     locks.toReversed().flatMap(({ deadlock }) => (deadlock ? [[cycleId(deadlock), deadlock]] : [])),
   );
-  return [...table(head, locks.map(rowOf)), ...[...deadlocks.values()].map(describeDeadlock)];
+  return [
+    ...table(head, shown.map(rowOf)),
+    ...(omitted.length > 0
+      ? [`Not shown: ${countText(omitted.length, 'more tick marker')}; \`ls ${TICK_PREFIX}\` lists all.`]
+      : []),
+    ...[...deadlocks.values()].map(describeDeadlock),
+  ];
+}
+
+/** The lock that keeps the runs of a job from overlapping has the same prefix, but no time. */
+function isTickMarker({ key }: LockInfo): boolean {
+  return key.startsWith(TICK_PREFIX) && !key.endsWith('/overlap');
+}
+
+function isInUse({ holders, waiting }: LockInfo): boolean {
+  return waiting > 0 || holders.some(({ state }) => state !== 'lingering');
 }
 
 /** Shows the longest holder. */

@@ -20,6 +20,7 @@ export const JOB_LABELS: Readonly<Record<JobCondition, ConditionLabel>> = {
   overdue: { name: 'overdue', tone: 'warn' },
   running: { name: 'running', tone: 'neutral' },
   paused: { name: 'paused', tone: 'warn' },
+  stopped: { name: 'timer stopped', tone: 'warn' },
   scheduled: { name: 'scheduled', tone: 'neutral' },
   finished: { name: 'finished', tone: 'neutral' },
 };

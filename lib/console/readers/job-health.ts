@@ -20,6 +20,7 @@ export const JOB_CONDITIONS: readonly JobCondition[] = [
   'overdue',
   'running',
   'paused',
+  'stopped',
   'scheduled',
   'finished',
 ];
@@ -120,7 +121,7 @@ export function factsOf({ name, state, stored }: JobSource, liveness: Liveness, 
 
 /** @param atMs the time at which the facts were last known to be current */
 export function assess(facts: JobFacts, liveness: Liveness, atMs: number): AssessedJob {
-  const { hasInstance } = liveness;
+  const { hasInstance, isStopped = false } = liveness;
   const { isPaused, isFinished, dueMs, lastSuccessMs } = facts;
   const running = facts.running.filter(({ replica }) => liveness.isLive(replica));
   const hung = running
@@ -142,7 +143,8 @@ export function assess(facts: JobFacts, liveness: Liveness, atMs: number): Asses
     overdue: isIdle && atMs - dueMs > OVERDUE_MS,
     running: running.length > 0,
     paused: isPaused,
-    scheduled: isActive && hasInstance,
+    stopped: isStopped,
+    scheduled: isActive && hasInstance && !isStopped,
     finished: isFinished,
   };
   const conditions = JOB_CONDITIONS.filter((condition) => holds[condition]);

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import { rulesOf } from '../../jobs/definitions/job-definition.js';
-import { cronOptionsOf, type PlanSchedule } from '../../jobs/definitions/job-plan.js';
+import { cronOptionsOf, keepsHistory, type PlanSchedule } from '../../jobs/definitions/job-plan.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';
 import { abridgeError, ellipsize, ellipsizeBytes, errorSummary } from '../display-values.js';
 import { HttpError } from '../http/request-errors.js';
@@ -88,6 +88,7 @@ export class JobPages {
     const { timeZone: zone } = cronOptionsOf(schedule) ?? {};
     const problem = problemOf(assessed);
     const stalled = stalledRunOf(assessed, rows);
+    const isHalted = assessed.facts.isPaused || assessed.conditions.includes('stopped');
     const data = canWrite ? stored?.definition.data : undefined;
     const outcomes: Record<string, number> = {};
     for (const run of rows) outcomes[run.outcome] = (outcomes[run.outcome] ?? 0) + 1;
@@ -95,7 +96,7 @@ export class JobPages {
       ...row,
       ...scheduleRowOf(schedule),
       ...(typeof zone === 'string' && { zone }),
-      nextTicks: assessed.facts.isPaused ? [] : this.ticksOf(schedule, jobs.logs.nowMs),
+      nextTicks: isHalted ? [] : this.ticksOf(schedule, jobs.logs.nowMs),
       ...(override && { override }),
       ...(rules && { rules }),
       instances: jobs.instancesOf(source).length,
@@ -199,9 +200,10 @@ export class JobPages {
       ...scheduleRowOf(plan),
       ...(handler !== undefined && { handler }),
       ...(nextMs !== undefined && { nextMs }),
-      ...(paused && { pausedBy: ellipsize(paused.by) }),
+      ...(paused && { pausedBy: ellipsize(paused.by), pausedMs: Math.round(paused.atMs) }),
       conditions,
       history: runs.slice(-LIST_POINTS).map((run) => this.pointOf(run)),
+      ...(!keepsHistory(plan) && { isUnrecorded: true as const }),
       ...(lastRunMs !== undefined && { lastRunMs }),
       ...(problem?.error !== undefined && { error: errorSummary(problem.error, ERROR_BYTES) }),
       ...(problem?.canRerun && { rerun: problem.lastAttempt ?? problem.id }),

@@ -2,6 +2,7 @@
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
+import { isStoppedEverywhere } from '../../jobs/records/announced-stops.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';
 import { hasJobStore } from '../../jobs/records/job-log-store.js';
 import { jobOfRun, JobRecords } from '../../jobs/records/job-records.js';
@@ -138,7 +139,8 @@ export class JobReader {
   }
 
   livenessOf(source: JobSource): Liveness {
-    return { hasInstance: this.instancesOf(source).length > 0, isLive: this.isLive };
+    const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.readAtMs);
+    return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive: this.isLive };
   }
 
   assessOne(source: JobSource): AssessedJob {
@@ -210,7 +212,7 @@ export class JobReader {
       ...(orders.length > 0 && { pending: pendingRowsOf(state).slice(0, MAX_PENDING) }),
       ...(timeZone !== undefined && { timeZone: ellipsize(timeZone) }),
       ...(nextMs !== undefined && { nextMs }),
-      ...(paused && { pausedBy: ellipsize(paused.by) }),
+      ...(paused && { pausedBy: ellipsize(paused.by), pausedMs: Math.round(paused.atMs) }),
     };
   }
 }

@@ -11,6 +11,8 @@ import type { PendingRunRow, RunRow } from '../state.js';
 export interface Liveness {
   /** Whether a live instance can run the job. */
   readonly hasInstance: boolean;
+  /** Whether all of those have stopped its timer. */
+  readonly isStopped?: boolean;
   isLive(replica: string): boolean;
 }
 

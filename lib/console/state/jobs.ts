@@ -1,6 +1,9 @@
 import type { ListPage } from './list-page.js';
 
-/** A job can be in several. `blocked`: a guard keeps refusing its ticks. `unhandled`: no live instance has the job or its handler. */
+/**
+ * A job can be in several. `blocked`: a guard keeps refusing its ticks. `unhandled`: no live instance has the job or its
+ * handler. `stopped`: every live instance has stopped its timer.
+ */
 export type JobCondition =
   | 'failed'
   | 'missed'
@@ -10,6 +13,7 @@ export type JobCondition =
   | 'overdue'
   | 'running'
   | 'paused'
+  | 'stopped'
   | 'scheduled'
   | 'finished';
 
@@ -25,13 +29,18 @@ export interface JobTotals {
 export type RunPoint = readonly [outcome: string, durationMs: number];
 
 /** A row of `GET jobs?search=report&condition=failed&offset=20`. */
-export interface JobListRow extends Pick<JobRow, 'job' | 'pattern' | 'timeZone' | 'nextMs' | 'pausedBy'> {
+export interface JobListRow extends Pick<
+  JobRow,
+  'job' | 'pattern' | 'timeZone' | 'nextMs' | 'pausedBy' | 'pausedMs'
+> {
   /** Set for a stored job. */
   readonly handler?: string;
   /** Worst first. */
   readonly conditions: readonly JobCondition[];
   /** The latest runs, oldest first. */
   readonly history: readonly RunPoint[];
+  /** Set if the job's interval is too short for its scheduled runs to be recorded. */
+  readonly isUnrecorded?: true;
   /** When the latest recorded run started. Missed and skipped ticks do not count. */
   readonly lastRunMs?: number;
   /** The error of the failed or missed run that `conditions` refers to. */
@@ -169,6 +178,8 @@ export interface JobRow {
   readonly nextMs?: number;
   readonly paused: boolean;
   readonly pausedBy?: string;
+  /** When the pause began. */
+  readonly pausedMs?: number;
   readonly replicas: readonly string[];
   /** The most recent runs and those in progress, oldest first. */
   readonly runs: readonly RunRow[];

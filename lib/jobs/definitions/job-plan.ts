@@ -92,6 +92,11 @@ export function intervalOf({ pattern }: PlanSchedule): number | undefined {
   return Number(/^every (\S+) ms$/.exec(pattern)?.[1]) || undefined;
 }
 
+/** Whether the scheduled runs of a job are recorded. Those of a stored job always are. */
+export function keepsHistory(plan: PlanSchedule): boolean {
+  return plan.isStored === true || (intervalOf(plan) ?? Infinity) >= MIN_RECORDED_INTERVAL_MS;
+}
+
 /** Whether a tick without a run counts as missed. */
 export function isAudited(schedule: PlanSchedule): boolean {
   return schedule.isOncePerTick === true || schedule.auditedSinceMs !== undefined;

@@ -5,6 +5,7 @@ import type { StoredRun } from './state/job-data.js';
 import type { JobState } from './state/job-state.js';
 import { missedTickCount, reasonOf, type JobReason } from './state/run-reasons.js';
 import type { ReplicaState } from './state/replica-state.js';
+import { isStoppedEverywhere } from './announced-stops.js';
 import { indexesIn, parseMask } from '../definitions/shard-mask.js';
 
 /** One run of a job, or a tick that was not run. */
@@ -74,6 +75,10 @@ export interface JobInfo {
   readonly rescheduledBy?: string;
   readonly paused: boolean;
   readonly pausedBy: string | undefined;
+  /** When the pause began; absent unless the job is paused. */
+  readonly pausedAt?: Date;
+  /** Present if every live instance has stopped the job's timer, so that its ticks do not run. */
+  readonly stopped?: true;
   /** The live instances that have the job. */
   readonly replicas: readonly string[];
   readonly last: JobRecord | undefined;
@@ -108,6 +113,8 @@ export function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): 
       ...(plan.rescheduledBy !== undefined && { rescheduledBy: plan.rescheduledBy }),
       paused: paused !== undefined,
       pausedBy: paused?.by,
+      ...(paused && { pausedAt: new Date(paused.atMs) }),
+      ...(isStoppedEverywhere(job, replicas, nowMs) && { stopped: true as const }),
       replicas: replicas.withJob(job, nowMs),
       last: last && recordOf(job, last, replicas, nowMs),
       ...(state.data.orders.length > 0 && { pending: pendingOf(state) }),

@@ -29,11 +29,6 @@ export function timerLabel(timerName: string): string {
   return `~~timer:${JSON.stringify(timerName)}`;
 }
 
-/** Listed there too, followed by the times in which the instance had stopped the job's timer, as JSON. */
-export function stopsLabel(job: string): string {
-  return `~~stops:${JSON.stringify(job)}`;
-}
-
 /**
  * Sends this instance's heartbeats and decides which others are live. Times are the server's.
  *

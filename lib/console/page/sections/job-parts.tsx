@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { JobListRow, JobRow } from '../../state.js';
 import { ActionButton } from '../components/action-dialog.js';
-import { Until } from '../components/clock.js';
+import { Ago, Until } from '../components/clock.js';
 import { Label } from '../components/figures.js';
 import { Text } from '../components/text.js';
 import { TRIGGER_WARNINGS } from '../confirmations.js';
@@ -45,7 +45,7 @@ export function Ticks({
   );
 }
 
-export function JobConditions({ conditions, pausedBy }: Job): JSX.Element {
+export function JobConditions({ conditions, pausedBy, pausedMs }: Job): JSX.Element {
   return (
     <>
       {conditions
@@ -54,6 +54,11 @@ export function JobConditions({ conditions, pausedBy }: Job): JSX.Element {
           condition === 'paused' && pausedBy !== undefined ? (
             <span key={condition} class="label">
               paused by <Text text={pausedBy} limit={40} />
+              {pausedMs !== undefined && (
+                <>
+                  , <Ago atMs={pausedMs} />
+                </>
+              )}
             </span>
           ) : (
             <Label key={condition} {...JOB_LABELS[condition]} />

@@ -87,7 +87,7 @@ interface JobProps {
 }
 
 function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
-  const { job, history, conditions, lastRunMs, nextMs, error, rerun } = row;
+  const { job, history, conditions, lastRunMs, nextMs, error, rerun, isUnrecorded } = row;
   return (
     <li>
       <span class="name selectable">
@@ -106,7 +106,11 @@ function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
           )}
         </span>
       </span>
-      <RunChart points={history} size="strip" />
+      {isUnrecorded && history.length === 0 ? (
+        <small class="chart">keeps no history</small>
+      ) : (
+        <RunChart points={history} size="strip" />
+      )}
       <span class="next" data-label="Next run">
         {conditions.includes('scheduled') && nextMs !== undefined && <Until atMs={nextMs} />}
       </span>

@@ -94,6 +94,7 @@ function Rules({ retry, overlap, misfire, atMostMs }: JobRules): JSX.Element {
 function ScheduleSection({ details }: { readonly details: JobDetails }): JSX.Element {
   const { job, pattern, zone, nextTicks, override, handler, instances, canReschedule, version, rules } =
     details;
+  const isStopped = details.conditions.includes('stopped');
   return (
     <Section id="schedule" title="Schedule">
       <div class="lead">
@@ -137,7 +138,11 @@ function ScheduleSection({ details }: { readonly details: JobDetails }): JSX.Ele
         {rules && <Rules {...rules} />}
       </dl>
       <h3>Next ticks</h3>
-      {nextTicks.length === 0 ? <p class="quiet">None.</p> : <Ticks ticks={nextTicks} zone={zone} />}
+      {nextTicks.length === 0 ? (
+        <p class="quiet">{isStopped ? 'None, because every instance has stopped its timer.' : 'None.'}</p>
+      ) : (
+        <Ticks ticks={nextTicks} zone={zone} />
+      )}
     </Section>
   );
 }
@@ -173,7 +178,7 @@ function History({ history }: JobDetails): JSX.Element | null {
 }
 
 function Runs({ details, route }: { readonly details: JobDetails; readonly route: Route }): JSX.Element {
-  const { pending, outcomes, runs } = details;
+  const { pending, outcomes, runs, isUnrecorded } = details;
   const { outcome: selected } = route.parameters;
   const counts = Object.entries({ ...(selected && { [selected]: 0 }), ...outcomes });
   const total = counts.reduce((sum, [, times]) => sum + times, 0);
@@ -191,7 +196,9 @@ function Runs({ details, route }: { readonly details: JobDetails; readonly route
           choices={[{ value: '', name: 'All', count: total }, ...choices]}
         />
       )}
-      {runs.count === 0 && <p class="quiet">{total > 0 ? 'No runs have this outcome.' : 'No runs yet.'}</p>}
+      {isUnrecorded && <p class="quiet">This job runs too often to keep a history of its scheduled runs.</p>}
+      {runs.count === 0 && total > 0 && <p class="quiet">No runs have this outcome.</p>}
+      {total === 0 && !isUnrecorded && <p class="quiet">No runs yet.</p>}
       <ul class="runs">
         {runs.rows.map((run) => (
           <Run key={run.id} run={run} />

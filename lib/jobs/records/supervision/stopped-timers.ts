@@ -1,7 +1,7 @@
 import { evictOldest } from '../../../common/evict-oldest.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { isStillStopped, isWithinStops, type TimerStop } from '../../definitions/timer-stop.js';
-import { stopsLabel } from '../membership.js';
+import { announcedStops, stopsLabel } from '../announced-stops.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { latestTickOf } from '../state/job-state.js';
 
@@ -71,8 +71,7 @@ export class StoppedTimers {
     let isRunning = job.isStarted();
     for (const { replica, sinceMs = 0 } of replicas.all) {
       if (replica === own || !live.has(replica)) continue;
-      const [announced = '[]'] = replicas.labelsOf(replica, stopsLabel(job.name));
-      const stops = JSON.parse(announced) as TimerStop[];
+      const stops = announcedStops(job.name, replicas, replica);
       peers.set(replica, { sinceMs, stops });
       isRunning ||= !isStillStopped(stops);
     }
