@@ -19,7 +19,6 @@ const MAX_MESSAGES = 100;
 
 /** Logs each actionable event once. Simultaneous events share a line; an outage's consequences are debug lines. */
 export class LockEventLogger implements EventLog {
-  private readonly logger: LogSink;
   private readonly outage: OutageLogger;
   private readonly losses: LockLossLogger;
   private readonly contention: ContentionLogger;
@@ -35,8 +34,8 @@ export class LockEventLogger implements EventLog {
     private readonly clock: Clock,
     context: string,
     backendName?: string,
+    private readonly logger: LogSink = nestLogSink(context),
   ) {
-    this.logger = nestLogSink(context);
     this.outage = new OutageLogger(clock, this.logger);
     this.losses = new LockLossLogger(clock, this.logger, backendName);
     this.contention = new ContentionLogger(clock, this.logger);
