@@ -153,10 +153,17 @@ groups:
           summary: 'The queue {{ $labels.interlock_queue }} has dead letters. Retry or delete them.'
           runbook_url: 'docs/operations/troubleshooting.md#deadletters'
 
+      # The age is 0 while every waiting message is blocked by its key. Such a backlog counts if it does not shrink.
       - alert: QueueBacklog
         expr: >-
           max by (job, interlock_name, interlock_queue)
           ({__name__=~"interlock_queue_oldest_age(_seconds)?"}) > 300
+          or max by (job, interlock_name, interlock_queue)
+          ({__name__=~"interlock_queue_oldest_age(_seconds)?"}) == 0
+          and min by (job, interlock_name, interlock_queue)
+          (min_over_time(interlock_queue_depth{interlock_state="waiting"}[5m])) > 0
+          and max by (job, interlock_name, interlock_queue)
+          (resets(interlock_queue_depth{interlock_state="waiting"}[5m])) == 0
         for: 5m
         keep_firing_for: 3m
         labels:

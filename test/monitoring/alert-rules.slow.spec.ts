@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { failuresOf, type RuleScenario } from '../support/servers/promtool.js';
+import { failuresOf, type RuleScenario, type Samples } from '../support/servers/promtool.js';
 import { variants } from '../support/variants.js';
 import { during, eventsAt, every, only, withGap } from './samples.js';
 
@@ -184,6 +184,25 @@ const waiting = seriesOf('interlock_waiting');
 const lasting = (of: SeriesOf, good: number, bad: number, wait: number): RuleScenario[] =>
   stateScenarios(of, good, bad, wait).filter(({ name }) => name === 'a lasting incident');
 
+/** No message is deliverable, so the age is 0. */
+function blockedKeyScenarios(): RuleScenario[] {
+  const waiting = (samples: Samples) => ({
+    [seriesOf('interlock_queue_oldest_age')('a')]: () => 0,
+    [depth('waiting')('a')]: samples,
+  });
+  const fires = [[15, 30 + KEEP_FIRING]] as const;
+  return [
+    { name: 'a key that stays blocked', series: waiting(during(5, 30, 1, 0)), fires },
+    { name: 'a blocked key that grows', series: waiting(during(5, 30, Math.floor, 0)), fires },
+    { name: 'a key that is blocked briefly', series: waiting(during(5, 13, 1, 0)), fires: [] },
+    {
+      name: 'a busy key',
+      series: waiting(during(5, 30, (minute) => 1 + (Math.floor(minute) % 3), 0)),
+      fires: [],
+    },
+  ];
+}
+
 const SCENARIOS: Readonly<Record<string, readonly RuleScenario[]>> = {
   LockServerDown: [
     ...stateScenarios(seriesOf('interlock_node_up'), 1, 0, 1),
@@ -236,6 +255,7 @@ const SCENARIOS: Readonly<Record<string, readonly RuleScenario[]>> = {
   QueueBacklog: [
     ...stateScenarios(seriesOf('interlock_queue_oldest_age'), 300, 301, 5),
     ...lasting(seriesOf('interlock_queue_oldest_age_seconds'), 300, 301, 5),
+    ...blockedKeyScenarios(),
   ],
 };
 
