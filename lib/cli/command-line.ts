@@ -25,9 +25,15 @@ const SUBJECTS = {
   'clear-once': 'KEY',
   doctor: undefined,
   console: undefined,
+  queues: undefined,
+  messages: 'QUEUE',
+  reject: 'QUEUE',
+  'pause-queue': 'QUEUE',
+  'resume-queue': 'QUEUE',
   dead: 'QUEUE',
   'retry-dead': 'QUEUE',
   'delete-dead': 'QUEUE',
+  redrive: 'QUEUE',
   sql: 'DATABASE',
 } as const;
 export type CommandName = keyof typeof SUBJECTS;
@@ -46,11 +52,11 @@ export interface CommandCall {
   readonly command: CommandName;
   /** The first positional argument, if any. */
   readonly subject: string | undefined;
-  /** The dead letter to retry or delete. */
+  /** The message to reject, or the dead letter to retry or delete. */
   readonly messageId: string | undefined;
-  /** The page of dead letters or stored jobs to list. */
+  /** The page of messages or stored jobs to list. */
   readonly cursor: string | undefined;
-  /** The filters of `schedules`. */
+  /** The filters of `schedules`. `messages` also takes `state`. */
   readonly handler: string | undefined;
   readonly state: string | undefined;
   readonly url: string | undefined;
@@ -100,9 +106,15 @@ export const USAGE = `nestjs-interlock <command> [options]
   console               Serve the web console on localhost
   sql DATABASE          Print the migration SQL for postgres, mysql or mariadb;
                           with --url, only the changes that database needs
+  queues                List the queues with their message counts and pause state
+  messages QUEUE        List the waiting messages, or others with --state in-flight, delayed or dead
+  reject QUEUE ID       Move one message to the dead letters after confirmation, even if it is in flight
+  pause-queue QUEUE     Stop all instances from receiving the messages of a queue
+  resume-queue QUEUE    Resume a paused queue
   dead QUEUE            List the dead letters of a queue with their errors, oldest first
   retry-dead QUEUE ID   Move one dead letter back to its queue
   delete-dead QUEUE ID  Delete one dead letter after confirmation
+  redrive QUEUE         Move all dead letters back to their queue
 
   --url URL             Lock server URL; default: $INTERLOCK_URL
                           redis://[user:password@]host[:port][/db]   rediss:// with TLS
@@ -124,7 +136,7 @@ export const USAGE = `nestjs-interlock <command> [options]
   --fence TOKEN         Let \`release\` evict only the holder with this fencing token
   --yes                 Skip the confirmation
   --force               Let \`clear-once\` also evict a call that is still running
-  --cursor CURSOR       Continue \`dead\` or \`schedules\` after the previous page
+  --cursor CURSOR       Continue \`messages\`, \`dead\` or \`schedules\` after the previous page
   --interval DURATION   Poll interval of \`watch\`; default: 1s
   --for DURATION        Stop \`watch\` or \`console\` after this time
   --port PORT           Port of \`console\`, 0 for any free port; default: 4680
@@ -132,7 +144,7 @@ export const USAGE = `nestjs-interlock <command> [options]
   -h, --help            Show this help
   -v, --version         Show the package version`;
 
-const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['retry-dead', 'delete-dead']);
+const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['reject', 'retry-dead', 'delete-dead']);
 /** About one generated message ID in 64 starts with a dash. No option has this form. */
 const DASHED_MESSAGE_ID = /^-[\w-]{11}-[\da-z]+$/;
 

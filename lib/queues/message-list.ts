@@ -37,7 +37,16 @@ export interface QueuedMessagePage<T = unknown> {
   readonly cursor: string | undefined;
 }
 
-const METHODS = { waiting: 'listWaiting', delayed: 'listDelayed', 'in-flight': 'listInFlight' } as const;
+/** The method of `QueueService` that lists the messages in each state. */
+export const LIST_METHODS = {
+  waiting: 'listWaiting',
+  delayed: 'listDelayed',
+  'in-flight': 'listInFlight',
+} as const;
+
+export function isListedState(state: string): state is ListedState {
+  return Object.hasOwn(LIST_METHODS, state);
+}
 
 /**
  * Reads one page, skipping those that the store's work limit left empty.
@@ -49,7 +58,10 @@ export async function listMessages<T>(
   options: ListMessagesOptions,
   read: (query: MessageQuery) => Promise<ListedPage>,
 ): Promise<QueuedMessagePage<T>> {
-  const query = { state, ...pageQueryOf(METHODS[state], options, (text) => decodeListCursor(text, state)) };
+  const query = {
+    state,
+    ...pageQueryOf(LIST_METHODS[state], options, (text) => decodeListCursor(text, state)),
+  };
   let page = await read(query);
   while (page.messages.length === 0 && page.next) page = await read({ ...query, after: page.next });
   const messages = page.messages.map((message) => ({

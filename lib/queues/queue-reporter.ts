@@ -2,7 +2,7 @@ import type { Failure } from '../core/requests/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { ReceiveResponse } from './queue-store.js';
+import type { RejectResponse } from './queue-store.js';
 
 /** Reports what no caller of a queue would see, through the log, events and health. */
 export class QueueReporter {
@@ -13,7 +13,7 @@ export class QueueReporter {
     private readonly queue: ResolvedQueue,
   ) {}
 
-  reportDeadLetters({ deadLettered, stuck }: ReceiveResponse): void {
+  reportDeadLetters({ deadLettered, stuck }: RejectResponse): void {
     const { name, maxDead } = this.queue;
     for (const letter of deadLettered)
       this.lockContext.events.alert({ type: 'message-dead', queue: name, ...letter });

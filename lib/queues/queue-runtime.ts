@@ -40,6 +40,9 @@ export function createQueueStore(link: QueueLink, prefix: string, listener: Queu
   return new SqlQueueStore(link, prefix, listener);
 }
 
+/** `full`: the message is rejected, but stays in its queue until the dead-letter queue has room. */
+export type RejectOutcome = 'moved' | 'full' | 'missing';
+
 /** A message that waits for a handler. */
 export interface PrefetchedMessage {
   readonly received: TimedDelivery;
@@ -179,6 +182,18 @@ export class QueueRuntime {
       this.handles.set(name, handle);
     }
     return handle;
+  }
+
+  async reject(queue: ResolvedQueue, id: string, reason: string): Promise<RejectOutcome> {
+    const loseDeliveries = this.renewer.prepareLoss(queue.name, id);
+    const response = await this.store.reject(queue, id, reason);
+    if (response.stuck + response.deadLettered.length === 0) return 'missing';
+    // Listeners of the signal and of the events must not run in the caller's async context.
+    this.context.root.run(() => {
+      loseDeliveries();
+      new QueueReporter(this.lockContext, queue).reportDeadLetters(response);
+    });
+    return response.stuck > 0 ? 'full' : 'moved';
   }
 
   /** Reads the counts of the queues that this process has pushed to or received from. */

@@ -159,6 +159,9 @@ export interface ListedPage {
 /** `full`: the source queue has reached its `maxLength`, so the dead letter stays. */
 export type RetryOutcome = 'retried' | 'missing' | 'full';
 
+/** The result of a rejection. It has found its message unless `stuck` is 0 and `deadLettered` is empty. */
+export type RejectResponse = Pick<ReceiveResponse, 'stuck' | 'deadLettered'>;
+
 /**
  * Ends a delivery. Applies unless the message has been redelivered, even after the visibility timeout.
  *
@@ -351,6 +354,21 @@ export interface QueueStore {
    * consumer of the dead-letter queue holds or has delayed.
    */
   listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage>;
+
+  /**
+   * Dead-letters one message of a source queue, whatever its state, and invalidates its delivery. `id` may be any string.
+   *
+   * If the dead-letter queue is full, the message is never delivered again. One that waits for its turn in its key stays
+   * in its position, and moves when a receive reaches it; any other is hidden, as after a `bury`.
+   */
+  reject(rules: QueueRules, id: string, reason: string): Promise<RejectResponse>;
+
+  /**
+   * SQL stores only: call it before `reject`, which older routines would ignore.
+   *
+   * @throws LockConfigurationError if the schema is outdated
+   */
+  checkReject?(what: string): void;
 
   /** Redrives one dead letter. `id` may be any string. */
   retryDead(rules: QueueRules, id: string): Promise<RetryOutcome>;

@@ -17,7 +17,7 @@ import type { Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { Consumers } from './consumers.js';
 import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
-import type { Message } from './message.js';
+import { storedReasonOf, type Message } from './message.js';
 import { listMessages, type ListMessagesOptions, type QueuedMessagePage } from './message-list.js';
 import { MessageProducer } from './message-producer.js';
 import type { PrefetchBuffer } from './prefetch-buffer.js';
@@ -44,7 +44,7 @@ import {
   type TakeOptions,
 } from './receive-options.js';
 import { unsent } from './request-sender.js';
-import type { QueueRuntime } from './queue-runtime.js';
+import type { QueueRuntime, RejectOutcome } from './queue-runtime.js';
 import { openFeature } from '../runtime/open-feature.js';
 import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
@@ -231,6 +231,33 @@ export class QueueService
   }
 
   /**
+   * Dead-letters one message, whether it is waiting, delayed or in flight, and unblocks the next one of its key. A consumer
+   * that holds it loses it: its signal aborts by its next renewal, but its handler may keep running. If the dead-letter
+   * queue has reached `maxDead`, the message stays in its queue until there is room, and is not delivered again.
+   *
+   * @param id as `push` returned it
+   * @param reason a description stored with the dead letter. Default 'rejected'
+   * @returns false if the queue has no such message
+   * @throws LockUnavailableError if the server did not confirm; retrying is safe
+   * @throws LockConfigurationError if an argument is invalid, or the SQL schema needs its migration
+   */
+  async reject(queue: string, id: string, reason = 'rejected'): Promise<boolean> {
+    return (await this.rejectWithOutcome(queue, id, reason)) !== 'missing';
+  }
+
+  /** @internal Like `reject`, but also tells whether the dead-letter queue was full. */
+  async rejectWithOutcome(queue: string, id: string, reason: string): Promise<RejectOutcome> {
+    const rules = this.sourceQueue(queue, 'reject');
+    checkId(id, 'push');
+    const stored = storedReasonOf(reason);
+    const what = `reject a message of the queue ${queue}`;
+    const runtime = this.lifecycle.runtime ?? (await this.lifecycle.open());
+    // outside of the request, whose errors all mean that a retry may succeed
+    runtime.store.checkReject?.(what);
+    return this.request(what, queue, () => runtime.reject(rules, id, stored));
+  }
+
+  /**
    * Moves dead letters back to the end of their queue, as far as `maxLength` allows, and resets their delivery
    * counts.
    *
@@ -403,9 +430,9 @@ export class QueueService
   }
 }
 
-function checkId(id: unknown): void {
+function checkId(id: unknown, source = 'listDead'): void {
   if (typeof id !== 'string')
     throw new LockConfigurationError(
-      `id is ${show(id)}; expected the id of a message, as listDead returns it.`,
+      `id is ${show(id)}; expected the id of a message, as ${source} returns it.`,
     );
 }

@@ -137,6 +137,23 @@ export class VisibilityRenewer {
     if (hold.state === 'held') hold.state = 'released';
   }
 
+  /**
+   * Notes the deliveries of a message that this process holds now.
+   *
+   * @returns a function that ends them as lost, without waiting for their next renewal
+   */
+  prepareLoss(queue: string, id: string): () => void {
+    const holdsOf = (renewer: LeaseRenewer): readonly HeldLock[] =>
+      renewer.all.filter(({ name, grant }) => name === queue && grant.claim.owner === id);
+    const renewers = [this.renewer, this.prefetched];
+    // by token, because a prefetched message gets another lease when its handler starts
+    const fences = new Set(renewers.flatMap(holdsOf).map(({ grant }) => grant.fence));
+    return () => {
+      for (const renewer of renewers)
+        for (const hold of holdsOf(renewer)) if (fences.has(hold.grant.fence)) renewer.lose(hold, 'gone');
+    };
+  }
+
   /** Asks the server which messages are still held, after a reconnection. */
   revalidate(): void {
     for (const renewer of [this.renewer, this.prefetched]) renewer.revalidate((hold) => hold.renews);

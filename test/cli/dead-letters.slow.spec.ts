@@ -76,14 +76,56 @@ it('deletes a dead letter only after confirmation', async () => {
   expect(await queues.inspect('films')).toMatchObject({ waiting: 0, dead: 0 });
 });
 
+it('lists queues and the messages in each state', async () => {
+  for (const data of [1, 2]) await queues.push('orders', data, { key: 'ann\u001b' });
+  await queues.push('orders', 3, { delay: '1h' });
+  await using message = await queues.take('orders');
+  expect((await run('queues')).output).toMatch(/^orders +1 +1 +1 +0 +active$/m);
+  expect((await run('messages orders')).output).toMatch(
+    /ann\\u001b +0 +behind an earlier message of its key\n$/,
+  );
+  expect((await run('messages orders --state delayed')).output).toMatch(/due in \d+ s\n$/);
+  expect(JSON.parse((await run('messages orders --state in-flight --json')).output)).toMatchObject({
+    messages: [{ id: message?.id, data: 1 }],
+  });
+  expect((await run('queues --prefix other')).output).toBe('No queues found under the prefix "other".\n');
+});
+
+it('rejects a message only after confirmation, and redrives it', async () => {
+  const { id } = await queues.push('reminders', 1, { delay: '1h' });
+  expect((await run(`reject reminders ${id}`)).code).toBe(1);
+  const { output } = await run(`reject reminders ${id} --json`, 'y\n');
+  expect(JSON.parse(output)).toEqual({ queue: 'reminders', id, rejected: true });
+  expect((await run(`reject reminders ${id} --yes`)).code).toBe(1);
+  expect((await run('messages reminders --state dead')).output).toMatch(/rejected by .* at a terminal/);
+  expect(await run('redrive reminders')).toMatchObject({
+    code: 0,
+    output: 'Moved 1 dead letter back to "reminders".\n',
+  });
+  expect((await run('redrive reminders')).code).toBe(1);
+});
+
+it('pauses and resumes a queue, and points out a name without messages', async () => {
+  await queues.push('labels', 1);
+  expect(await run('pause-queue labels')).toMatchObject({ code: 0, notes: '' });
+  expect((await run('queues')).output).toMatch(/^labels .* paused$/m);
+  expect((await run('resume-queue labels')).output).toContain('Resumed');
+  expect(await queues.pop('labels')).toMatchObject({ data: 1 });
+  expect((await run('pause-queue lables')).notes).toContain('"lables" has no messages');
+});
+
 it('accepts an ID that starts with a dash', async () => {
   const { output } = await run('retry-dead mail -hv3_abcdefg-1 --json');
   expect(JSON.parse(output)).toEqual({ queue: 'mail', id: '-hv3_abcdefg-1', retried: false });
 });
 
-it.each(['dead', 'dead mail:dead', 'retry-dead mail', 'delete-dead mail a b'])(
-  'rejects "%s"',
-  async (line) => {
-    expect((await run(line)).code).toBe(2);
-  },
-);
+it.each([
+  'dead',
+  'dead mail:dead',
+  'retry-dead mail',
+  'delete-dead mail a b',
+  'reject mail',
+  'messages mail --state late',
+])('rejects "%s"', async (line) => {
+  expect((await run(line)).code).toBe(2);
+});

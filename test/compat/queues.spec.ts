@@ -130,6 +130,20 @@ describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => 
       expect(await old.do('ack', id)).toBe(true);
     });
 
+    it('takes a rejected message from the release, and lets it finish a rejection that found no room', async () => {
+      const peer = await current('rejected');
+      const ids = [];
+      for (const data of '1234') ids.push(await peer.push(data, { key: 'k' }));
+      const [held = '', next = '', blocked = ''] = ids;
+      await old.do('take', 'rejected');
+      expect([await peer.reject(held), await peer.reject(blocked, { maxDead: 1 })]).toEqual([true, false]);
+      expect(await old.do('ack', held)).toBe(false);
+      expect(await old.do('take', 'rejected')).toMatchObject({ id: next });
+      await old.do('ack', next);
+      expect(await old.do('take', 'rejected')).toMatchObject({ data: 4 });
+      expect(await old.do('inspectQueue', 'rejected')).toMatchObject({ waiting: 0, dead: 2 });
+    });
+
     it('pages through letters that the release dead-lettered in one operation', async () => {
       const peer = await current('paged');
       const ids = [];
@@ -204,6 +218,7 @@ describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => 
         expect(await store.listDead('mail', { limit: 9, maxBytes: Infinity })).toMatchObject({
           letters: [{ data: '1' }],
         });
+        expect(() => store.checkReject!('reject')).toThrow(/schema is outdated.*nestjs-interlock sql/);
         const pushing = store.pushInTransaction!({ query: async () => undefined }, peer.rules(), []);
         if (release === '0.1b') {
           await expect(pushing).rejects.toThrow('schema is outdated');

@@ -35,6 +35,8 @@ export type Command =
   | { readonly op: 'renew'; readonly on: Target; readonly pick: number; readonly visibilityMs: number }
   | { readonly op: 'pause'; readonly paused: boolean }
   | { readonly op: 'inspect' | 'purge'; readonly on: Target }
+  /** `pick` counts back from the latest push. */
+  | { readonly op: 'reject'; readonly pick: number }
   | { readonly op: 'redrive' | 'list' | 'retry' | 'delete'; readonly n: number };
 
 export interface Scenario {
@@ -52,6 +54,7 @@ const ordering = {
   priority: oneOf(0, 0, -1, 1),
   delayMs: oneOf(0, 0, 0, 700, 700, 4_100),
 };
+const reject = record({ op: oneOf('reject'), pick: fc.nat(9) });
 const advance = record({ op: oneOf('advance'), ticks: oneOf(1, 4, 10, 2_000) });
 
 function push(message: fc.Arbitrary<MessageSpec>): fc.Arbitrary<Command> {
@@ -114,6 +117,7 @@ export const anyScenario: fc.Arbitrary<Scenario> = record({
     [8, push(anyMessage)],
     [18, serve(oneOf('ack', 'nack', 'return', 'bury'))],
     [2, advance],
+    [4, reject],
     [2, record({ op: oneOf('renew'), on: target, pick: fc.nat(7), visibilityMs })],
     [1, record({ op: oneOf('pause'), paused: oneOf(false, false, true) })],
     [4, record({ op: oneOf('inspect', 'inspect', 'inspect', 'purge'), on: target })],
@@ -135,6 +139,7 @@ export const orderingScenario: fc.Arbitrary<Scenario> = record({
   rules: oneOf(UNLIMITED),
   commands: sequence(
     [1, push(record({ ...ordering, ttlMs: oneOf(Infinity), size: oneOf(0) }))],
+    [1, reject],
     [
       4,
       serve(oneOf('ack', 'ack', 'nack', 'return'), {

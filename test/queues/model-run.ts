@@ -114,6 +114,10 @@ export class ModelRun {
           renewals.map(({ fence }) => model.renew(fence, visibilityMs)),
         );
       }
+      case 'reject': {
+        const id = this.idOf(this.pushed - command.pick);
+        return expect(await store.reject(model.rules, id, 'a,|; ')).toEqual(model.reject(id, 'a,|; '));
+      }
       case 'list':
         return this.list(command.n + 1);
       case 'redrive':
@@ -234,10 +238,14 @@ export class ModelRun {
   }
 
   private arrivalOf({ size, key, ...options }: MessageSpec): NewMessage {
-    const { descendingIds, rules } = this.scenario;
+    const { rules } = this.scenario;
     const nth = ++this.pushed;
-    const id = `${this.name}-${5_000 + (descendingIds ? -nth : nth)}`;
+    const id = this.idOf(nth);
     return { ...options, id, key: rules.newestFirst ? '' : key, data: `"${nth} |${'x'.repeat(size)}"` };
+  }
+
+  private idOf(nth: number): string {
+    return `${this.name}-${5_000 + (this.scenario.descendingIds ? -nth : nth)}`;
   }
 
   private mark(): RequestId {

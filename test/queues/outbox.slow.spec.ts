@@ -112,6 +112,16 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     expect(await peer.data()).toBe('12');
   });
 
+  it('can be rejected once it commits, and not before', async () => {
+    const transaction = await begin();
+    const message = peer.arrival('1');
+    await peer.store.pushInTransaction!(transaction, peer.rules(), [message]);
+    expect(await peer.reject(message.id)).toBe(false);
+    await transaction.query('COMMIT');
+    expect(await peer.reject(message.id)).toBe(true);
+    expect(await peer.data()).toBe('');
+  });
+
   it('is listed once it commits, although it is still in the outbox', async () => {
     await peer.push('1', { key: 'k' });
     await peer.push('2', { key: 'k' });
@@ -209,6 +219,13 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
       await commitAll([...backlog({ priority: 1 }, 2 * BACKLOG), peer.arrival('1')]);
       await peer.push('2');
       expect(await peer.data(2)).toBe('12');
+    });
+
+    it('can be rejected', async () => {
+      const message = peer.arrival('withdrawn', { key: 'k' });
+      await commitAll([...backlog({}), message]);
+      expect(await peer.reject(message.id)).toBe(true);
+      expect(await peer.store.count(queue)).toMatchObject({ waiting: BACKLOG, delayed: 0, dead: 1 });
     });
 
     it('counts towards the maxLength of other pushes', async () => {

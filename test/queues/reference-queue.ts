@@ -5,6 +5,7 @@ import type {
   Settlement,
   QueueCounts,
   QueueRules,
+  RejectResponse,
   RetryOutcome,
 } from '../../lib/queues/queue-store.js';
 
@@ -14,6 +15,8 @@ const OVERFLOW_RETRY_MS = 10_000;
 export interface ModelMessage {
   readonly arrival: NewMessage;
   readonly enqueuedAt: number;
+  /** Set if it is hidden at the front of its key, where no delayed message can take its turn any more. */
+  holdsKey?: boolean;
   readonly expiresAt: number;
   readonly priority: number;
   state: 'waiting' | 'delayed' | 'inFlight';
@@ -102,6 +105,16 @@ export class ReferenceQueue {
     return true;
   }
 
+  reject(id: string, reason: string): RejectResponse {
+    const message = this.messages.find(({ arrival }) => arrival.id === id);
+    if (message) {
+      message.fence = undefined;
+      this.deadLetter(message, reason);
+    }
+    const deadLettered = this.deadLettered.splice(0);
+    return { stuck: message && deadLettered.length === 0 ? 1 : 0, deadLettered };
+  }
+
   renew(fence: string, visibilityMs: number): 'renewed' | 'gone' {
     const message = this.messages.find((one) => one.fence === fence);
     if (message) this.move(message, 'inFlight', visibilityMs);
@@ -143,12 +156,25 @@ export class ReferenceQueue {
 
   /** Only the earliest message of a key competes; among the competitors, priority comes before order. */
   private next(): ModelMessage | undefined {
-    const inOrder = this.messages.toSorted((a, b) => a.enqueuedAt - b.enqueuedAt);
+    const inOrder = this.inOrder();
     const isFirstOfKey = ({ arrival: { key } }: ModelMessage, at: number): boolean =>
       !this.dead || key === '' || inOrder.findIndex(({ arrival }) => arrival.key === key) === at;
     const candidates = inOrder.filter(isFirstOfKey).filter(({ state }) => state === 'waiting');
     if (this.dead && this.rules.newestFirst) candidates.reverse();
     return candidates.sort((a, b) => a.priority - b.priority)[0];
+  }
+
+  private inOrder(): ModelMessage[] {
+    const rankOf = ({ holdsKey }: ModelMessage): number => (holdsKey ? 0 : 1);
+    return this.messages.toSorted((a, b) => rankOf(a) - rankOf(b) || a.enqueuedAt - b.enqueuedAt);
+  }
+
+  /** A delayed message joins its key when a receive finds it due. */
+  private hasTurn(message: ModelMessage): boolean {
+    const { key } = message.arrival;
+    const hasJoined = ({ arrival, state, deliveries }: ModelMessage): boolean =>
+      arrival.key === key && (state !== 'delayed' || deliveries > 0);
+    return key === '' || this.inOrder().find(hasJoined) === message;
   }
 
   private catchUp(): void {
@@ -168,7 +194,11 @@ export class ReferenceQueue {
     if (!dead) return;
     dead.expire();
     const death = (message.death ??= { reason, deliveries: message.deliveries, ...(error && { error }) });
-    if (dead.messages.length >= this.rules.maxDead) return this.move(message, 'inFlight', OVERFLOW_RETRY_MS);
+    if (dead.messages.length >= this.rules.maxDead) {
+      message.holdsKey = this.hasTurn(message);
+      if (message.holdsKey) this.move(message, 'inFlight', OVERFLOW_RETRY_MS);
+      return;
+    }
     this.remove(message);
     dead.add(message.arrival, { death, expiresAt: this.now() + this.rules.keepDeadMs });
     this.deadLettered.push({ id: message.arrival.id, ...death });

@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { Injectable } from '@nestjs/common';
+import { Injectable, Logger } from '@nestjs/common';
 import { context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
@@ -22,6 +22,117 @@ const range = (length: number): number[] => Array.from({ length }, (_, n) => n);
 const refusePushes = () =>
   jest.spyOn(MemoryQueueStore.prototype, 'push').mockRejectedValue(new BackendError('read-only', 'denied'));
 const never = (): Promise<never> => new Gate<never>().opened;
+
+describe('reject', () => {
+  it('takes a message from its handler in another process, and lets the next one of its key run', async () => {
+    const gate = new Gate();
+    const started: Message[] = [];
+    class Orders {
+      @Consumes('q', { concurrency: 2 })
+      async handle(message: Message): Promise<void> {
+        started.push(message);
+        if (message.data === 0) await gate.opened;
+      }
+    }
+    await apps.start([Orders]);
+    const { queues, events } = await apps.start();
+    const [{ id } = { id: '' }] = await queues.pushAll(
+      'q',
+      range(2).map((data) => ({ data, key: 'k' })),
+    );
+    await apps.clock.advance(100);
+    expect([await queues.reject('q', id, 'hangs'), await queues.reject('q', id)]).toEqual([true, false]);
+    await apps.clock.advance(100);
+    expect(started.map(({ data }) => data)).toEqual([0, 1]);
+    await apps.clock.advance(11_000);
+    expect(started[0]?.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'gone' });
+    gate.open();
+    await apps.clock.advance(100);
+    expect((await queues.listDead('q')).messages).toMatchObject([{ id, death: { reason: 'hangs' } }]);
+    expect(events.filter(({ type }) => type === 'message-dead')).toMatchObject([{ id, reason: 'hangs' }]);
+  });
+
+  it.each([
+    ['at once in its own process', true, 0],
+    ['by the next renewal in another process', false, 11_000],
+  ])('keeps a prefetched message from its handler, %s', async (_, isOwn, waitMs) => {
+    const gate = new Gate();
+    const handled: unknown[] = [];
+    class Orders {
+      @Consumes('q', { prefetch: 10 })
+      async handle({ data }: Message): Promise<void> {
+        await gate.opened;
+        handled.push(data);
+      }
+    }
+    const other = await apps.start();
+    const pushed = await other.queues.pushAll(
+      'q',
+      range(3).map((data) => ({ data })),
+    );
+    const own = await apps.start([Orders]);
+    await apps.clock.advance(100);
+    expect(await own.queues.inspect('q')).toMatchObject({ inFlight: 3 });
+    await (isOwn ? own : other).queues.reject('q', pushed[1]!.id);
+    await apps.clock.advance(waitMs);
+    gate.open();
+    await apps.clock.advance(100);
+    expect(handled).toEqual([0, 2]);
+    expect(await own.queues.inspect('q')).toMatchObject({ waiting: 0, inFlight: 0, dead: 1 });
+  });
+
+  it('warns only if the dead-letter queue is full, and moves the message once there is room', async () => {
+    const { queues } = await apps.start([], { queues: { maxDead: 1 } });
+    const [first, second] = [await queues.push('q', 1, { delay: '1d' }), await queues.push('q', 2)];
+    await queues.reject('q', first.id);
+    expect(apps.log).not.toContain('is full');
+    expect(await queues.reject('q', second.id)).toBe(true);
+    expect(apps.log).toContain('its dead-letter queue is full');
+    await queues.deleteDead('q', first.id);
+    await apps.clock.advance(10_000);
+    expect(await queues.take('q')).toBeNull();
+    expect((await queues.listDead('q')).messages).toMatchObject([{ data: 2, death: { reason: 'rejected' } }]);
+  });
+
+  it('refuses invalid arguments', async () => {
+    const { queues } = await apps.start();
+    await expect(queues.reject('q:dead', 'a')).rejects.toThrow('pass the name of its source queue');
+    await expect(queues.reject('q', { id: 'a' } as never)).rejects.toThrow('as push returns it');
+    await expect(queues.reject('q', 'a', new Error('no') as never)).rejects.toThrow('pass a string');
+  });
+});
+
+describe('the error of a handler', () => {
+  it.each(['x', '界', '🔒'])(
+    'is logged whole with its stack, and stored with both ends, if it is made of %s',
+    async (filler) => {
+      const errors = jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
+      const statement = `insert ${filler.repeat(3_000)}`;
+      function saveOrder(): never {
+        const cause = new Error('duplicate key\n\u001b[31m');
+        throw Object.assign(new Error(statement, { cause }), { headers: { authorization: 'secret' } });
+      }
+      class Orders {
+        @Consumes('q')
+        async handle(): Promise<void> {
+          saveOrder();
+        }
+      }
+      const { queues } = await apps.start([Orders], { queues: { maxDeliveries: 1 } });
+      await queues.push('q', 1);
+      await apps.clock.advance(100);
+      expect(errors.mock.calls).toEqual([
+        [expect.stringContaining(`${statement}: duplicate key`), expect.stringContaining('at saveOrder')],
+      ]);
+      expect(errors.mock.calls.join()).not.toContain('\u001b');
+      expect(errors.mock.calls.join()).not.toContain('secret');
+      const { error = '' } = (await queues.listDead('q')).messages[0]!.death;
+      expect(error).toMatch(new RegExp(`^insert ${filler}+ … ${filler}+: duplicate key\n`, 'u'));
+      expect(error.length).toBeLessThanOrEqual(500);
+      expect(apps.log).toMatch(/was dead-lettered .*duplicate key/);
+    },
+  );
+});
 
 describe('batches', () => {
   it('keep their order when a failed pushAll is retried', async () => {
@@ -187,8 +298,8 @@ describe('dead letters', () => {
     await queues.take('q');
     expect(apps.warnings.flatMap((line) => /was dead-lettered (.*)\. Fix/.exec(line)?.[1] ?? [])).toEqual([
       'because its only attempt failed: "no such address"',
-      'because a consumer rejected it',
-      'because a consumer rejected it as "spam"',
+      'because it was rejected',
+      'because it was rejected as "spam"',
       'because its consumer crashed or exceeded the visibility timeout in its only attempt',
       'because its ttl ended before a consumer received it',
     ]);

@@ -96,6 +96,7 @@ async function useEveryOperation(
     await queues.listDead('q');
     await queues[manage]('q', message.id);
   }
+  await queues.reject('q', (await queues.push('q', 4, options)).id);
   await queues.inspect('q');
   await queues.listWaiting('q', { limit: 1 });
   await queues.listDelayed('q', { limit: 1 });

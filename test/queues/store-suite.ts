@@ -99,6 +99,11 @@ export class Peer {
     return (await this.serve({ settlements: [settlement] })).settled[0];
   }
 
+  /** Whether the message has moved to the dead-letter queue. */
+  async reject(id: string, rules: Partial<QueueRules> = {}): Promise<boolean> {
+    return (await this.store.reject(this.rules(rules), id, 'withdrawn')).deadLettered.length > 0;
+  }
+
   /** Reads all pages, passing each cursor through its string form. */
   async pages(state: ListedState, limit: number, maxBytes = Infinity): Promise<(readonly ListedMessage[])[]> {
     const pages = [];
@@ -281,6 +286,62 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.take()).toBeUndefined();
       const dead = (await a.serve({ take: 1 }, { name: `${queue}:dead` })).taken[0];
       expect(dead?.death).toMatchObject({ reason: 'no such, address | é', deliveries: 1 });
+    });
+
+    it('rejects a message by its id in every state, and keeps the order of its key', async () => {
+      const ids = [];
+      for (const data of '12345') ids.push(await a.push(data, { key: 'k' }));
+      const [inFlight = '', backingOff = '', , blocked = ''] = ids;
+      const delayed = await a.push('d', { key: 'k', delayMs: LONG_MS });
+      const delivery = await b.take();
+      const ready = await a.push('r');
+      for (const id of [blocked, delayed, ready]) expect(await a.reject(id)).toBe(true);
+      expect(await b.data()).toBe('');
+
+      expect(await a.store.reject(a.rules(), inFlight, 'hangs, | é')).toEqual({
+        stuck: 0,
+        deadLettered: [{ id: inFlight, reason: 'hangs, | é', deliveries: 1 }],
+      });
+      await b.end(await b.take(), 'nack', { delayMs: LONG_MS });
+      expect(await a.reject(backingOff)).toBe(true);
+      for (const id of [backingOff, 'unknown', 'no such é', '']) expect(await a.reject(id)).toBe(false);
+      expect(await a.reject(ids[2]!, { name: `${queue}-other` })).toBe(false);
+      expect(await a.store.count(queue)).toMatchObject({ waiting: 2, delayed: 0, inFlight: 0, dead: 5 });
+
+      expect(await a.store.retryDead(a.rules(), inFlight)).toBe('retried');
+      expect([await b.keep(delivery!, LONG_MS), await b.end(delivery)]).toEqual(['gone', false]);
+      for (const data of '351') {
+        const { taken } = await b.serve({ take: 9 });
+        expect(taken).toMatchObject([{ data }]);
+        await b.end(taken[0]);
+      }
+    });
+
+    it('delivers no rejected message while the dead-letter queue is full, and keeps its key blocked', async () => {
+      const rules = { maxDead: 1 };
+      await a.reject(await a.push('0'));
+      const ids = [];
+      for (const data of '1234') ids.push(await a.push(data, { key: 'k' }));
+      const delivery = await b.take();
+      for (const id of [ids[0]!, ids[2]!])
+        expect(await a.store.reject(a.rules(rules), id, 'first')).toEqual({ stuck: 1, deadLettered: [] });
+      expect([await b.keep(delivery!, LONG_MS), await b.end(delivery)]).toEqual(['gone', false]);
+      expect(await b.data(9, rules)).toBe('');
+
+      expect(await a.reject(ids[0]!)).toBe(true);
+      await b.end(await b.take());
+      expect(await b.serve({ take: 9 })).toMatchObject({
+        taken: [{ data: '4' }],
+        deadLettered: [{ id: ids[2], reason: 'first' }],
+      });
+    });
+
+    it('does not let a rejection shorten the retention of dead letters', async () => {
+      await a.push('1');
+      await b.end(await b.take(), 'bury');
+      await options.wait(20);
+      await a.reject(await a.push('2'), { keepDeadMs: 1 });
+      expect(await a.store.count(queue)).toMatchObject({ dead: 2 });
     });
 
     it('restores the position of a returned message without counting the delivery [7]', async () => {
@@ -477,6 +538,16 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
         await options.wait(50);
         await until(() => b.woken.length + c.woken.length > 1, 'a second wake-up');
         expect([b.woken, c.woken]).toEqual([[queue], [queue]]);
+      });
+
+      it('wakes a waiter when a rejection unblocks a key', async () => {
+        const id = await a.push('1', { key: 'k' });
+        await a.push('2', { key: 'k' });
+        await a.take();
+        await b.serve({ take: 1, waits: true, pollMs: 5_000 });
+        await a.reject(id);
+        await until(() => b.woken.length > 0, 'a wake-up');
+        expect(await b.data()).toBe('2');
       });
 
       it('reports when the next message is due, and wakes a waiter that would poll too late', async () => {

@@ -25,8 +25,8 @@ describe('the tables and routines of a database', () => {
   );
 
   it.each([
-    ['PostgreSQL', 'postgres', '7b40ae83ad62011f'],
-    ['MySQL and MariaDB', 'mysql', 'a4812df8d89ad567'],
+    ['PostgreSQL', 'postgres', 'ccbd3d9c026cc77a'],
+    ['MySQL and MariaDB', 'mysql', 'ed0ff1fabca35e18'],
   ] as const)('of %s change only with their version for queues too', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
     // After a change, increment the version in lib/storage/sql/schema/queues/definitions.ts and docs/reference/stored-formats.md, then update

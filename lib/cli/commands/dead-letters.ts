@@ -1,32 +1,12 @@
-import type { LockSettings } from '../../core/input/settings.js';
-import { LockService } from '../../locks/lock.service.js';
-import { QueueService } from '../../queues/queue.service.js';
+/** The commands that list, retry and delete dead letters. */
+import type { QueueService } from '../../queues/queue.service.js';
 import { quote } from '../../common/errors.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { errorCell, msText, table, type CommandIo } from '../command-io.js';
 
-const PAGE_SIZE = 100;
+export const PAGE_SIZE = 100;
 
-/** Runs `dead`, `retry-dead` or `delete-dead`, and returns the exit code. */
-export async function runDeadLetterCommand(
-  backend: LockBackend,
-  settings: LockSettings,
-  call: CommandCall,
-  io: CommandIo,
-): Promise<number> {
-  const locks = new LockService(backend, settings);
-  const queues = new QueueService(locks);
-  const command = call.command === 'retry-dead' ? retry : call.command === 'delete-dead' ? remove : list;
-  try {
-    return await command(queues, call, io);
-  } finally {
-    queues.onApplicationShutdown();
-    await locks.stop();
-  }
-}
-
-async function list(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
+export async function listDead(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: queue = '', cursor } = call;
   const page = await queues.listDead(queue, { limit: PAGE_SIZE, cursor });
   io.print(page, () =>
@@ -48,7 +28,7 @@ async function list(queues: QueueService, call: CommandCall, io: CommandIo): Pro
   return 0;
 }
 
-async function retry(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
+export async function retryDead(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: queue = '', messageId: id = '' } = call;
   const retried = await queues.retryDead(queue, id);
   io.print({ queue, id, retried }, () =>
@@ -57,13 +37,24 @@ async function retry(queues: QueueService, call: CommandCall, io: CommandIo): Pr
   return retried ? 0 : 1;
 }
 
-async function remove(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
+export async function deleteDead(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: queue = '', messageId: id = '', yes } = call;
   const isConfirmed = yes || (await io.confirm(`Permanently delete ${quote(id)} from ${quote(queue)}?`));
   const deleted = isConfirmed && (await queues.deleteDead(queue, id));
   const failure = isConfirmed ? notFound(call) : 'Nothing was deleted; confirm, or pass --yes.';
   io.print({ queue, id, deleted }, () => (deleted ? `Deleted ${quote(id)}.` : failure));
   return deleted ? 0 : 1;
+}
+
+export async function redrive(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
+  const { subject: queue = '' } = call;
+  const moved = await queues.redrive(queue);
+  io.print({ queue, moved }, () =>
+    moved > 0
+      ? `Moved ${moved} dead ${moved === 1 ? 'letter' : 'letters'} back to ${quote(queue)}.`
+      : `${quote(queue)} has no dead letters ${underPrefix(call)}, or consumers hold them.`,
+  );
+  return moved > 0 ? 0 : 1;
 }
 
 function notFound({ subject: queue = '', messageId: id = '', prefix }: CommandCall): string {

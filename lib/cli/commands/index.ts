@@ -19,6 +19,9 @@ import {
 import { backendAt, migrationOf, warningsAt } from '../lock-url.js';
 import { clearOnce, inspectOnce } from './once.js';
 import { contention, inspect, ls, release } from './locks.js';
+import { deleteDead, listDead, redrive, retryDead } from './dead-letters.js';
+import { listMessages, listQueues, pauseQueue, reject, resumeQueue } from './queues.js';
+import type { QueueService } from '../../queues/queue.service.js';
 import { watch } from './watch.js';
 import { webConsole } from './web-console.js';
 import type { StoredJobs } from '../../jobs/stored/stored-jobs.js';
@@ -54,15 +57,30 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
     io.print({ database: subject, sql }, () => (sql.trimEnd() || '-- nothing is missing').split('\n'));
     return 0;
   },
-  dead: deadLetters,
-  'retry-dead': deadLetters,
-  'delete-dead': deadLetters,
+  queues: queueCommand(listQueues),
+  messages: queueCommand(listMessages),
+  reject: queueCommand(reject),
+  'pause-queue': queueCommand(pauseQueue),
+  'resume-queue': queueCommand(resumeQueue),
+  dead: queueCommand(listDead),
+  'retry-dead': queueCommand(retryDead),
+  'delete-dead': queueCommand(deleteDead),
+  redrive: queueCommand(redrive),
 };
 
-/** Imported on demand, because it loads Nest. */
-async function deadLetters(call: CommandCall, io: CommandIo): Promise<number> {
-  const { runDeadLetterCommand } = await import('./dead-letters.js');
-  return runDeadLetterCommand(await backendAt(call.url, call.storage), settingsOf(call), call, io);
+/** Imports the queues on demand, because they load Nest. */
+function queueCommand(
+  run: (queues: QueueService, call: CommandCall, io: CommandIo) => Promise<number>,
+): Command {
+  return async (call, io) => {
+    const { openQueues } = await import('../open-queues.js');
+    const { queues, close } = openQueues(await backendAt(call.url, call.storage), settingsOf(call), io);
+    try {
+      return await run(queues, call, io);
+    } finally {
+      await close();
+    }
+  };
 }
 
 async function withLocks(call: CommandCall, work: (locks: Locks) => Promise<number>): Promise<number> {

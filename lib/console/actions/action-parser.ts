@@ -53,7 +53,7 @@ const SCHEDULE: Fields = {
   at: optional(TEXT),
 };
 const QUEUE: Fields = { queue: TEXT };
-const DEAD_LETTER: Fields = { ...QUEUE, id: TEXT };
+const MESSAGE: Fields = { ...QUEUE, id: TEXT };
 
 /** The first field of each action names its target. */
 const FIELDS: Readonly<Record<ConsoleAction['type'], Fields>> = {
@@ -71,8 +71,9 @@ const FIELDS: Readonly<Record<ConsoleAction['type'], Fields>> = {
   'cancel-run': { run: TEXT },
   'rerun-tick': { run: TEXT, ifLast: FLAG },
   'rerun-ticks': { runs: LIST, ifLast: FLAG },
-  'retry-dead-letter': DEAD_LETTER,
-  'delete-dead-letter': DEAD_LETTER,
+  'reject-message': MESSAGE,
+  'retry-dead-letter': MESSAGE,
+  'delete-dead-letter': MESSAGE,
   'redrive-queue': { ...QUEUE, max: INTEGER, untilMs: INTEGER },
   'pause-queue': QUEUE,
   'resume-queue': QUEUE,

@@ -97,7 +97,7 @@ export class AdminActions {
   private async tryExecute(action: SingleAction, by: string): Promise<ConsoleAnswer> {
     try {
       if ('job' in action || 'run' in action) return await this.jobs.execute(action, by);
-      return await ('queue' in action ? this.queues.execute(action) : this.release(action, by));
+      return await ('queue' in action ? this.queues.execute(action, by) : this.release(action, by));
     } catch (error) {
       if (error instanceof LockConfigurationError || error instanceof LockKeyError)
         throw new InvalidActionError(error.message);

@@ -18,18 +18,20 @@ export class QueueActions {
     private readonly poller: SnapshotPoller,
   ) {}
 
-  async execute(action: QueueAction): Promise<ConsoleAnswer> {
-    const answer = await this.change(action);
+  async execute(action: QueueAction, by: string): Promise<ConsoleAnswer> {
+    const answer = await this.change(action, by);
     // updates the page's counts; after a failure, the next poll does
     await this.poller.queues.read(action.queue).catch(() => undefined);
     return answer;
   }
 
-  private async change(action: QueueAction): Promise<ConsoleAnswer> {
+  private async change(action: QueueAction, by: string): Promise<ConsoleAnswer> {
     const { queues } = this;
     const { queue } = action;
     const name = quote(queue);
     switch (action.type) {
+      case 'reject-message':
+        return this.reject(queue, action.id, by);
       case 'retry-dead-letter':
         return (await queues.retryDead(queue, action.id))
           ? done(`Moved ${quote(action.id)} back to ${name}.`)
@@ -49,6 +51,19 @@ export class QueueActions {
         await queues.resume(queue);
         return done(`Resumed ${name}; its consumers can receive messages again.`);
     }
+  }
+
+  private async reject(queue: string, id: string, by: string): Promise<ConsoleAnswer> {
+    const [name, message] = [quote(queue), quote(id)];
+    const outcome = await this.queues.rejectWithOutcome(queue, id, `rejected by ${by}`);
+    if (outcome === 'missing')
+      return outdated(`${name} no longer has the message ${message}; it may have been handled.`);
+    this.poller.queues.forgetStuck(queue, id);
+    return done(
+      outcome === 'moved'
+        ? `Moved ${message} to the dead letters of ${name}.`
+        : `The dead-letter queue of ${name} is full. ${message} will not be delivered again, but blocks its key until you retry or delete a dead letter.`,
+    );
   }
 
   private async redrive(queue: string, max: number, untilMs: number | undefined): Promise<ConsoleAnswer> {

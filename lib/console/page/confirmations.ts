@@ -119,6 +119,14 @@ export function confirmationOf(action: ConsoleAction): Confirmation {
         description: 'Each failed or missed tick runs once more, with its original scheduled time.',
         button: 'Rerun',
       };
+    case 'reject-message':
+      return {
+        title: 'Move this message to the dead letters?',
+        target: `${action.queue}: ${action.id}`,
+        description:
+          'The message leaves its queue, which unblocks the next one with its key. You can then retry or delete the dead letter.',
+        button: 'Move to dead letters',
+      };
     case 'retry-dead-letter':
       return {
         title: 'Retry this dead letter?',
@@ -163,3 +171,6 @@ export const TRIGGER_WARNINGS = {
   pending: 'A run of this job is already pending. Cancel it first, or the work may be done twice.',
   running: 'This job is running now. Another run may do the work twice.',
 } as const;
+
+export const IN_FLIGHT_WARNING =
+  'This message is in flight. Its handler is signalled to abort but not stopped, so it may keep running beside the next one.';

@@ -160,8 +160,16 @@ function queueItem({ queue, waiting, oldestMs }: QueueListRow): AlertItem {
 
 function stuckMessageItem({ queue, waiting, stuck }: QueueListRow): AlertItem[] {
   if (!stuck) return [];
-  const { says, sinceMs } = stuck;
-  return [{ name: queue, count: waiting, detail: says, ...(sinceMs !== undefined && { atMs: sinceMs }) }];
+  const { id, state, says, sinceMs } = stuck;
+  return [
+    {
+      name: queue,
+      count: waiting,
+      detail: says,
+      message: { id, isInFlight: state === 'in-flight' },
+      ...(sinceMs !== undefined && { atMs: sinceMs }),
+    },
+  ];
 }
 
 function shortened(item: AlertItem): AlertItem {

@@ -1,4 +1,5 @@
 /** Serves the run details and message pages of the console. */
+import { isListedState, LIST_METHODS } from '../../queues/message-list.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError } from '../../common/errors.js';
@@ -17,7 +18,6 @@ const MESSAGES_PER_PAGE = 10;
 const MAX_KEY_BYTES = 200;
 /** The payload of any other message is truncated to this size. */
 const MAX_PAYLOAD_BYTES = 750;
-const LISTINGS = { waiting: 'listWaiting', 'in-flight': 'listInFlight', delayed: 'listDelayed' } as const;
 
 /** Reads single runs and queue messages on demand. They are not part of the shared snapshot. */
 export class DetailReader {
@@ -64,8 +64,8 @@ export class DetailReader {
     cursor: string | undefined,
     showsPayloads: boolean,
   ): Promise<MessageList> {
-    const list = Object.entries(LISTINGS).find(([known]) => known === state)?.[1];
-    if (!list) throw new HttpError(400, 'state must be waiting, in-flight or delayed.');
+    if (!isListedState(state)) throw new HttpError(400, 'state must be waiting, in-flight or delayed.');
+    const list = LIST_METHODS[state];
     const page = await this.readPage(() => this.queues[list](queue, { limit: MESSAGES_PER_PAGE, cursor }));
     const rows = page.messages.map(({ id, key, data, deliveries, blocked, dueInMs, heldMs }) => ({
       id,

@@ -96,6 +96,12 @@ export class QueueReader {
     else if (this.names.includes(queue)) this.histories.set(queue, new QueueHistory(sample));
   }
 
+  /** Ends the warning about a message that has been rejected, which the next inspection would do only later. */
+  forgetStuck(queue: string, id: string): void {
+    const detector = this.histories.get(queue)?.detector;
+    if (detector?.finding?.id === id) detector.finding = undefined;
+  }
+
   /** By name. */
   rows(nowMs: number): readonly QueueListRow[] {
     return this.names.flatMap((queue) => this.rowOf(queue, nowMs) ?? []);

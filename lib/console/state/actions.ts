@@ -50,7 +50,11 @@ export type ConsoleAction =
       readonly versions?: readonly string[] | undefined;
     }
   | { readonly type: 'rerun-ticks'; readonly runs: readonly string[]; readonly ifLast?: boolean | undefined }
-  | { readonly type: 'retry-dead-letter' | 'delete-dead-letter'; readonly queue: string; readonly id: string }
+  | {
+      readonly type: 'reject-message' | 'retry-dead-letter' | 'delete-dead-letter';
+      readonly queue: string;
+      readonly id: string;
+    }
   | {
       readonly type: 'redrive-queue' | 'pause-queue' | 'resume-queue';
       readonly queue: string;

@@ -112,6 +112,8 @@ export interface AlertItem {
   readonly rerun?: string;
   /** Whether another attempt is pending or running. */
   readonly isRetrying?: true;
+  /** The stuck message of a queue. */
+  readonly message?: { readonly id: string; readonly isInFlight: boolean };
   /** The stored key of a lock, and the holder that blocks it. */
   readonly lock?: { readonly key: string; readonly holder: HolderRow };
 }

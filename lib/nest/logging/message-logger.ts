@@ -48,7 +48,7 @@ export class MessageLogger {
   }
 }
 
-/** Any other reason is the text that a consumer passed to `reject`. */
+/** Any other reason is the text that was passed to `reject`. */
 function causeOf({ reason, deliveries }: Extract<LoggedEvent, { type: 'message-dead' }>): string {
   const attempt = deliveries === 1 ? 'its only attempt' : `the last of its ${deliveries} attempts`;
   switch (reason) {
@@ -59,9 +59,9 @@ function causeOf({ reason, deliveries }: Extract<LoggedEvent, { type: 'message-d
     case 'expired':
       return 'its ttl ended before a consumer received it';
     case 'rejected':
-      return 'a consumer rejected it';
+      return 'it was rejected';
     default:
-      return `a consumer rejected it as ${quote(reason)}`;
+      return `it was rejected as ${quote(reason)}`;
   }
 }
 

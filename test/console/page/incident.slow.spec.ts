@@ -108,6 +108,38 @@ async function confirmRelease(page: Page, answer: string): Promise<void> {
 }
 
 describe('with two instances, the log, the CLI and the console', () => {
+  it('clear a hung message from the terminal and from the browser, which unblocks its key', async () => {
+    const output = (): string => first.output + second.output;
+    const sees = (line: string): Promise<void> => until(() => output().includes(line), line, undefined, 50);
+    const idOf = (key: string): string =>
+      new RegExp(`hanging order of ${key} as (\\S+)`).exec(output())?.[1] ?? '';
+    for (const key of ['ann', 'bob']) {
+      for (const data of ['hanging', 'next']) first.call(`order ${key} ${data}`);
+      await sees(`shipping hanging order of ${key}`);
+    }
+    await untilPrinted('queues', /^orders +2 +0 +2 +0 /m);
+
+    expect((await cli('messages orders --state in-flight')).output).toContain(idOf('ann'));
+    expect((await cli(`reject orders ${idOf('ann')} --yes`)).code).toBe(0);
+    await sees('shipping next order of ann');
+    expect(output()).not.toContain('shipping next order of bob');
+
+    const page = await visitUrl(second.consoleUrl, { at: '#queue=orders?state=in-flight' });
+    await page
+      .getByRole('button', { name: `Move to dead letters…: ${idOf('bob')}` })
+      .first()
+      .click();
+    await page.getByText('may keep running beside the next one').waitFor();
+    await page.getByRole('button', { name: 'Move to dead letters', exact: true }).click();
+    await page.getByText('to the dead letters of "orders"').waitFor();
+    await sees('shipping next order of bob');
+
+    for (const key of ['ann', 'bob']) await sees(`aborted hanging order of ${key}`);
+    expect((await cli('dead orders')).output).toMatch(/ ann .* at a terminal\n.* bob .* rejected by anna\n$/);
+    // the other tests expect no warning about dead letters
+    for (const key of ['ann', 'bob']) await cli(`delete-dead orders ${idOf(key)} --yes`);
+  });
+
   it('name the method that is stuck, and a release frees only that holder', async () => {
     first.call('reserve Zürich');
     await first.logs(/holding inventory:Zürich/);

@@ -9,6 +9,7 @@ import { NestFactory } from '@nestjs/core';
 import { LockConsoleModule } from '../../../lib/console/index.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locked, LockModule } from '../../../lib/index.js';
+import { Consumes, QueueModule, QueueService, type Message } from '../../../lib/queues/index.js';
 
 const [url = '', identity = ''] = process.argv.slice(2);
 const never = new Promise<never>(() => {});
@@ -51,12 +52,23 @@ class Bank {
   }
 }
 
+@Injectable()
+class Orders {
+  @Consumes('orders', { concurrency: 3, visibility: '6s' })
+  async ship({ id, data, key, signal }: Message<string>): Promise<void> {
+    console.log(`shipping ${data} order of ${key} as ${id}`);
+    signal.addEventListener('abort', () => console.log(`aborted ${data} order of ${key}`));
+    if (data === 'hanging') await never;
+  }
+}
+
 @Module({
   imports: [
     LockModule.forRoot({ strict: true, backend: redis(url), identity, ttl: '6s' }),
+    QueueModule.forRoot(),
     LockConsoleModule.forRoot({ open: true, write: true, by: () => 'anna' }),
   ],
-  providers: [Checkout, Bank],
+  providers: [Checkout, Bank, Orders],
 })
 class Shop {}
 
@@ -68,6 +80,7 @@ const commands: Readonly<Record<string, (first: string, second: string) => unkno
   pay: (sku) => checkout.pay(sku),
   transfer: (from, to) => bank.transfer(from, to),
   refund: (from, to) => bank.refund(from, to),
+  order: (key, data) => app.get(QueueService).push('orders', data, { key }),
   continue: () => letTransfersContinue(),
 };
 console.log(`listening at ${await app.getUrl()}/interlock/`);

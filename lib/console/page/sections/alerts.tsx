@@ -9,6 +9,7 @@ import { count } from '../format.js';
 import { ALERT_LABELS, headlineOf, type AlertLabel } from '../labels.js';
 import { StaleContext } from '../stale-context.js';
 import { Holder, ReleaseButton } from './holders.js';
+import { RejectButton } from './queue-parts.js';
 
 interface ItemProps {
   readonly item: AlertItem;
@@ -16,7 +17,7 @@ interface ItemProps {
 }
 
 function HeadlineItem({ item, label }: ItemProps): JSX.Element {
-  const { name, atMs, detail, rerun, isRetrying, lock } = item;
+  const { name, atMs, detail, rerun, isRetrying, lock, message } = item;
   const amount = item.count === undefined ? undefined : label.amountOf?.(item.count);
   return (
     <li>
@@ -41,6 +42,7 @@ function HeadlineItem({ item, label }: ItemProps): JSX.Element {
           />
         )}
         {lock && <ReleaseButton lockKey={lock.key} name={name} holder={lock.holder} />}
+        {message && <RejectButton queue={name} {...message} />}
         {isRetrying && <span class="label">retrying</span>}
       </span>
       {lock && (

@@ -8,6 +8,7 @@ import { LoadStatus } from '../components/section.js';
 import { ErrorText, Text } from '../components/text.js';
 import { count } from '../format.js';
 import { ONCE, useResource } from '../use-resource.js';
+import { RejectButton } from './queue-parts.js';
 
 const NAMES = {
   waiting: 'waiting messages',
@@ -15,6 +16,11 @@ const NAMES = {
   delayed: 'delayed messages',
   dead: 'dead letters',
 } as const;
+
+interface MessagesProps {
+  readonly queue: string;
+  readonly state: keyof typeof NAMES;
+}
 
 function Status({ row }: { readonly row: MessageRow | DeadLetterRow }): JSX.Element {
   if ('diedMs' in row)
@@ -35,9 +41,9 @@ function Status({ row }: { readonly row: MessageRow | DeadLetterRow }): JSX.Elem
 
 function Message({
   queue,
+  state,
   row,
-}: {
-  readonly queue: string;
+}: MessagesProps & {
   readonly row: MessageRow | DeadLetterRow;
 }): JSX.Element {
   const { id, key, deliveries, data } = row;
@@ -54,10 +60,14 @@ function Message({
           {key !== undefined && <Text text={` · key ${key}`} />}
         </small>
       </span>
-      {dead && (
+      {dead ? (
         <span class="steps">
           <ActionButton action={{ type: 'retry-dead-letter', queue, id }} label="Retry…" target={id} />
           <ActionButton action={{ type: 'delete-dead-letter', queue, id }} label="Delete…" target={id} />
+        </span>
+      ) : (
+        <span class="steps">
+          <RejectButton queue={queue} id={id} isInFlight={state === 'in-flight'} />
         </span>
       )}
       {dead?.error !== undefined && (
@@ -72,11 +82,6 @@ function Message({
       )}
     </li>
   );
-}
-
-interface MessagesProps {
-  readonly queue: string;
-  readonly state: keyof typeof NAMES;
 }
 
 /** Reloads only on request or after an action, because the messages of a busy queue change too fast to read. */
@@ -106,7 +111,7 @@ export function Messages({ queue, state }: MessagesProps): JSX.Element {
       )}
       <ul class="rows messages">
         {rows?.map((row) => (
-          <Message key={row.id} queue={queue} row={row} />
+          <Message key={row.id} queue={queue} state={state} row={row} />
         ))}
       </ul>
       {(after ?? next) !== undefined && (

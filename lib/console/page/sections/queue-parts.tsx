@@ -5,6 +5,7 @@ import { ActionButton } from '../components/action-dialog.js';
 import { Since } from '../components/clock.js';
 import { Label } from '../components/figures.js';
 import { Sparkline } from '../components/sparkline.js';
+import { IN_FLIGHT_WARNING } from '../confirmations.js';
 import { QUEUE_LABELS } from '../labels.js';
 
 /** The minimum scale of the sparkline. */
@@ -52,5 +53,22 @@ export function QueueActions({ queue, dead, paused, countedMs }: QueueListRow): 
         <ActionButton action={{ type: 'pause-queue', queue }} label="Pause…" target={queue} />
       )}
     </>
+  );
+}
+
+interface RejectProps {
+  readonly queue: string;
+  readonly id: string;
+  readonly isInFlight: boolean;
+}
+
+export function RejectButton({ queue, id, isInFlight }: RejectProps): JSX.Element {
+  return (
+    <ActionButton
+      action={{ type: 'reject-message', queue, id }}
+      warning={isInFlight ? IN_FLIGHT_WARNING : undefined}
+      label="Move to dead letters…"
+      target={id}
+    />
   );
 }

@@ -8,7 +8,7 @@ import { LoadStatus, Section, View } from '../components/section.js';
 import { Text } from '../components/text.js';
 import { itemLink } from '../route.js';
 import { Messages } from '../sections/messages.js';
-import { Oldest, QueueActions, QueueConditions, Trend } from '../sections/queue-parts.js';
+import { Oldest, QueueActions, QueueConditions, RejectButton, Trend } from '../sections/queue-parts.js';
 import { useResource } from '../use-resource.js';
 import type { ViewProps } from './view-props.js';
 
@@ -20,17 +20,22 @@ const CHOICES = [
 ];
 
 function Stuck({ queue, message }: { readonly queue: string; readonly message: StuckMessage }): JSX.Element {
-  const { says, key, sinceMs, state } = message;
+  const { id, says, key, sinceMs, state } = message;
   return (
     <section class="banner bad problem" aria-labelledby="problem-title">
-      <h3 id="problem-title">
-        A message is stuck
-        {sinceMs !== undefined && (
-          <>
-            , for <Since atMs={sinceMs} />
-          </>
-        )}
-      </h3>
+      <header>
+        <h3 id="problem-title">
+          A message is stuck
+          {sinceMs !== undefined && (
+            <>
+              , for <Since atMs={sinceMs} />
+            </>
+          )}
+        </h3>
+        <span class="steps prominent">
+          <RejectButton queue={queue} id={id} isInFlight={state === 'in-flight'} />
+        </span>
+      </header>
       <p>
         <Text text={key === undefined ? says : `${says} Its key is ${key}.`} limit={500} />
       </p>

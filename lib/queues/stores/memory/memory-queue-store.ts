@@ -15,6 +15,7 @@ import type {
   RetryOutcome,
   ReceiveResponse,
   ReceiveRequest,
+  RejectResponse,
   RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
@@ -82,6 +83,10 @@ export class MemoryQueueStore implements QueueStore {
 
   async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
     return this.of(deadLetterQueueOf(queue)).list(query);
+  }
+
+  async reject(rules: QueueRules, id: string, reason: string): Promise<RejectResponse> {
+    return this.of(rules.name).reject(rules, id, reason);
   }
 
   async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {

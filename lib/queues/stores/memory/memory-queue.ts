@@ -16,6 +16,7 @@ import type {
   RetryOutcome,
   ReceiveResponse,
   ReceiveRequest,
+  RejectResponse,
   RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
@@ -68,7 +69,7 @@ export class MemoryQueue {
   private readonly responses: ResponseCache;
   private lastSequence = 0;
   private paused = false;
-  /** For the response of the current receive: the messages that found the dead-letter queue full, and those moved. */
+  /** For the response of the current receive or rejection: the messages that found the dead-letter queue full, and those moved. */
   private stuck = 0;
   private deadLettered = '';
   /** The retention of a dead-letter queue, as its source queue recorded it. */
@@ -172,6 +173,19 @@ export class MemoryQueue {
     }
     if (moved > 0) this.consumers.wake();
     return moved;
+  }
+
+  reject({ maxDead }: QueueRules, id: string, reason: string): RejectResponse {
+    const stored = this.messages.get(id);
+    this.stuck = 0;
+    this.deadLettered = '';
+    if (stored) {
+      // The message stays if the dead-letter queue is full, and its consumer must not be able to settle it.
+      stored.fence = this.nextSequence();
+      this.deadLetter(stored, encodeCause({ action: 'bury', reason }), { maxDead });
+      if (this.ready.size > 0) this.consumers.wake();
+    }
+    return { stuck: this.stuck, deadLettered: decodeDeadLettered(this.deadLettered) };
   }
 
   retry(rules: QueueRules, id: string): RetryOutcome {
@@ -450,14 +464,21 @@ export class MemoryQueue {
     } else this.keyGroups.delete(stored.key);
   }
 
-  private deadLetter(stored: StoredMessage, cause: string, { maxDead, keepDeadMs }: QueueRules): void {
+  /** Without `keepDeadMs`, the recorded retention applies. */
+  private deadLetter(
+    stored: StoredMessage,
+    cause: string,
+    { maxDead, keepDeadMs }: Pick<QueueRules, 'maxDead'> & Partial<QueueRules>,
+  ): void {
     const { dead, nowMs } = this;
     if (!dead) return;
     dead.expire(keepDeadMs);
     stored.failure ||= `${stored.deliveries},${cause}`;
     if (dead.messages.size >= maxDead) {
       this.stuck++;
-      return this.inFlight.put(stored, nowMs + STUCK_MS);
+      const isFirstOfKey = stored.key === '' || this.keyGroups.get(stored.key)?.head === stored;
+      if (isFirstOfKey) this.inFlight.put(stored, nowMs + STUCK_MS);
+      return;
     }
     this.remove(stored);
     this.deadLettered += `${stored.id},${stored.failure};`;

@@ -1,12 +1,14 @@
 -- Fragment that dead-letters messages. ARGV 4 and 5: the dead-letter capacity and retention in ms ('' for no limit).
+-- Without ARGV 5, the recorded retention applies.
 
 -- The number of messages that did not fit into the dead-letter queue.
 local stuck = 0
 -- `id,deliveries,cause;` of each new dead letter.
 local deadLettered = ''
 
--- The caller must have removed the message from :ready, :delayed and :flying.
-local function deadLetter(id, deliveries, cause, key)
+-- The caller must have removed the message from :ready, :delayed and :flying. If it is not the first of its key
+-- (`isBehind`), the caller removes it from its position afterwards, unless it is stuck.
+local function deadLetter(id, deliveries, cause, key, isBehind)
   -- the retry delay while the dead-letter queue is full
   local STUCK_MS = 10000
   local call, queue = redis.call, KEYS[1]
@@ -20,7 +22,9 @@ local function deadLetter(id, deliveries, cause, key)
     return
   end
   if stuck == 0 and deadLettered == '' then
-    call('HSET', dead, 'keep', ARGV[5])
+    if ARGV[5] then
+      call('HSET', dead, 'keep', ARGV[5])
+    end
     expire(dead)
   end
   local ends, pending, data = string.match(message, '^(%d*)|([^|]*)|(.*)$')
@@ -31,7 +35,9 @@ local function deadLetter(id, deliveries, cause, key)
     if pending == '' then
       call('HSET', queue .. ':messages', id, ends .. letter)
     end
-    call('ZADD', queue .. ':flying', text(nowMs + STUCK_MS), id)
+    if not isBehind then
+      call('ZADD', queue .. ':flying', text(nowMs + STUCK_MS), id)
+    end
     return
   end
   -- unique, so that a redrive keeps their order
@@ -43,6 +49,8 @@ local function deadLetter(id, deliveries, cause, key)
   call('HDEL', queue .. ':messages', id)
   call('HDEL', queue .. ':states', id)
   deadLettered = deadLettered .. id .. ',' .. failure .. ';'
-  advanceKey(key)
+  if not isBehind then
+    advanceKey(key)
+  end
   wake(dead .. ':ears')
 end

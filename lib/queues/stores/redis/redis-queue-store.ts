@@ -23,6 +23,7 @@ import type {
   RetryOutcome,
   ReceiveResponse,
   ReceiveRequest,
+  RejectResponse,
   RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
@@ -53,6 +54,7 @@ const renewScript = compose('drain', 'state', 'renew');
 const pauseScript = compose('drain', 'state', 'retention', 'pause');
 const countScript = compose('state', 'retention', 'count');
 const purgeScript = compose('state', 'retention', 'purge');
+const rejectScript = compose('drain', 'state', 'retention', 'deadLetter', 'reject');
 const redriveScript = compose('state', 'retention', 'reclaim', 'redrive');
 const listDeadScript = compose('state', 'retention', 'reclaim', 'paging', 'listDead');
 const listScript = compose('state', 'paging', 'list');
@@ -206,6 +208,13 @@ export class RedisQueueStore implements QueueStore {
     }
     const last = letters.at(-1);
     return deadLetterPage(letters, place && last ? { place, id: last.id } : undefined);
+  }
+
+  async reject({ name, maxDead }: QueueRules, id: string, reason: string): Promise<RejectResponse> {
+    const args = [id, encodeCause({ action: 'bury', reason }), '', limit(maxDead)];
+    const reply = await this.run(`reject a message of the queue ${name}`, rejectScript, name, args, true);
+    const [stuck, deadLettered = ''] = reply as readonly string[];
+    return { stuck: Number(stuck), deadLettered: decodeDeadLettered(deadLettered) };
   }
 
   async retryDead({ name, maxLength, newestFirst }: QueueRules, id: string): Promise<RetryOutcome> {

@@ -23,10 +23,10 @@ type OlderVersion = Exclude<RoutineVersion, typeof VERSION>;
 
 /** The consequences of falling back to each older version. */
 const LIMITATIONS: Readonly<Record<OlderVersion, string>> = {
-  4: 'without the rejection of single messages',
-  3: 'with more work beside long transactions, slower renewals, and transactional pushes that can be delayed or overtaken',
-  2: 'in smaller and slower batches, without prefetching, and on PostgreSQL with commits that delay one another',
-  1: 'without transactional pushes, prefetching, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry',
+  4: 'without QueueService.reject',
+  3: 'without QueueService.reject, with more work beside long transactions, slower renewals, and transactional pushes that can be delayed or overtaken',
+  2: 'in smaller and slower batches, without prefetching or QueueService.reject, and on PostgreSQL with commits that delay one another',
+  1: 'without transactional pushes, prefetching, QueueService.reject, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry',
 };
 
 /** The statement that calls a routine with these leading placeholders and then the JSON document. */
@@ -70,7 +70,12 @@ export class QueueRoutines {
 
   /** @throws LockConfigurationError if the database has only the version 1 routines */
   requireComplete(what: string): void {
-    if (this.isComplete) return;
+    this.requireVersion(2, what);
+  }
+
+  /** @throws LockConfigurationError if the database has only older routines */
+  requireVersion(version: RoutineVersion, what: string): void {
+    if (this.version >= version) return;
     throw new LockConfigurationError(
       `Could not ${what}: the queue schema is outdated. ${this.upgradeAdvice}`,
     );

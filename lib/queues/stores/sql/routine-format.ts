@@ -28,6 +28,7 @@ export type StepAction =
   | 'keep'
   | 'purge'
   | 'redrive'
+  | 'reject'
   | 'pause'
   | 'resume'
   | 'expect'
@@ -40,8 +41,10 @@ export interface StepRequest {
   readonly take?: number;
   readonly prefetch?: number | undefined;
   readonly maxBytes?: number | undefined;
-  /** The id of a single dead letter. */
+  /** The id of a single dead letter, or of the message to reject. */
   readonly only?: string;
+  /** The encoded cause of a rejection. */
+  readonly cause?: string;
   readonly visibilityMs?: number;
   readonly listener?: string;
   readonly pollMs?: number;
@@ -74,6 +77,11 @@ export function stepArguments(action: StepAction, request: StepRequest): Row {
     request.only ?? '',
     request.prefetch ?? 0,
   ];
+}
+
+/** The JSON document that follows the arguments. */
+export function stepRows({ cause, settlements = [] }: StepRequest): readonly Row[] {
+  return cause === undefined ? settlements : [[cause]];
 }
 
 /** The arguments that follow the queue and the request ID. */

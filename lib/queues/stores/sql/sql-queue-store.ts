@@ -17,10 +17,11 @@ import type {
   RetryOutcome,
   ReceiveResponse,
   ReceiveRequest,
+  RejectResponse,
   RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
-import { decodePushResults } from '../../stored-format.js';
+import { decodePushResults, encodeCause } from '../../stored-format.js';
 import { ConsumerWaker } from './consumer-waker.js';
 import { MessageLister } from './message-lister.js';
 import { MetadataSweeper } from './metadata-sweeper.js';
@@ -36,6 +37,7 @@ import {
   renewalRow,
   settlementRows,
   stepArguments,
+  stepRows,
   type StepAction,
   type StepRequest,
   type StepResult,
@@ -203,6 +205,20 @@ export class SqlQueueStore implements QueueStore {
     return this.reader.listDead(what, this.nameOf(deadLetterQueueOf(queue)), query);
   }
 
+  checkReject(what: string): void {
+    this.routines.requireVersion(5, what);
+  }
+
+  async reject(rules: QueueRules, id: string, reason: string): Promise<RejectResponse> {
+    const { name } = rules;
+    const what = `reject a message of the queue ${name}`;
+    if (!MESSAGE_ID.test(id)) return { stuck: 0, deadLettered: [] };
+    const cause = encodeCause({ action: 'bury', reason });
+    const { stuck, deadLettered } = await this.step('reject', what, name, { rules, only: id, cause });
+    this.waker.wakeLocal(name);
+    return { stuck, deadLettered };
+  }
+
   async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
     const { name } = rules;
     const what = `retry a dead letter of the queue ${name}`;
@@ -254,7 +270,7 @@ export class SqlQueueStore implements QueueStore {
     request: StepRequest,
   ): Promise<StepResult> {
     const args = [...commonArguments, ...stepArguments(action, request)];
-    const rows = await this.routines.call('step', what, args, request.settlements ?? []);
+    const rows = await this.routines.call('step', what, args, stepRows(request));
     rejectIfLate(rows[0]);
     this.sweeper.record(0);
     const result = decodeStepResult(rows);

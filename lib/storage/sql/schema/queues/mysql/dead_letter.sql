@@ -1,5 +1,6 @@
 -- Moves a message to the dead-letter queue, whose row is always locked after that of the source queue. If there is no
--- room, the message stays hidden in its queue, keeps its cause, and is tried again after 10 seconds.
+-- room, the message stays hidden in its queue, keeps its cause, and is tried again after 10 seconds. One that still waits
+-- for its turn in its key keeps its position instead, until deliver.sql reaches it.
 CREATE PROCEDURE IF NOT EXISTS {{dead_letter}}(
   p_queue VARCHAR(200) {{ascii}}, p_dead_queue VARCHAR(200) {{ascii}}, p_max_dead BIGINT, p_keep_dead BIGINT, p_now BIGINT,
   p_id VARCHAR(64) {{ascii}}, p_cause VARCHAR(2000) {{ascii}},
@@ -20,8 +21,12 @@ BEGIN
     INTO v_shelf, v_line, v_is_head, v_failure FROM {{messages}} AS m WHERE m.id = p_id;
 
   IF v_length >= p_max_dead THEN
-    UPDATE {{messages}} SET shelf = 'f', spot = p_now + 10000000, death = CONCAT(p_now, v_failure) WHERE id = p_id;
-    CALL {{count}}(p_queue, v_shelf, 'f', p_now + 10000000, 1);
+    IF v_line = '' OR v_is_head THEN
+      UPDATE {{messages}} SET shelf = 'f', spot = p_now + 10000000, death = CONCAT(p_now, v_failure) WHERE id = p_id;
+      CALL {{count}}(p_queue, v_shelf, 'f', p_now + 10000000, 1);
+    ELSE
+      UPDATE {{messages}} SET death = CONCAT(p_now, v_failure) WHERE id = p_id;
+    END IF;
     SET p_stuck = p_stuck + 1;
   ELSE
     SET v_last = GREATEST(v_last + 1, p_now);

@@ -17,7 +17,8 @@ CREATE PROCEDURE IF NOT EXISTS {{step}}(
   p_dead_queue VARCHAR(200) {{ascii}},
   -- '' if the request needs no deduplication
   p_sender VARCHAR(32) {{ascii}}, p_request BIGINT,
-  -- serve (settle and deliver), keep (renew), purge, redrive, pause or resume; on a dead-letter queue also expire or reclaim
+  -- serve (settle and deliver), keep (renew), purge, redrive, reject, pause or resume; on a dead-letter queue also expire
+  -- or reclaim
   p_action VARCHAR(8) {{ascii}},
   p_max_deliveries BIGINT, p_max_dead BIGINT, p_keep_dead BIGINT,
   p_take BIGINT, p_visibility BIGINT,
@@ -26,7 +27,7 @@ CREATE PROCEDURE IF NOT EXISTS {{step}}(
   -- unused, because consumers poll
   p_waiter VARCHAR(200) {{ascii}}, p_poll BIGINT,
   p_settlement_count BIGINT, p_max_bytes BIGINT,
-  -- for purge and redrive: a single dead letter, or ''
+  -- for purge and redrive: a single dead letter, or ''; for reject: the message, whose cause is in `p_settlements` as [[cause]]
   p_id VARCHAR(64) {{ascii}},
   p_prefetch BIGINT, p_settlements JSON
 ) SQL SECURITY INVOKER
@@ -101,7 +102,7 @@ BEGIN
       IF p_action IN ('pause', 'resume') THEN
         UPDATE {{queues}} SET paused = (p_action = 'pause') WHERE name = p_queue;
       END IF;
-      IF p_action IN ('serve', 'purge', 'redrive') THEN
+      IF p_action IN ('serve', 'purge', 'redrive', 'reject') THEN
         CALL {{admit}}(p_queue, p_dead_queue, IF(v_receives, v_now, 0), v_outbox_from);
       END IF;
       IF v_receives AND v_outbox_from < {{never}} THEN
@@ -132,6 +133,9 @@ BEGIN
       ELSEIF p_action = 'redrive' THEN
         CALL {{count_outbox}}(p_queue, v_outbox_from, p_max_length, v_backlog);
         CALL {{redrive}}(p_queue, p_dead_queue, v_now, p_take, p_id, p_max_length - v_backlog, p_direction, v_last, v_handled);
+      ELSEIF p_action = 'reject' THEN
+        CALL {{reject}}(p_queue, p_dead_queue, p_max_dead, v_now, p_id, JSON_UNQUOTE(JSON_EXTRACT(p_settlements, '$[0][0]')),
+                        v_outbox_from, v_last, v_dead_letters, v_stuck);
       END IF;
 
       SELECT IF(v_is_cut_short OR v_outbox_from < {{never}}, v_now, {{due_of(q)}}), q.paused INTO v_due, v_is_paused

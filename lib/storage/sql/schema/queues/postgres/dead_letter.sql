@@ -1,5 +1,6 @@
 -- Moves a message to the dead-letter queue, whose row is always locked after that of the source queue. If there is no
--- room, the message stays hidden in its queue, keeps its cause, and is tried again after 10 seconds.
+-- room, the message stays hidden in its queue, keeps its cause, and is tried again after 10 seconds. One that still waits
+-- for its turn in its key keeps its position instead, until deliver.sql reaches it.
 CREATE OR REPLACE FUNCTION {{dead_letter}}(q record, p_id text, p_cause text)
 RETURNS record LANGUAGE plpgsql AS $$
 DECLARE
@@ -16,8 +17,12 @@ BEGIN
   END IF;
 
   IF {{length_of(d)}} >= q.max_dead THEN
-    UPDATE {{messages}} SET shelf = 'f', spot = q.now + 10000000, death = q.now || v_failure WHERE ctid = m.row_id;
-    q := {{count}}(q, m.shelf, 'f', q.now + 10000000, 1);
+    IF m.line = '' OR m.heads = 1 THEN
+      UPDATE {{messages}} SET shelf = 'f', spot = q.now + 10000000, death = q.now || v_failure WHERE ctid = m.row_id;
+      q := {{count}}(q, m.shelf, 'f', q.now + 10000000, 1);
+    ELSE
+      UPDATE {{messages}} SET death = q.now || v_failure WHERE ctid = m.row_id;
+    END IF;
     q.stuck := q.stuck + 1;
   ELSE
     d.last := GREATEST(d.last + 1, q.now);

@@ -15,8 +15,8 @@ CREATE OR REPLACE FUNCTION {{step}}(
   p_queue text, p_dead_queue text,
   -- '' if the request needs no deduplication
   p_sender text, p_request bigint,
-  -- serve (settle and deliver), keep (renew), purge, redrive, pause, resume or expect (the commit of a transactional
-  -- push); on a dead-letter queue also expire or reclaim
+  -- serve (settle and deliver), keep (renew), purge, redrive, reject, pause, resume or expect (the commit of a
+  -- transactional push); on a dead-letter queue also expire or reclaim
   p_action text,
   p_max_deliveries bigint, p_max_dead bigint, p_keep_dead bigint,
   p_take bigint, p_visibility bigint,
@@ -25,7 +25,7 @@ CREATE OR REPLACE FUNCTION {{step}}(
   -- the address of a consumer that waits if there are too few messages, or '', and the time until its next poll
   p_waiter text, p_poll bigint,
   p_settlement_count bigint, p_max_bytes bigint,
-  -- for purge and redrive: a single dead letter, or ''
+  -- for purge and redrive: a single dead letter, or ''; for reject: the message, whose cause is in `p_settlements` as [[cause]]
   p_id text,
   p_prefetch bigint, p_settlements jsonb
 ) RETURNS SETOF text LANGUAGE plpgsql
@@ -95,7 +95,7 @@ BEGIN
     q.keep_dead := p_keep_dead;
     q.paused := CASE p_action WHEN 'pause' THEN 1 WHEN 'resume' THEN 0 ELSE q.paused END;
 
-    IF p_action IN ('serve', 'purge', 'redrive') THEN
+    IF p_action IN ('serve', 'purge', 'redrive', 'reject') THEN
       q := {{admit}}(q, CASE WHEN v_receives THEN q.now ELSE 0 END);
     END IF;
     IF v_receives AND q.outbox_from < {{never}} THEN
@@ -123,6 +123,8 @@ BEGIN
       q := {{purge}}(q, p_take, p_id);
     ELSIF p_action = 'redrive' THEN
       q := {{redrive}}(q, p_take, p_id, p_max_length - {{count_outbox}}(q, p_max_length), p_direction);
+    ELSIF p_action = 'reject' THEN
+      q := {{reject}}(q, p_id, p_settlements->0->>0);
     ELSIF p_action = 'expect' THEN
       PERFORM {{expect_commits}}(q);
       -- Wakes every consumer that does not poll for commits yet.
@@ -147,7 +149,7 @@ BEGIN
         ARRAY(SELECT w.entry FROM unnest(string_to_array(q.ears, ' ')) AS w(entry)
                WHERE substr(w.entry, 18) <> p_waiter AND left(w.entry, 16)::bigint > q.now - 1000000)
           || (GREATEST(q.now, LEAST(v_due, q.now + p_poll)) || '|' || p_waiter), ' ');
-    ELSIF q.high + q.usual + q.low > 0 AND q.paused = 0 AND p_action IN ('serve', 'redrive', 'resume', 'purge') THEN
+    ELSIF q.high + q.usual + q.low > 0 AND q.paused = 0 AND p_action IN ('serve', 'redrive', 'resume', 'purge', 'reject') THEN
       q := {{wake}}(q, 0);
     END IF;
     IF q.scheduled < {{never}} THEN
