@@ -1,5 +1,5 @@
 /** Collects everything that needs an operator's attention, with true totals and a few examples. */
-import { ellipsizeBytes } from '../display-values.js';
+import { errorSummary } from '../display-values.js';
 import type {
   Alert,
   AlertItem,
@@ -160,10 +160,18 @@ function queueItem({ queue, waiting, oldestMs }: QueueListRow): AlertItem {
 
 function stuckMessageItem({ queue, waiting, stuck }: QueueListRow): AlertItem[] {
   if (!stuck) return [];
-  const { says, sinceMs } = stuck;
-  return [{ name: queue, count: waiting, detail: says, ...(sinceMs !== undefined && { atMs: sinceMs }) }];
+  const { id, state, says, sinceMs } = stuck;
+  return [
+    {
+      name: queue,
+      count: waiting,
+      detail: says,
+      message: { id, isInFlight: state === 'in-flight' },
+      ...(sinceMs !== undefined && { atMs: sinceMs }),
+    },
+  ];
 }
 
 function shortened(item: AlertItem): AlertItem {
-  return item.detail === undefined ? item : { ...item, detail: ellipsizeBytes(item.detail, DETAIL_BYTES) };
+  return item.detail === undefined ? item : { ...item, detail: errorSummary(item.detail, DETAIL_BYTES) };
 }

@@ -1,4 +1,5 @@
 /** Serves the run details and message pages of the console. */
+import { isListedState, LIST_METHODS } from '../../queues/message-list.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError } from '../../common/errors.js';
@@ -6,7 +7,7 @@ import type { SnapshotPoller } from './snapshot-poller.js';
 import { ReadLimiter } from './read-limiter.js';
 import { HttpError } from '../http/request-errors.js';
 import type { DeadLetterList, MessageList, RunDetails } from '../state.js';
-import { ellipsize, ellipsizeBytes } from '../display-values.js';
+import { abridgeError, ellipsize, ellipsizeBytes } from '../display-values.js';
 
 /** Lower than for locks, because a page of dead letters carries its payloads. */
 const MAX_IN_FLIGHT = 8;
@@ -17,7 +18,6 @@ const MESSAGES_PER_PAGE = 10;
 const MAX_KEY_BYTES = 200;
 /** The payload of any other message is truncated to this size. */
 const MAX_PAYLOAD_BYTES = 750;
-const LISTINGS = { waiting: 'listWaiting', 'in-flight': 'listInFlight', delayed: 'listDelayed' } as const;
 
 /** Reads single runs and queue messages on demand. They are not part of the shared snapshot. */
 export class DetailReader {
@@ -52,7 +52,7 @@ export class DetailReader {
       deliveries,
       diedMs: Math.round(this.poller.nowMs - agoMs),
       ...(key !== undefined && { key: ellipsize(key) }),
-      ...(error !== undefined && { error: ellipsize(error, MAX_TEXT_LENGTH) }),
+      ...(error !== undefined && { error: abridgeError(error, MAX_TEXT_LENGTH) }),
       ...(showsPayloads && { data: ellipsize(JSON.stringify(data), MAX_TEXT_LENGTH) }),
     }));
     return { rows, ...(page.cursor !== undefined && { next: page.cursor }) };
@@ -64,8 +64,8 @@ export class DetailReader {
     cursor: string | undefined,
     showsPayloads: boolean,
   ): Promise<MessageList> {
-    const list = Object.entries(LISTINGS).find(([known]) => known === state)?.[1];
-    if (!list) throw new HttpError(400, 'state must be waiting, in-flight or delayed.');
+    if (!isListedState(state)) throw new HttpError(400, 'state must be waiting, in-flight or delayed.');
+    const list = LIST_METHODS[state];
     const page = await this.readPage(() => this.queues[list](queue, { limit: MESSAGES_PER_PAGE, cursor }));
     const rows = page.messages.map(({ id, key, data, deliveries, blocked, dueInMs, heldMs }) => ({
       id,

@@ -2,6 +2,8 @@
 import type { CronOptions, Schedule } from '../../nest/internals/schedule.js';
 
 const MAX_PREVIOUS = 6;
+/** Shorter intervals are not recorded, because each run would cost two requests. */
+export const MIN_RECORDED_INTERVAL_MS = 5_000;
 
 /** The stored form of a schedule. */
 export interface PlanSchedule {
@@ -88,6 +90,11 @@ export function isOneOff(schedule: PlanSchedule): boolean {
 /** Returns the period of an interval schedule. */
 export function intervalOf({ pattern }: PlanSchedule): number | undefined {
   return Number(/^every (\S+) ms$/.exec(pattern)?.[1]) || undefined;
+}
+
+/** Whether the scheduled runs of a job are recorded. Those of a stored job always are. */
+export function keepsHistory(plan: PlanSchedule): boolean {
+  return plan.isStored === true || (intervalOf(plan) ?? Infinity) >= MIN_RECORDED_INTERVAL_MS;
 }
 
 /** Whether a tick without a run counts as missed. */

@@ -1,6 +1,6 @@
 import type { LockEvent } from '../../core/telemetry/events.js';
 import type { Clock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
+import { quote, quoteWhole } from '../../common/errors.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';
 
@@ -48,7 +48,7 @@ export class MessageLogger {
   }
 }
 
-/** Any other reason is the text that a consumer passed to `reject`. */
+/** Any other reason is the text that was passed to `reject`. */
 function causeOf({ reason, deliveries }: Extract<LoggedEvent, { type: 'message-dead' }>): string {
   const attempt = deliveries === 1 ? 'its only attempt' : `the last of its ${deliveries} attempts`;
   switch (reason) {
@@ -59,9 +59,9 @@ function causeOf({ reason, deliveries }: Extract<LoggedEvent, { type: 'message-d
     case 'expired':
       return 'its ttl ended before a consumer received it';
     case 'rejected':
-      return 'a consumer rejected it';
+      return 'it was rejected';
     default:
-      return `a consumer rejected it as ${quote(reason)}`;
+      return `it was rejected as ${quote(reason)}`;
   }
 }
 
@@ -69,7 +69,7 @@ function describe(event: LoggedEvent): string {
   const message = `message ${event.id} of queue ${event.queue}`;
   switch (event.type) {
     case 'message-dead':
-      return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quote(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
+      return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quoteWhole(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
     case 'message-lost':
       return `${event.site ?? 'A consumer'} was interrupted. ${event.error.message}`;
     case 'message-held-long':

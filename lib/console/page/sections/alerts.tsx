@@ -4,11 +4,12 @@ import { useContext } from 'preact/hooks';
 import type { Alert, AlertItem, ConsoleSummary } from '../../state.js';
 import { ActionButton } from '../components/action-dialog.js';
 import { Ago } from '../components/clock.js';
-import { Text, TextLink } from '../components/text.js';
+import { ErrorText, Text, TextLink } from '../components/text.js';
 import { count } from '../format.js';
 import { ALERT_LABELS, headlineOf, type AlertLabel } from '../labels.js';
 import { StaleContext } from '../stale-context.js';
 import { Holder, ReleaseButton } from './holders.js';
+import { RejectButton } from './queue-parts.js';
 
 interface ItemProps {
   readonly item: AlertItem;
@@ -16,7 +17,7 @@ interface ItemProps {
 }
 
 function HeadlineItem({ item, label }: ItemProps): JSX.Element {
-  const { name, atMs, detail, rerun, isRetrying, lock } = item;
+  const { name, atMs, detail, rerun, isRetrying, lock, message } = item;
   const amount = item.count === undefined ? undefined : label.amountOf?.(item.count);
   return (
     <li>
@@ -41,6 +42,7 @@ function HeadlineItem({ item, label }: ItemProps): JSX.Element {
           />
         )}
         {lock && <ReleaseButton lockKey={lock.key} name={name} holder={lock.holder} />}
+        {message && <RejectButton queue={name} {...message} />}
         {isRetrying && <span class="label">retrying</span>}
       </span>
       {lock && (
@@ -50,7 +52,7 @@ function HeadlineItem({ item, label }: ItemProps): JSX.Element {
       )}
       {detail !== undefined && (
         <span class="why">
-          <Text text={detail} limit={160} />
+          <ErrorText text={detail} limit={160} />
         </span>
       )}
     </li>
@@ -152,7 +154,7 @@ export function Alerts({ summary }: { readonly summary: ConsoleSummary }): JSX.E
           ))}
           {notes.map((note) => (
             <li key={note}>
-              <Text text={note} limit={160} />
+              <ErrorText text={note} limit={160} />
             </li>
           ))}
         </ul>

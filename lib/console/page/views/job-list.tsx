@@ -7,7 +7,7 @@ import { Ago, CountAge, Until } from '../components/clock.js';
 import { Filters, Pager, Search } from '../components/list-controls.js';
 import { RunChart } from '../components/run-chart.js';
 import { LoadStatus, View } from '../components/section.js';
-import { Text, TextLink } from '../components/text.js';
+import { ErrorText, TextLink } from '../components/text.js';
 import { count, number } from '../format.js';
 import { JOB_LABELS } from '../labels.js';
 import { itemLink } from '../route.js';
@@ -87,7 +87,7 @@ interface JobProps {
 }
 
 function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
-  const { job, history, conditions, lastRunMs, nextMs, error, rerun } = row;
+  const { job, history, conditions, lastRunMs, nextMs, error, rerun, isUnrecorded } = row;
   return (
     <li>
       <span class="name selectable">
@@ -101,12 +101,16 @@ function Job({ row, isSelected, onToggle }: JobProps): JSX.Element {
           </small>
           {error !== undefined && (
             <small class="bad">
-              <Text text={error} limit={160} />
+              <ErrorText text={error} limit={160} />
             </small>
           )}
         </span>
       </span>
-      <RunChart points={history} size="strip" />
+      {isUnrecorded && history.length === 0 ? (
+        <small class="chart">keeps no history</small>
+      ) : (
+        <RunChart points={history} size="strip" />
+      )}
       <span class="next" data-label="Next run">
         {conditions.includes('scheduled') && nextMs !== undefined && <Until atMs={nextMs} />}
       </span>

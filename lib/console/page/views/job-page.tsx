@@ -7,7 +7,7 @@ import { Filters, Pager } from '../components/list-controls.js';
 import { Replica } from '../components/replica-badges.js';
 import { RunChart } from '../components/run-chart.js';
 import { Fact, LoadStatus, Section, View } from '../components/section.js';
-import { Text } from '../components/text.js';
+import { ErrorText, Text } from '../components/text.js';
 import { count, dateTime, duration, exactDuration, number } from '../format.js';
 import { outcomeLabel } from '../outcomes.js';
 import { itemLink, listLink, type Route } from '../route.js';
@@ -30,7 +30,7 @@ function Problem({ run }: { readonly run: RunRow }): JSX.Element {
       </header>
       {error !== undefined && (
         <p>
-          <Text text={error} limit={500} />
+          <ErrorText text={error} limit={500} />
         </p>
       )}
       {replica !== '' && <a href={itemLink('run', id)}>View the stack trace and log</a>}
@@ -55,7 +55,7 @@ function Stalled({ run }: { readonly run: RunRow }): JSX.Element {
         </h3>
         {isHung && <RunActions run={run} />}
       </header>
-      <p>{isHung ? <Replica replica={replica} /> : <Text text={error ?? ''} limit={500} />}</p>
+      <p>{isHung ? <Replica replica={replica} /> : <ErrorText text={error ?? ''} limit={500} />}</p>
       {isHung ? (
         <a href={itemLink('run', id)}>View its log</a>
       ) : (
@@ -94,6 +94,7 @@ function Rules({ retry, overlap, misfire, atMostMs }: JobRules): JSX.Element {
 function ScheduleSection({ details }: { readonly details: JobDetails }): JSX.Element {
   const { job, pattern, zone, nextTicks, override, handler, instances, canReschedule, version, rules } =
     details;
+  const isStopped = details.conditions.includes('stopped');
   return (
     <Section id="schedule" title="Schedule">
       <div class="lead">
@@ -137,7 +138,11 @@ function ScheduleSection({ details }: { readonly details: JobDetails }): JSX.Ele
         {rules && <Rules {...rules} />}
       </dl>
       <h3>Next ticks</h3>
-      {nextTicks.length === 0 ? <p class="quiet">None.</p> : <Ticks ticks={nextTicks} zone={zone} />}
+      {nextTicks.length === 0 ? (
+        <p class="quiet">{isStopped ? 'None, because every instance has stopped its timer.' : 'None.'}</p>
+      ) : (
+        <Ticks ticks={nextTicks} zone={zone} />
+      )}
     </Section>
   );
 }
@@ -173,7 +178,7 @@ function History({ history }: JobDetails): JSX.Element | null {
 }
 
 function Runs({ details, route }: { readonly details: JobDetails; readonly route: Route }): JSX.Element {
-  const { pending, outcomes, runs } = details;
+  const { pending, outcomes, runs, isUnrecorded } = details;
   const { outcome: selected } = route.parameters;
   const counts = Object.entries({ ...(selected && { [selected]: 0 }), ...outcomes });
   const total = counts.reduce((sum, [, times]) => sum + times, 0);
@@ -191,7 +196,9 @@ function Runs({ details, route }: { readonly details: JobDetails; readonly route
           choices={[{ value: '', name: 'All', count: total }, ...choices]}
         />
       )}
-      {runs.count === 0 && <p class="quiet">{total > 0 ? 'No runs have this outcome.' : 'No runs yet.'}</p>}
+      {isUnrecorded && <p class="quiet">This job runs too often to keep a history of its scheduled runs.</p>}
+      {runs.count === 0 && total > 0 && <p class="quiet">No runs have this outcome.</p>}
+      {total === 0 && !isUnrecorded && <p class="quiet">No runs yet.</p>}
       <ul class="runs">
         {runs.rows.map((run) => (
           <Run key={run.id} run={run} />
