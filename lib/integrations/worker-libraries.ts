@@ -5,8 +5,6 @@
 import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
 import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
-import { scheduleOf } from '../nest/internals/schedule.js';
-import { runAutomatically } from '../nest/invocation/automatic-calls.js';
 import { asTick } from '../nest/invocation/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
@@ -51,9 +49,7 @@ export function trackHandlersOf(prototype: object | undefined): void {
       'wrapFunctionInTryCatchBlocks',
       (original) =>
         function (method, instance, ...rest) {
-          const callback = asHandler(original.call(this, asTick(method, instance), instance, ...rest));
-          // A cron timer marks its own ticks, which tells them from the application's call of `fireOnTick()`.
-          return scheduleOf(method)?.kind === 'cron' ? callback : asAutomatic(callback);
+          return asHandler(original.call(this, asTick(method, instance), instance, ...rest));
         },
     );
   else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor')) {
@@ -86,8 +82,4 @@ function markedMethodsOf(prototype: object): string[] {
 
 function asHandler(method: Method): Method {
   return wrapTransparently(method, (self, args) => runAsHandler(() => Reflect.apply(method, self, args)));
-}
-
-function asAutomatic(method: Method): Method {
-  return wrapTransparently(method, (self, args) => runAutomatically(() => Reflect.apply(method, self, args)));
 }

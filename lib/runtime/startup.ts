@@ -5,8 +5,6 @@ import type { Clock, Timer } from '../common/clock.js';
 const MAX_BOOTSTRAP_MS = 30_000;
 
 export interface Startup {
-  /** Whether all bootstrap hooks have finished. Absent in an older release. */
-  readonly isComplete?: boolean;
   /** Defers starts until {@link endBootstrap}. */
   beginBootstrap(): void;
   endBootstrap(): void;
@@ -25,7 +23,6 @@ export class DeferredStartup implements Startup {
   private readonly decorators = new Set<string>();
   /** Whether the bootstrap is still running after `MAX_BOOTSTRAP_MS`. */
   private isOverdue = false;
-  isComplete = false;
 
   constructor(
     private readonly clock: Clock,
@@ -41,7 +38,6 @@ export class DeferredStartup implements Startup {
     this.timer?.clear();
     this.pendingStarts = this.timer = undefined;
     this.isOverdue = false;
-    this.isComplete = true;
     for (const start of pendingStarts) start();
   }
 
@@ -59,7 +55,6 @@ export class DeferredStartup implements Startup {
     if (this.decorators.size > 0) this.warnOfEarlyStart([...this.decorators]);
     this.endBootstrap();
     this.isOverdue = true;
-    this.isComplete = false;
   }
 
   private warnOfEarlyStart(decorators: readonly string[]): void {

@@ -128,6 +128,13 @@ describe('on PostgreSQL', () => {
     await until(async () => (await namingProduction('refreshed')).length === 0, 'the repair');
   });
 
+  it("a function of the application that shares the tables' prefix keeps its other schema", async () => {
+    await server.query(`CREATE SCHEMA own; CREATE FUNCTION own.interlock_purge_archive_v1() RETURNS void
+      LANGUAGE plpgsql AS 'BEGIN DELETE FROM "production"."interlock_orders"; END'`);
+    await startAndStop(postgres(server.url, { schema: 'own' }));
+    expect([(await namingProduction('own')).length, log.error]).toEqual([1, []]);
+  });
+
   it('a renamed schema fails the start with create: false, and otherwise works', async () => {
     await server.query('ALTER SCHEMA production RENAME TO renamed');
     await expect(startAndStop(postgres(server.url, { schema: 'renamed', create: false }))).rejects.toThrow(

@@ -2,7 +2,35 @@
  * Finds and repairs functions that name another schema. PostgreSQL stores their bodies as text, which neither
  * `ALTER SCHEMA … RENAME` nor a restore changes.
  */
+import { scripts as queueScripts } from '../../storage/sql/schema/queues/postgres/scripts.generated.js';
 import type { PostgresNames } from './postgres-names.js';
+import { scripts as lockScripts } from './routines/scripts.generated.js';
+
+/** Only older releases have installed these. */
+const FORMER_FUNCTIONS = [
+  'commit_and_notify',
+  'contend',
+  'count',
+  'evict',
+  'exclude',
+  'free',
+  'guarded',
+  'leave',
+  'orphan',
+  'purge',
+  'queue_listen',
+  'queue_tell',
+  'wake',
+];
+
+/** Listed by name, because the application's own functions, or those of another `name`, may share the prefix. */
+const FUNCTIONS = [
+  ...Object.keys(lockScripts),
+  ...Object.keys(queueScripts).map((routine) => `queue_${routine}`),
+  'schedule_apply',
+  'schedule_write',
+  ...FORMER_FUNCTIONS,
+];
 
 type Namespace = Pick<PostgresNames, 'schema' | 'name'>;
 
@@ -23,7 +51,7 @@ function selectMoved(names: Namespace): string {
   const { schema, name } = names;
   const foreignText = `replace(prosrc, '"${schema}"."${name}_', '')`;
   return `SELECT oid, proname, proowner, substring(${foreignText} FROM ${referencePattern(names)}) AS origin FROM pg_proc
-     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_[a-z_]+_v[0-9]+$'
+     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_(${FUNCTIONS.join('|')})_v[0-9]+$'
        AND strpos(${foreignText}, '"."${name}_') > 0`;
 }
 

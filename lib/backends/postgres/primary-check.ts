@@ -1,6 +1,7 @@
 /** Tells a session that is read-only on purpose from one that a switchover has left on the old server. */
 import { RESPONSE_TIMEOUT_MS, type PostgresConnections } from './connections.js';
 import { rowsOf, type PostgresConnection } from './postgres-client.js';
+import { refusalOf } from './postgres-error.js';
 
 const IS_READ_ONLY = `current_setting('transaction_read_only')::boolean`;
 /** An address would not do, since it may be that of a proxy. */
@@ -15,8 +16,13 @@ export async function selectReadOnly(
   connection: PostgresConnection,
   select: string,
 ): Promise<string | undefined> {
-  const text = `SELECT (${select}), CASE WHEN ${IS_READ_ONLY} THEN ${DATABASE_ID} END`;
-  const [[, databaseId] = []] = await rowsOf(connection, text);
+  const [[, isReadOnly] = []] = await rowsOf(connection, `SELECT (${select}), ${IS_READ_ONLY}::text`);
+  if (isReadOnly !== 'true') return undefined;
+  // A separate request, because a user may lack the privilege for it. The session then counts as healthy.
+  const [[databaseId] = []] = await rowsOf(connection, `SELECT ${DATABASE_ID}`).catch((error: unknown) => {
+    if (refusalOf(error) !== 'permission') throw error;
+    return [];
+  });
   return databaseId ?? undefined;
 }
 

@@ -11,7 +11,15 @@ export function followCredentials<Options extends object>(
   for (const name of Object.keys(current())) {
     // pg hides the password from logs this way.
     const { enumerable = true } = Object.getOwnPropertyDescriptor(options, name) ?? {};
-    Object.defineProperty(options, name, { get: () => current()[name], enumerable, configurable: true });
+    Object.defineProperty(options, name, {
+      get: () => current()[name],
+      // A connector or a subclass of the client may assign its own credentials before each login.
+      set(this: object, value: unknown) {
+        Object.defineProperty(this, name, { value, writable: true, enumerable, configurable: true });
+      },
+      enumerable,
+      configurable: true,
+    });
   }
   return options;
 }
