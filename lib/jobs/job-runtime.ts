@@ -68,7 +68,7 @@ export interface JobRuntimeOptions {
 /** The components that all jobs of one lock service share. `LockModule` injects it into decorated instances. */
 export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
   readonly context: RuntimeContext;
-  readonly registry = new JobRegistry((first, second) => this.onNameClash(first, second));
+  readonly registry = new JobRegistry();
   readonly times: CronTicks;
   readonly duplicates: DuplicateRunDetector;
   readonly patterns: PatternWarnings;
@@ -267,6 +267,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     if (this.handlers[0]) this.requireRecords(`${this.handlers[0].site} is a job handler`);
     const hasWork = this.registry.size + this.handlers.length > 0 || this.hasScheduled;
     if (hasWork || this.failures.hasListeners) await this.recording.open();
+    this.logNameClashes();
     if (this.handlers.length > 0)
       this.context.startup.afterBootstrap(() => this.stored?.runner.start(), '@JobHandler');
     for (const job of this.registry.all) this.schedule(job);
@@ -297,10 +298,14 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     return this.scheduler.inBackground(() => this.context.shutdown.track(run));
   }
 
-  /** Jobs meet only in their records, so two of one name run as if alone if neither has any. */
-  private onNameClash(first: JobDefinition, second: JobDefinition): void {
-    if (this.whyNoRecords === undefined && (first.isRecorded || second.isRecorded))
-      this.runLog.nameClash(first.name, siteOf(first), siteOf(second));
+  /**
+   * Jobs meet only in their records, so two of one name run as if alone if neither has any. Call after the records have
+   * been opened, because only a backend that has started can tell whether it stores them.
+   */
+  private logNameClashes(): void {
+    for (const [first, second] of this.registry.takeNameClashes())
+      if (this.whyNoRecords === undefined && (first.isRecorded || second.isRecorded))
+        this.runLog.nameClash(first.name, siteOf(first), siteOf(second));
   }
 
   /** The `@JobHandler` methods of this lock service. */
@@ -382,6 +387,7 @@ export class JobRuntime implements JobTracker, SharedJobs<TickCall> {
     this.registry.enableStarted();
     if (this.registry.size === 0) return;
     await this.recording.open();
+    this.logNameClashes();
     for (const job of this.registry.all.filter(({ declared }) => declared)) {
       this.schedule(job);
       this.recording.supervisor?.onJobChanged(job);

@@ -4,7 +4,6 @@ import type { RootContext } from '../common/root-context.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
-import { runAutomatically } from '../nest/invocation/automatic-calls.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { describeError } from '../common/describe-error.js';
 import { quote } from '../common/errors.js';
@@ -154,7 +153,7 @@ class SignalMethod implements SignalSubscriber {
     const { site, note, call } = this.method;
     const values = valuesIn(note.pattern, envelope.name).filter((_, index) => note.isNamed[index]);
     try {
-      await this.hangs.watch(site, () => runAutomatically(() => call(signalOf(envelope), ...values)));
+      await this.hangs.watch(site, () => call(signalOf(envelope), ...values));
     } catch (error) {
       this.context.log.warn(
         `${site} failed to handle the signal ${quote(envelope.name)}: ${describeError(error).error}`,

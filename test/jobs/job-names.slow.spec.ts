@@ -71,13 +71,20 @@ describe('two scheduled methods with one job name', () => {
 
 describe('a class name that a bundler has generated', () => {
   it.each(GUARDS)('causes one warning for a scheduled method with %s', async (_, guard) => {
-    await fixture.start(() => [job('Mails2', cron(), guard('a'))]);
-    expect(fixture.logged).toEqual([expect.stringMatching(/job Mails2\.run contains a class name.*bundler/)]);
+    await fixture.start(() => [job('Mails$1', cron(), guard('a'))]);
+    expect(fixture.logged).toEqual([
+      expect.stringMatching(/job Mails\$1\.run contains a class name.*bundler/),
+    ]);
+  });
+
+  it('is not suspected in a handwritten name that ends in digits', async () => {
+    await fixture.start(() => [job('SyncOffice365', cron(), LeaderOnly())]);
+    expect(fixture.logged).toEqual([]);
   });
 
   it('causes none without a schedule, or if the job has a name of its own', async () => {
-    const named = job('Mails3', cron(), LeaderOnly(), OncePerTick({ job: 'mails' }));
-    await fixture.start(() => [job('Mails2', LeaderOnly()), named]);
+    const named = job('Mails$2', cron(), LeaderOnly(), OncePerTick({ job: 'mails' }));
+    await fixture.start(() => [job('Mails$1', LeaderOnly()), named]);
     expect(fixture.logged).toEqual([]);
   });
 });

@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Inject, type Type } from '@nestjs/common';
 import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { JobHandler, LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
+import { runAsRoute } from '../../lib/nest/requests/route-calls.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';
@@ -56,7 +57,7 @@ describe('a direct call of a @OncePerTick method', () => {
 describe.each<[string, () => MethodDecorator]>([
   ['@LeaderOnly', () => LeaderOnly()],
   ['@Sharded', () => Sharded({ group: 'imports', shards: 1 }) as MethodDecorator],
-])('a direct call of a %s method on the instance that does not run it', (_name, guard) => {
+])('a route that calls a %s method on the instance that does not run it', (_name, guard) => {
   it.each<[string, () => MethodDecorator]>([
     ['@Cron', () => Cron('0 5 * * *')],
     ['@Interval', () => Interval(3_600_000)],
@@ -64,7 +65,7 @@ describe.each<[string, () => MethodDecorator]>([
   ])('with %s warns once, and names a trigger that runs it', async (_timer, timer) => {
     const both = [await start([timer(), guard()]), await start([timer(), guard()])];
     await fixture.pass(30_000);
-    for (const one of [...both, ...both]) await one.call();
+    for (const one of [...both, ...both]) await runAsRoute(() => one.call());
     expect([fixture.ran.length, fixture.logged]).toEqual([
       2,
       [expect.stringMatching(/^Job\.run was called directly and did not run.*trigger\("Job\.run"\)/)],
@@ -78,7 +79,8 @@ describe.each<[string, () => MethodDecorator]>([
   it('warns if the application fires the timer itself', async () => {
     const both = [await start([nightly(), guard()]), await start([nightly(), guard()])];
     await fixture.pass(30_000);
-    for (const { app } of both) await app.get(SchedulerRegistry).getCronJob('nightly').fireOnTick();
+    for (const { app } of both)
+      await runAsRoute(() => app.get(SchedulerRegistry).getCronJob('nightly').fireOnTick());
     await fixture.pass(1_000);
     expect(fixture.logged).toEqual([expect.stringContaining('Job.run was called directly')]);
   });
@@ -86,7 +88,7 @@ describe.each<[string, () => MethodDecorator]>([
   it('is silent without a schedule', async () => {
     const both = [await start([guard()]), await start([guard()])];
     await fixture.pass(30_000);
-    for (const one of both) await one.call();
+    for (const one of both) await runAsRoute(() => one.call());
     expect([fixture.ran.length, fixture.logged]).toEqual([1, []]);
   });
 
@@ -108,7 +110,7 @@ describe.each<[string, () => MethodDecorator]>([
         }
 
         async call(): Promise<void> {
-          await Promise.resolve();
+          await new Promise((resolve) => setTimeout(resolve, 2_000));
           calls++;
           await this.job.run();
         }

@@ -37,10 +37,10 @@ class Api {
   }
 }
 
-async function startFollower(hasScheduler = true): Promise<HttpApp> {
+async function startFollower(hasScheduler = true, strict = true): Promise<HttpApp> {
   const server = new MemoryServer();
   const start = (scheduler: boolean): Promise<HttpApp> => {
-    const modules = [LockModule.forRoot({ backend: memory({ server }) }), SignalModule.forRoot()];
+    const modules = [LockModule.forRoot({ backend: memory({ server }), strict }), SignalModule.forRoot()];
     const imports = scheduler ? [...modules, ScheduleModule.forRoot()] : modules;
     return serve({ imports, controllers: [Api], providers: [Backups] });
   };
@@ -50,8 +50,12 @@ async function startFollower(hasScheduler = true): Promise<HttpApp> {
   return follower;
 }
 
-it.each([true, false])('a route warns once (scheduler in its process: %s)', async (hasScheduler) => {
-  const { post } = await startFollower(hasScheduler);
+it.each([
+  [true, true],
+  [true, false],
+  [false, true],
+])('a route warns once (scheduler in its process: %s, strict: %s)', async (hasScheduler, strict) => {
+  const { post } = await startFollower(hasScheduler, strict);
   expect([(await post('/')).status, (await post('/')).status, calls.run]).toEqual([201, 201, 0]);
   expect(log.warn).toEqual([
     expect.stringMatching(/^Backups\.create was called directly.*trigger\("Backups\.create"\)/),

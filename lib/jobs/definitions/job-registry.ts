@@ -3,16 +3,17 @@ import { providerIdentity, targetOf } from '../../nest/internals/instrumented-pr
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { JobDefinition } from './job-definition.js';
 
+/** An enabled job, and another method's job of the same name. */
+type NameClash = readonly [first: JobDefinition, second: JobDefinition];
+
 /** Holds the jobs of one process. */
 export class JobRegistry {
   private readonly enabled = new Map<string, JobDefinition>();
   /** Jobs declared with `disabled: true` whose timers have not been started. */
   private readonly disabled = new Map<string, JobDefinition>();
   private readonly methods = new WeakMap<object, Map<string | symbol, JobDefinition>>();
+  private readonly nameClashes: NameClash[] = [];
   private list: readonly JobDefinition[] | undefined;
-
-  /** @param onNameClash called with an enabled job and another method's job of the same name */
-  constructor(private readonly onNameClash?: (first: JobDefinition, second: JobDefinition) => void) {}
 
   /** The same array until a job is added or removed. */
   get all(): readonly JobDefinition[] {
@@ -42,7 +43,7 @@ export class JobRegistry {
   addDecorated(job: JobDefinition, instance: object, property: string | symbol, isDisabled: boolean): void {
     if (this.get(job.name)?.plan.isRegistered) throw nameInUse(job.name);
     if (isDisabled) this.disabled.set(job.name, this.disabled.get(job.name) ?? job);
-    else if (this.enabled.has(job.name)) this.reportClash(job);
+    else if (this.enabled.has(job.name)) this.noteClash(job);
     else this.set(job);
     const identity = providerIdentity(instance);
     const methods = this.methods.get(identity) ?? new Map<string | symbol, JobDefinition>();
@@ -71,15 +72,20 @@ export class JobRegistry {
     for (const job of this.disabled.values()) {
       if (!job.isStarted()) continue;
       this.disabled.delete(job.name);
-      this.reportClash(job);
+      this.noteClash(job);
       this.set(job);
     }
   }
 
+  /** Returns the clashes that have been found since the last call. */
+  takeNameClashes(): readonly NameClash[] {
+    return this.nameClashes.splice(0);
+  }
+
   /** A class that is provided twice adds the same job twice, which is no clash. */
-  private reportClash(job: JobDefinition): void {
+  private noteClash(job: JobDefinition): void {
     const first = this.enabled.get(job.name);
-    if (first && first !== job) this.onNameClash?.(first, job);
+    if (first && first !== job) this.nameClashes.push([first, job]);
   }
 
   private set(job: JobDefinition): void {

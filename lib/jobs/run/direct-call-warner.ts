@@ -3,12 +3,10 @@ import { WarnOnce } from '../../common/warn-once.js';
 import { guardsOf } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { isAutomaticCall } from '../../nest/invocation/automatic-calls.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
-import { hasRefusedPatch } from '../../nest/patching/patches.js';
+import { isInRoute } from '../../nest/requests/route-calls.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
-import { isInTick } from '../schedule/trigger.js';
 import { wallNowMs } from '../wall-clock.js';
 
 /** The calls of a shorter interval can arrive together, as after the wait for a first election. */
@@ -21,7 +19,7 @@ export class DirectCallWarner {
   /** By job, for intervals. */
   private readonly lastSkipsMs = new Map<string, number>();
 
-  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'shutdown' | 'startup'>) {}
+  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'shutdown'>) {}
 
   /** Call when a call of `@OncePerTick` that no cron timer has made is skipped. */
   onSkipped({ site, schedule, settings: { job } }: TickCall, why: string): void {
@@ -30,13 +28,11 @@ export class DirectCallWarner {
   }
 
   /**
-   * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip, unless every instance makes
-   * this call, so that another one runs it: during startup, in a job or timer, or for a signal.
+   * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip if a route has made the call.
+   * Any other caller may run on every instance, so that one of them does the work.
    */
   warningFor(call: ScheduledCall): ((why: string) => void) | undefined {
-    const isInJob = runStorage.getStore() !== undefined || isInTick() || isAutomaticCall();
-    // A tick has no mark if the scheduler could not be wrapped.
-    if (isInJob || !this.context.startup.isComplete || hasRefusedPatch('@nestjs/schedule')) return undefined;
+    if (!isInRoute() || runStorage.getStore()) return undefined;
     return (why) => this.warn(call.site, jobNameOf(call), why);
   }
 

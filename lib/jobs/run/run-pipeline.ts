@@ -102,7 +102,7 @@ export class RunPipeline {
     };
     try {
       const refusal = this.lifecycleRefusalOf(run) ?? this.duplicateRefusalOf(run) ?? timerRefusalOf(run);
-      const onWrongInstance = this.directCalls.warningFor(call);
+      const onWrongInstance = run.kind === 'tick' ? undefined : this.directCalls.warningFor(call);
       return refusal ? skip(refusal) : await admit({ ...this.stepsOf(run), enter, onWrongInstance });
     } catch (error) {
       // Cancelling a run aborts its wait for an inner lock. The run then counts as skipped, not as failed.

@@ -6,7 +6,7 @@ import { LockConfigurationError } from '../../common/errors.js';
 import type { GuardKind } from '../../nest/discovery/guard-record.js';
 import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import { admitsRuns, type Guard } from './guard.js';
-import { hasUnstableName } from '../../nest/discovery/mangled-name.js';
+import { hasBundledName, hasUnstableName } from '../../nest/discovery/mangled-name.js';
 import { returnsObservable } from '../../nest/invocation/late-observable.js';
 
 /** One guarded method of an application. */
@@ -78,7 +78,7 @@ function methodsOf(
       warnings.push(mangledNameWarning(site, subject, kind));
     // `@OncePerTick` names its job in its subject
     const isNamedJob = guards.some((one) => one.property === property && one.kind === 'once-per-tick');
-    if (schedule && admitsRuns(kind) && !isNamedJob && hasUnstableName(type, types))
+    if (schedule && admitsRuns(kind) && !isNamedJob && hasBundledName(type, types))
       warnings.push(mangledJobWarning(site));
     return { kind, site, subject, schedule, instances: size, warnings };
   });

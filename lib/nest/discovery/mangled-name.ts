@@ -18,6 +18,14 @@ export function hasUnstableName(type: Class, others: readonly Class[]): boolean 
   return isMangled(type) || (mayBeMangled(type) && others.some(isRenamedDuplicate));
 }
 
+/** Like {@link hasUnstableName}, but accepts the digits of a name such as `Office365` if no bundler has emitted the class. */
+export function hasBundledName(type: Class, others: readonly Class[]): boolean {
+  const source = sourceOf(type);
+  const isHandwritten =
+    /^[A-Z][A-Za-z]*\d+$/.test(type.name) && !NAMELESS.test(source) && !MINIFIED.test(source);
+  return !isHandwritten && hasUnstableName(type, others);
+}
+
 function isMangled(type: Class): boolean {
   const { name } = type;
   return NUMBERED.test(name) || (name.length <= MAX_MINIFIED_LENGTH && MINIFIED.test(sourceOf(type)));

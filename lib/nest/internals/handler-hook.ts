@@ -10,11 +10,12 @@ import { hasLockInterceptors, lockInterceptorOptions } from '../discovery/interc
 import { propertyOf } from '../discovery/method-property.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
 import { reportAbandonment } from '../requests/abandoned-call.js';
-import { prototypesReaching } from '../requests/boundary-demand.js';
+import { hasPlacedJob, prototypesReaching } from '../requests/boundary-demand.js';
 import { adoptCarriedTransactions } from '../requests/carried-transactions.js';
 import { runAsHandler, type HandlerCall } from '../requests/handler-call.js';
 import { rabbitMqDeliveryOf } from '../requests/rabbitmq-delivery.js';
 import { followedByInterceptor, trackHandler } from '../requests/handler-tracking.js';
+import { runAsRoute } from '../requests/route-calls.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
 import { shielded } from '../requests/shielded-interceptors.js';
 import { isHandlerMethod } from './handler-metadata.js';
@@ -56,6 +57,8 @@ const selective = new WeakSet<ModulesContainer>();
 const lockUsers = new WeakSet<object>();
 /** The prototypes for which `lockUsers` has been determined. Any other may reach a lock. */
 const analysed = new WeakSet<object>();
+/** The prototypes whose routes can call a leader-only or sharded job, which then warns if it is skipped. */
+const jobCallers = new WeakSet<object>();
 /** The results of `needsHandlerCall`, by prototype. */
 const callUsers = new WeakMap<object, boolean>();
 
@@ -91,6 +94,8 @@ export class HandlerHook {
     if (!this.hosts && !PATCHES.requests.isRefused && this.isNeeded)
       nestLogSink('LockService').warn(UNSUPPORTED_NEST);
     const { modules } = this.providers;
+    if (this.providers.decorated().some(({ prototype }) => hasPlacedJob(prototype)))
+      for (const one of prototypesReaching('placed-job', modules)) if (one) jobCallers.add(one);
     const needing = selective.has(modules) ? prototypesReaching('request-locks', modules) : undefined;
     this.register((prototype) => needing?.has(prototype) === true);
     if (!needing) return;
@@ -209,7 +214,9 @@ function observeRequests(intercept: Consumer['intercept'], hosts: Hosts): Consum
     const call: HandlerCall = { type, args, prototype, method, property: propertyOf(instance, method) };
     // An async context has a cost, so only the decorators that use the call get one.
     const isCallNeeded = rabbitMqDeliveryOf(call) !== undefined || needsHandlerCall(prototype);
-    const run = isCallNeeded ? () => runHandler(call, next) : next;
+    const isMarked = (type === 'http' || type === 'graphql') && jobCallers.has(prototype);
+    const body = isMarked ? () => runAsRoute(next) : next;
+    const run = isCallNeeded ? () => runHandler(call, body) : body;
     const handler = interceptors?.length ? () => trackHandler(method, run) : run;
     // A request gets a scope if its instance or class is registered for one. While manual transactions are tracked, so
     // does any request whose class can reach a lock.

@@ -60,7 +60,7 @@ export interface AdmissionSteps<G = CallGrant> {
    * tick. But other code may hold the key, so the tick is remembered, and recorded as skipped if no run appears.
    */
   decline(key: string, why: string): void;
-  /** Call if the work belongs to another instance. Set only for the application's own call, which then runs nowhere. */
+  /** Call if the work belongs to another instance. Set only for a route's own call, which then runs nowhere. */
   readonly onWrongInstance?: ((why: string) => void) | undefined;
 }
 

@@ -1,21 +1,23 @@
-/** Finds the classes whose requests can reach certain locks, so that other requests need no scope. */
+/** Finds the classes whose requests can reach certain locks or jobs, so that other requests need no scope. */
 import { Scope } from '@nestjs/common';
 import { LazyModuleLoader, ModuleRef, ModulesContainer } from '@nestjs/core';
+import { hasMethods } from '../../common/reflection.js';
 import { guardsOf } from '../discovery/guard-record.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { mayHaveRecords } from '../discovery/method-records.js';
 import { prototypeOf } from '../discovery/nest-providers.js';
 import { dependenciesOf, globalEnhancersOf, type Wrapper } from '../internals/dependency-graph.js';
+import { methodOf, scheduleOf } from '../internals/schedule.js';
 import { isLockServiceToken } from '../tokens/lock.tokens.js';
 
 /** These give access to any provider at run time. A CQRS bus finds its handlers this way. */
 const LOCATORS: ReadonlySet<unknown> = new Set([ModuleRef, ModulesContainer, LazyModuleLoader]);
 
-/** `request-locks` are those with `holdUntil: 'request'`. */
-type Wanted = 'request-locks' | 'any-lock';
+/** `request-locks` are those with `holdUntil: 'request'`. A `placed-job` runs only on a leader or an owner of shards. */
+type Wanted = 'request-locks' | 'any-lock' | 'placed-job';
 
 /**
- * Returns the prototypes of the providers and controllers that declare such a lock or can call a lock service,
+ * Returns the prototypes of the providers and controllers that declare such a lock or job, or can call a lock service,
  * themselves or through a dependency or enhancer. Call it after Nest has created the instances.
  */
 export function prototypesReaching(
@@ -46,6 +48,15 @@ export function prototypesReaching(
   return new Set((globals.some((one) => needing.has(one)) ? hosts : [...needing]).map(prototypeOf));
 }
 
+export function hasPlacedJob(prototype: object | undefined): boolean {
+  if (!prototype) return false;
+  return guardsOf(prototype).some(
+    ({ kind, property }) =>
+      (kind === 'leader-only' || kind === 'sharded') &&
+      scheduleOf(methodOf(prototype, property)) !== undefined,
+  );
+}
+
 function decoratedPrototypeOf(wrapper: Wrapper): object | undefined {
   const prototype = prototypeOf(wrapper);
   return prototype && mayHaveRecords(prototype) ? prototype : undefined;
@@ -55,6 +66,9 @@ function isSource(wrapper: Wrapper, prototype: object | undefined, wanted: Wante
   if (isLockServiceToken(wrapper.token) || LOCATORS.has(wrapper.token)) return true;
   // Nest 11 resolves the dependencies of a request-scoped provider only on its first request.
   if (wrapper.scope === Scope.REQUEST) return true;
+  // The scheduler's registry can fire any job.
+  if (wanted === 'placed-job')
+    return hasMethods(prototypeOf(wrapper), 'getCronJobs') || hasPlacedJob(prototype);
   if (!prototype) return false;
   const declared = [lockInterceptorOptions(prototype), ...guardsOf(prototype).map(({ lock }) => lock)];
   return declared.some((options) => options && (options.holdUntil === 'request' || wanted === 'any-lock'));
