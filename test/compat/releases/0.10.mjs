@@ -12,6 +12,17 @@ export default {
   replacements: previous.replacements,
   changes: [
     {
+      file: 'locks/failing-callbacks.e2e.*',
+      titles: ['that throws is logged, retried and dead-lettered'],
+      note: 'is now logged at the level `error`',
+    },
+    {
+      file: '{jobs/record-faults,queues/model}.*',
+      titles: ['truncates long errors and marks them', 'truncates a long error and accepts any characters'],
+      note: 'keeps its beginning and its end',
+    },
+    { file: 'cli/jobs.*', titles: ['pauses, resumes and triggers a job'], note: 'name the user' },
+    {
       file: 'storage/formats.*',
       titles: ['change only with their version'],
       internal: 'the versions and fingerprints of the SQL routines',

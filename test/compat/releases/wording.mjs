@@ -27,6 +27,7 @@ export function renameTerms(source) {
 }
 
 const REWORDED = {
+  'because a consumer rejected it': 'because it was rejected',
   'in unit tests use provideLocks()': 'in unit tests use LockTestingModule or provideLocks()',
   'provideLocks() from nestjs-interlock/testing. Nothing':
     'provideLocks() from nestjs-interlock/testing, or call its passThroughByDefault() in a setup file. Nothing',
