@@ -153,7 +153,8 @@ groups:
           summary: 'The queue {{ $labels.interlock_queue }} has dead letters. Retry or delete them.'
           runbook_url: 'docs/operations/troubleshooting.md#deadletters'
 
-      # The age is 0 while every waiting message is blocked by its key. Such a backlog counts if it does not shrink.
+      # The age is 0 while every waiting message is blocked by its key. Such a backlog counts if it does not shrink, and
+      # no handler has completed. A handler that pushes its successor keeps the backlog at 1.
       - alert: QueueBacklog
         expr: >-
           max by (job, interlock_name, interlock_queue)
@@ -164,6 +165,10 @@ groups:
           (min_over_time(interlock_queue_depth{interlock_state="waiting"}[5m])) > 0
           and max by (job, interlock_name, interlock_queue)
           (resets(interlock_queue_depth{interlock_state="waiting"}[5m])) == 0
+          and max by (job, interlock_name, interlock_queue)
+          (interlock_queue_depth{interlock_state="waiting"} offset 5m) > 0
+          unless sum by (job, interlock_name, interlock_queue)
+          (increase({__name__=~"interlock_queue_process_duration(_seconds)?_count", interlock_outcome="completed"}[5m])) > 0
         for: 5m
         keep_firing_for: 3m
         labels:

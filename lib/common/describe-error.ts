@@ -3,7 +3,11 @@ import { show } from './errors.js';
 
 const MAX_MESSAGE_LENGTH = 500;
 const MAX_STACK_LENGTH = 1_500;
+/** Far more than a statement with its reason, but an error may also quote a whole response body. */
+const MAX_LOGGED_LENGTH = 16_000;
 const MAX_ERRORS = 5;
+/** Drizzle appends the values of a statement to its message, and they may be secrets. */
+const QUERY_PARAMETERS = /^(Failed query: .*?)\nparams: .*/s;
 
 /** The description of a thrown value. */
 export interface ErrorDescription {
@@ -13,15 +17,14 @@ export interface ErrorDescription {
   readonly stack?: string;
 }
 
-/** The whole description, for the log. */
+/** The description for the log. */
 export function describeError(thrown: unknown): ErrorDescription {
-  return describe(thrown, Infinity);
+  return describe(thrown, MAX_LOGGED_LENGTH, MAX_LOGGED_LENGTH);
 }
 
 /** The description of limited size that job records and dead letters store. */
 export function describeForStorage(thrown: unknown): ErrorDescription {
-  const description = describe(thrown, MAX_STACK_LENGTH);
-  return { ...description, error: abridgeForStorage(description.error) };
+  return describe(thrown, MAX_MESSAGE_LENGTH, MAX_STACK_LENGTH);
 }
 
 export function abridgeForStorage(message: string): string {
@@ -34,14 +37,17 @@ export function truncate(text: string, length: number): string {
 }
 
 /** Reads only messages, codes and stacks: other properties, such as request headers, may hold secrets. */
-function describe(thrown: unknown, maxStackLength: number): ErrorDescription {
+function describe(thrown: unknown, maxLength: number, maxStackLength: number): ErrorDescription {
   try {
     const chain = chainOf(thrown);
-    const error = chain
-      .map(messageOf)
+    const messages = chain
+      .map((one) => withoutParameters(messageOf(one)))
       .reduce((text, next) => (text.includes(next) ? text : `${text}: ${next}`));
     const stack = chain.map((one) => truncate(stackOf(one), maxStackLength)).join('\nCaused by: ');
-    return { error, ...(chain.some((one) => textAt(one, 'stack')) && { stack }) };
+    return {
+      error: abridge(messages, maxLength),
+      ...(chain.some((one) => textAt(one, 'stack')) && { stack }),
+    };
   } catch {
     return { error: 'The handler threw a value whose properties cannot be read.' };
   }
@@ -64,7 +70,13 @@ function messageOf(value: unknown): string {
 /** A long message must not push the frames out. */
 function stackOf(value: unknown): string {
   const message = messageOf(value);
-  return (textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(message));
+  return (textAt(value, 'stack') ?? message).replace(message, () =>
+    abridgeForStorage(withoutParameters(message)),
+  );
+}
+
+function withoutParameters(message: string): string {
+  return message.replace(QUERY_PARAMETERS, '$1');
 }
 
 function textAt(value: unknown, property: string): string | undefined {

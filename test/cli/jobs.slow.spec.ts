@@ -159,14 +159,12 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect((await run('runs', 'poll5000')).output).toContain('are recorded yet');
   });
 
-  it('lists held locks before tick markers, and counts the markers that it leaves out', async () => {
+  it('lists held locks before tick markers, and leaves none out', async () => {
     for (let nth = 10; nth < 22; nth++) await locks.acquire(`tick:Job:${nth}`);
     await using _ = await locks.acquire('zone:1');
     const lines = (await run('ls')).output.trimEnd().split('\n');
-    expect(lines).toHaveLength(13);
+    expect(lines).toHaveLength(14);
     expect(lines[1]).toMatch(/^zone:1 /);
-    expect(lines[12]).toBe('Not shown: 2 more tick markers; `ls tick:` lists all.');
-    expect((await run('ls', 'tick:')).output.match(/^tick:/gm)).toHaveLength(12);
     expect(JSON.parse((await run('ls', '--json')).output)).toHaveLength(13);
   });
 

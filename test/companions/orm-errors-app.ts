@@ -38,7 +38,11 @@ const address = z.object({
 });
 
 const FAILURES: Readonly<Record<string, () => Promise<unknown>>> = {
-  Drizzle: () => db.insert(customer).values({ id: 1 }).returning(),
+  Drizzle: () =>
+    db
+      .insert(customer)
+      .values({ id: 1, [columns[13]!]: 'hunter2' })
+      .returning(),
   Prisma: () => prisma.customer.create({ data: { id: 1 } }),
   TypeORM: () => typeOrm.query(`INSERT INTO customer (id, ${columns[0]}) VALUES (1, $1)`, ['hunter2']),
   Zod: () => address.parseAsync({ email: 'none' }),

@@ -190,11 +190,23 @@ function blockedKeyScenarios(): RuleScenario[] {
     [seriesOf('interlock_queue_oldest_age')('a')]: () => 0,
     [depth('waiting')('a')]: samples,
   });
+  const completed = seriesOf('interlock_queue_process_duration_count', 'interlock_outcome="completed"');
   const fires = [[15, 30 + KEEP_FIRING]] as const;
   return [
     { name: 'a key that stays blocked', series: waiting(during(5, 30, 1, 0)), fires },
     { name: 'a blocked key that grows', series: waiting(during(5, 30, Math.floor, 0)), fires },
     { name: 'a key that is blocked briefly', series: waiting(during(5, 13, 1, 0)), fires: [] },
+    {
+      name: 'a key whose handler pushes its successor',
+      series: { ...waiting(during(5, 30, 1, 0)), [completed('a')]: (minute) => Math.floor(minute * 60) },
+      fires: [],
+    },
+    {
+      name: 'a key that hangs after some work',
+      series: { ...waiting(during(5, 30, 1, 0)), [completed('a')]: (minute) => Math.min(minute, 1) },
+      fires,
+    },
+    { name: 'a key that is blocked briefly at startup', series: waiting(during(0, 8, 1, 0)), fires: [] },
     {
       name: 'a busy key',
       series: waiting(during(5, 30, (minute) => 1 + (Math.floor(minute) % 3), 0)),

@@ -23,10 +23,6 @@ import { msText, table, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { modeText, waitingText } from '../mode-text.js';
 
-const TICK_PREFIX = 'tick:';
-/** Each tick of a job leaves a marker for a while, and these would bury the locks that are held. */
-const MAX_TICK_MARKERS = 10;
-
 export async function ls(locks: Locks, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject } = call;
   const found: LockInfo[] = [];
@@ -35,7 +31,7 @@ export async function ls(locks: Locks, call: CommandCall, io: CommandIo): Promis
   found.sort((a, b) => (a.key < b.key ? -1 : 1));
   const which = subject ? ` starting with ${quote(subject)}` : '';
   const none = `No locks${which} ${unmatched.length > 0 ? 'are known to ' : ''}have holders or waiters ${underPrefix(call)}.`;
-  io.print(found, () => (found.length === 0 ? none : listText(found, subject)));
+  io.print(found, () => (found.length === 0 ? none : listText(found)));
   if (unmatched.length > 0) io.note(unmatchedKeysText(subject ?? '', unmatched));
   return 0;
 }
@@ -84,28 +80,27 @@ export async function contention(locks: Locks, call: CommandCall, io: CommandIo)
   return problems.length > 0 ? 1 : 0;
 }
 
-/** Lists the locks that are in use first. The tick markers come last, and are limited unless the prefix selects them. */
-function listText(locks: readonly LockInfo[], prefix = ''): string[] {
-  const markers = locks.filter(isTickMarker);
+/**
+ * Lists the locks that are in use first, and the many tick markers last. None is left out, because the claim of a tick that
+ * is still running looks like a marker.
+ */
+function listText(locks: readonly LockInfo[]): string[] {
   const others = locks.filter((lock) => !isTickMarker(lock));
-  const omitted = prefix.startsWith(TICK_PREFIX) ? [] : markers.splice(MAX_TICK_MARKERS);
-  const shown = [...others.filter(isInUse), ...others.filter((lock) => !isInUse(lock)), ...markers];
+  const shown = [
+    ...others.filter(isInUse),
+    ...others.filter((lock) => !isInUse(lock)),
+    ...locks.filter(isTickMarker),
+  ];
   const head = ['KEY', 'MODE', 'HELD BY', 'FENCE', 'EXPIRES IN', 'WAITING', 'HELD FOR', 'METHOD'];
   const deadlocks = new Map(
     locks.toReversed().flatMap(({ deadlock }) => (deadlock ? [[cycleId(deadlock), deadlock]] : [])),
   );
-  return [
-    ...table(head, shown.map(rowOf)),
-    ...(omitted.length > 0
-      ? [`Not shown: ${countText(omitted.length, 'more tick marker')}; \`ls ${TICK_PREFIX}\` lists all.`]
-      : []),
-    ...[...deadlocks.values()].map(describeDeadlock),
-  ];
+  return [...table(head, shown.map(rowOf)), ...[...deadlocks.values()].map(describeDeadlock)];
 }
 
 /** The lock that keeps the runs of a job from overlapping has the same prefix, but no time. */
 function isTickMarker({ key }: LockInfo): boolean {
-  return key.startsWith(TICK_PREFIX) && !key.endsWith('/overlap');
+  return key.startsWith('tick:') && !key.endsWith('/overlap');
 }
 
 function isInUse({ holders, waiting }: LockInfo): boolean {

@@ -63,7 +63,7 @@ export async function listMessages(queues: QueueService, call: CommandCall, io: 
 
 export async function reject(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: queue = '', messageId: id = '', yes } = call;
-  const question = `Move ${quote(id)} to the dead letters of ${quote(queue)}? If it is in flight, its handler may keep running beside the next one.`;
+  const question = `Move ${quote(id)} to the dead letters of ${quote(queue)}? If a consumer has it, its handler may still start, or keep running beside the next one. Restart an instance whose handler hangs, to free its slot.`;
   const isConfirmed = yes || (await io.confirm(question));
   const rejected = isConfirmed && (await queues.reject(queue, id, `rejected by ${terminalUser()}`));
   const failure = isConfirmed

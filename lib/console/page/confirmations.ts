@@ -173,4 +173,4 @@ export const TRIGGER_WARNINGS = {
 } as const;
 
 export const IN_FLIGHT_WARNING =
-  'This message is in flight. Its handler is signalled to abort but not stopped, so it may keep running beside the next one.';
+  'This message is in flight. Its handler is signalled to abort but not stopped, so it may keep running beside the next one, or may still start if the message is prefetched. If the handler hangs, restart its instance to free its slot.';
