@@ -85,6 +85,22 @@ describe.each<[string, () => MethodDecorator]>([
     expect(fixture.logged).toEqual([expect.stringContaining('Job.run was called directly')]);
   });
 
+  it('is silent in the ticks of a cron job that a route has restarted', async () => {
+    let calls = 0;
+    const providers = (instance: Instance): Type[] => {
+      const Job = providerWith([nightly(), guard()], () => undefined) as Type<{ run(): Promise<void> }>;
+      const call = (): Promise<void> => (calls++, instance.app.get(Job).run());
+      return [Job, providerWith([Cron('*/10 * * * * *', { name: 'caller' })], call, 'Caller') as Type];
+    };
+    for (const { app } of [await fixture.start(providers), await fixture.start(providers)]) {
+      const timer = app.get(SchedulerRegistry).getCronJob('caller');
+      void timer.stop();
+      runAsRoute(() => timer.start());
+    }
+    await fixture.pass(40_000);
+    expect([calls, fixture.logged]).toEqual([8, []]);
+  });
+
   it('is silent without a schedule', async () => {
     const both = [await start([guard()]), await start([guard()])];
     await fixture.pass(30_000);
@@ -110,7 +126,9 @@ describe.each<[string, () => MethodDecorator]>([
         }
 
         async call(): Promise<void> {
-          await new Promise((resolve) => setTimeout(resolve, 2_000));
+          await new Promise((resolve) => {
+            setTimeout(resolve, 2_000);
+          });
           calls++;
           await this.job.run();
         }

@@ -129,7 +129,7 @@ describe('on PostgreSQL', () => {
   });
 
   it("a function of the application that shares the tables' prefix keeps its other schema", async () => {
-    await server.query(`CREATE SCHEMA own; CREATE FUNCTION own.interlock_purge_archive_v1() RETURNS void
+    await server.query(`CREATE SCHEMA own; CREATE FUNCTION own.interlock_purge_v1() RETURNS void
       LANGUAGE plpgsql AS 'BEGIN DELETE FROM "production"."interlock_orders"; END'`);
     await startAndStop(postgres(server.url, { schema: 'own' }));
     expect([(await namingProduction('own')).length, log.error]).toEqual([1, []]);

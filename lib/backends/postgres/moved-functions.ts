@@ -3,7 +3,9 @@
  * `ALTER SCHEMA … RENAME` nor a restore changes.
  */
 import { scripts as queueScripts } from '../../storage/sql/schema/queues/postgres/scripts.generated.js';
-import type { PostgresNames } from './postgres-names.js';
+import { QUEUE_TABLES } from '../../storage/sql/schema/queues/definitions.js';
+import { SCHEDULES } from '../../storage/sql/schema/schedules.js';
+import { TABLES, type PostgresNames } from './postgres-names.js';
 import { scripts as lockScripts } from './routines/scripts.generated.js';
 
 /** Only older releases have installed these. */
@@ -32,6 +34,10 @@ const FUNCTIONS = [
   ...FORMER_FUNCTIONS,
 ];
 
+const VERSIONED_FUNCTION = `(?:${FUNCTIONS.join('|')})_v[0-9]+`;
+/** The tables and functions to which the bodies of those functions refer. */
+const OBJECTS = [...TABLES, ...[...QUEUE_TABLES, SCHEDULES].map(({ part }) => part), VERSIONED_FUNCTION];
+
 type Namespace = Pick<PostgresNames, 'schema' | 'name'>;
 
 /** A schema that functions name instead of their own. */
@@ -41,9 +47,9 @@ export interface Origin {
   readonly breaksLocks: boolean;
 }
 
-/** A pattern for the start of a qualified table or function name, which captures the schema. */
+/** A pattern for the qualified name of one of our tables or functions. It captures the schema, and the rest after the prefix. */
 function referencePattern({ name }: Namespace): string {
-  return `'"([^"]+)"[.]"${name}_'`;
+  return `'"([^"]+)"[.]"${name}_(${OBJECTS.join('|')})"'`;
 }
 
 /** Covers all features and versions, because triggers and older releases still call older functions. */
@@ -51,8 +57,8 @@ function selectMoved(names: Namespace): string {
   const { schema, name } = names;
   const foreignText = `replace(prosrc, '"${schema}"."${name}_', '')`;
   return `SELECT oid, proname, proowner, substring(${foreignText} FROM ${referencePattern(names)}) AS origin FROM pg_proc
-     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_(${FUNCTIONS.join('|')})_v[0-9]+$'
-       AND strpos(${foreignText}, '"."${name}_') > 0`;
+     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_${VERSIONED_FUNCTION}$'
+       AND strpos(${foreignText}, '"."${name}_') > 0 AND ${foreignText} ~ ${referencePattern(names)}`;
 }
 
 /** An SQL expression for an {@link Origin} as JSON; NULL if all functions name their own schema. */
@@ -78,7 +84,7 @@ BEGIN
   PERFORM set_config('check_function_bodies', 'off', true);
   FOR v_function IN SELECT oid FROM (${selectMoved(names)}) AS moved WHERE pg_has_role(proowner, 'USAGE')
   LOOP
-    EXECUTE regexp_replace(pg_get_functiondef(v_function), ${referencePattern(names)}, '"${names.schema}"."${names.name}_', 'g');
+    EXECUTE regexp_replace(pg_get_functiondef(v_function), ${referencePattern(names)}, E'"${names.schema}"."${names.name}_\\\\2"', 'g');
   END LOOP;
 END $repair$;`;
 }

@@ -7,6 +7,7 @@ import { runStorage } from '../../nest/invocation/run-storage.js';
 import { isInRoute } from '../../nest/requests/route-calls.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
+import { isInTick } from '../schedule/trigger.js';
 import { wallNowMs } from '../wall-clock.js';
 
 /** The calls of a shorter interval can arrive together, as after the wait for a first election. */
@@ -29,10 +30,10 @@ export class DirectCallWarner {
 
   /**
    * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip if a route has made the call.
-   * Any other caller may run on every instance, so that one of them does the work.
+   * Any other caller may run on every instance, so that one of them does the work. So may a timer that a route has restarted.
    */
   warningFor(call: ScheduledCall): ((why: string) => void) | undefined {
-    if (!isInRoute() || runStorage.getStore()) return undefined;
+    if (!isInRoute() || isInTick() || runStorage.getStore()) return undefined;
     return (why) => this.warn(call.site, jobNameOf(call), why);
   }
 

@@ -24,10 +24,17 @@ export type Trigger =
   | { readonly timer: CronTimer }
   | { readonly job: string; readonly tick: FiredTick & TickListener };
 
-const storage = privateSlot<{ trigger: Trigger | undefined }>('trigger');
+const storage = privateSlot<{ trigger: Trigger | undefined; readonly isTick: boolean }>('trigger');
 
 export function withTrigger<T>(trigger: Trigger | undefined, call: () => T): T {
-  return trigger || storage.getStore() ? storage.run({ trigger }, call) : call();
+  return trigger || storage.getStore()
+    ? storage.run({ trigger, isTick: trigger !== undefined }, call)
+    : call();
+}
+
+/** Whether the caller is part of any tick, also of a cron job that has no guard. */
+export function isInTick(): boolean {
+  return storage.getStore()?.isTick === true;
 }
 
 /** Returns the caller's trigger if it matches, and only once: the calls that a job makes are direct calls. */
