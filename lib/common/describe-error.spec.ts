@@ -6,3 +6,22 @@ it('limits the logged description of an error that quotes a huge body, and keeps
   expect(error).toMatch(/ is invalid$/);
   expect(error.length + stack.length).toBeLessThan(32_000);
 });
+
+const query = Object.assign(
+  new Error('Failed query: insert\nparams: 1,hunter2', { cause: new Error('duplicate key') }),
+  {
+    params: [1, 'hunter2'],
+  },
+);
+
+it.each([
+  ['itself', query],
+  [
+    'a wrapper that repeats it',
+    new Error(`Import failed: ${query.message}: duplicate key`, { cause: query }),
+  ],
+])("leaves a statement's parameters out of %s, and keeps the reason", (_, thrown) => {
+  const { error, stack } = describeError(thrown);
+  expect(error).toMatch(/Failed query: insert: duplicate key$/);
+  expect(`${error} ${stack}`).not.toContain('hunter2');
+});

@@ -6,8 +6,6 @@ const MAX_STACK_LENGTH = 1_500;
 /** Far more than a statement with its reason, but an error may also quote a whole response body. */
 const MAX_LOGGED_LENGTH = 16_000;
 const MAX_ERRORS = 5;
-/** Drizzle appends the values of a statement to its message, and they may be secrets. */
-const QUERY_PARAMETERS = /^(Failed query: .*?)\nparams: .*/s;
 
 /** The description of a thrown value. */
 export interface ErrorDescription {
@@ -40,10 +38,12 @@ export function truncate(text: string, length: number): string {
 function describe(thrown: unknown, maxLength: number, maxStackLength: number): ErrorDescription {
   try {
     const chain = chainOf(thrown);
+    const parameters = chain.flatMap(parametersOf);
+    const redact = (text: string): string => parameters.reduce((rest, one) => rest.replaceAll(one, ''), text);
     const messages = chain
-      .map((one) => withoutParameters(messageOf(one)))
+      .map((one) => redact(messageOf(one)))
       .reduce((text, next) => (text.includes(next) ? text : `${text}: ${next}`));
-    const stack = chain.map((one) => truncate(stackOf(one), maxStackLength)).join('\nCaused by: ');
+    const stack = chain.map((one) => truncate(stackOf(one, redact), maxStackLength)).join('\nCaused by: ');
     return {
       error: abridge(messages, maxLength),
       ...(chain.some((one) => textAt(one, 'stack')) && { stack }),
@@ -68,15 +68,16 @@ function messageOf(value: unknown): string {
 }
 
 /** A long message must not push the frames out. */
-function stackOf(value: unknown): string {
-  const message = messageOf(value);
-  return (textAt(value, 'stack') ?? message).replace(message, () =>
-    abridgeForStorage(withoutParameters(message)),
-  );
+function stackOf(value: unknown, redact: (text: string) => string): string {
+  const message = redact(messageOf(value));
+  return redact(textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(message));
 }
 
-function withoutParameters(message: string): string {
-  return message.replace(QUERY_PARAMETERS, '$1');
+/** The text with which Drizzle appends a statement's values to its message. They may be secrets, and wrappers repeat them. */
+function parametersOf(value: unknown): string[] {
+  const { params } = Object(value) as { params?: unknown };
+  const isPrinted = Array.isArray(params) && messageOf(value).includes('\nparams: ');
+  return isPrinted ? [`\nparams: ${String(params)}`] : [];
 }
 
 function textAt(value: unknown, property: string): string | undefined {
