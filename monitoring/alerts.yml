@@ -168,7 +168,8 @@ groups:
           and max by (job, interlock_name, interlock_queue)
           (interlock_queue_depth{interlock_state="waiting"} offset 5m) > 0
           unless sum by (job, interlock_name, interlock_queue)
-          (increase({__name__=~"interlock_queue_process_duration(_seconds)?_count", interlock_outcome="completed"}[5m])) > 0
+          (increase(interlock_queue_process_duration_count{interlock_outcome="completed"}[5m])
+          or increase(interlock_queue_process_duration_seconds_count{interlock_outcome="completed"}[5m])) > 0
         for: 5m
         keep_firing_for: 3m
         labels:
