@@ -112,14 +112,15 @@ export class VisibilityRenewer {
     this.releasePrefetched(prefetched);
     if (remainingMs < MIN_REMAINING_SHARE * ttlMs) return undefined;
     const hold = this.leaseOn({ ...grant, sentAtMs: deadlineMs - deadlineOf(0, ttlMs) }, true);
-    hold.stragglerTtlMs = renewal ? ttlMs : stragglerTtlMs;
+    if (renewal) hold.expectStraggler(ttlMs);
+    else if (stragglerTtlMs !== undefined) hold.expectStraggler(stragglerTtlMs);
     this.renewer.add(hold);
     return hold;
   }
 
   releasePrefetched(hold: MessageLease): void {
     this.prefetched.remove(hold);
-    if (hold.state === 'held') hold.state = 'released';
+    hold.markReleased();
   }
 
   extend(hold: MessageLease, visibilityMs: number): Promise<boolean> {
@@ -134,7 +135,7 @@ export class VisibilityRenewer {
   /** Stops renewing a message that is being settled. */
   release(hold: MessageLease): void {
     this.renewer.remove(hold);
-    if (hold.state === 'held') hold.state = 'released';
+    hold.markReleased();
   }
 
   /**

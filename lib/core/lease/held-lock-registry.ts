@@ -92,16 +92,16 @@ export class HeldLockRegistry implements LeaseHost {
     const { name, waitQueue, options, sinceMs } = request;
     const { lasting } = request.call;
     const hold = new HeldLock(name, grant, options.renew, options.minHoldMs, this.settings.clock, waitQueue);
-    hold.uncertain = uncertain;
     hold.pattern = options.pattern;
     hold.backendName = this.backendName;
     hold.isKnownToLast = lasting !== undefined;
-    hold.wasPassedOn = offer !== undefined;
     const localHandoffMs = handoffWindowMs(options);
-    if (localHandoffMs > 0)
-      hold.handoffWindow =
-        offer?.handoffWindow ??
-        new HandoffWindow(grant.sentAtMs, this.settings.clock.now() + localHandoffMs, localHandoffMs);
+    const handoffWindow =
+      localHandoffMs > 0
+        ? (offer?.handoffWindow ??
+          new HandoffWindow(grant.sentAtMs, this.settings.clock.now() + localHandoffMs, localHandoffMs))
+        : undefined;
+    hold.recordAcquisition(uncertain, offer !== undefined, handoffWindow);
     if (lasting?.renewEveryMs !== undefined) hold.renewAtLeastEvery(lasting.renewEveryMs);
     this.renewer.add(hold);
     // Before the event, because a listener may shut the service down.
@@ -131,7 +131,7 @@ export class HeldLockRegistry implements LeaseHost {
         { key: hold.name },
       );
     }
-    hold.shares++;
+    hold.addShare();
     if (this.events.observed) this.events.emit({ type: 'reentered', ...subjectOf(hold) });
     return hold;
   }
@@ -175,10 +175,7 @@ export class HeldLockRegistry implements LeaseHost {
   }
 
   handleOf(holds: readonly HeldLock[]): string {
-    for (const hold of holds) {
-      hold.handedOver ||= !hold.renews;
-      hold.isShown = true;
-    }
+    for (const hold of holds) hold.recordHandle();
     return packHandle(holds);
   }
 

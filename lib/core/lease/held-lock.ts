@@ -15,6 +15,9 @@ import { unitHint } from '../input/duration-units.js';
 const DRIFT_RATE = 0.01;
 const DRIFT_MS = 2;
 
+/** The minimum delay between renewal attempts, however short the TTL. */
+export const MIN_DELAY_MS = 10;
+
 /** Event-loop lag above this fraction of the TTL is reported as the cause of a loss. */
 const BLOCKED_TTL_FRACTION = 1 / 3;
 
@@ -38,54 +41,63 @@ interface LocalWaiters {
   passOn(offer: HandoffOffer): boolean;
 }
 
+/** The type of `this` in a method that changes the state. Unlike getters, it costs nothing at run time. */
+type Mutable = HeldLock & { -readonly [Field in keyof HeldLock]: HeldLock[Field] };
+
 /**
  * A key held by this process: the server's grant, its local deadline and the number of leases that share it.
- * Sends no requests itself.
+ * Sends no requests itself. The fields that decide its safety are read-only, and change only through its methods.
  */
 export class HeldLock implements Link<HeldLock> {
   /** `released` and `lost` are final. */
-  state: 'held' | 'released' | 'lost' = 'held';
-  loss: LockLostError | undefined;
+  readonly state: 'held' | 'released' | 'lost' = 'held';
+  readonly loss: LockLostError | undefined;
   /** A loss that was discovered only on release. */
-  lateLoss: LockLostError | undefined;
+  readonly lateLoss: LockLostError | undefined;
   /** The number of reentrant leases that share this lock. */
-  shares = 1;
+  readonly shares: number = 1;
   /** Local deadline, measured from before the last confirmed request was sent. */
-  deadlineMs = 0;
-  renewAtMs = 0;
+  readonly deadlineMs: number = 0;
+  readonly renewAtMs: number = 0;
   /** The longest TTL requested, confirmed or not. Bounds how long the server may keep the entry. */
-  longestTtlMs: number;
+  readonly longestTtlMs: number;
   /**
    * The shortest TTL of any timed-out claim or renewal. Such a request may still arrive and reset the lease
    * to its TTL, so a longer one cannot be relied on.
    */
-  stragglerTtlMs: number | undefined;
+  readonly stragglerTtlMs: number | undefined;
   private wantedEveryMs: number | undefined;
   /** The renewal in flight; it never rejects. */
-  renewal: Promise<unknown> | undefined;
+  readonly renewal: Promise<unknown> | undefined;
   /** Why the last renewal request failed, if it did. */
-  renewalFailure: Failure | undefined;
+  readonly renewalFailure: Failure | undefined;
   /** Whether an ownership check is in flight. */
-  looking = false;
+  readonly isCheckingOwnership: boolean = false;
   /** Whether revalidation was requested while a renewal or ownership check was in flight. */
-  needsRevalidation = false;
+  readonly needsRevalidation: boolean = false;
   /** How long the event loop was blocked, if that caused the loss. */
-  blockedMs: number | undefined;
+  readonly blockedMs: number | undefined;
   /** Whether the lock was left to an adopter of its handle and is not renewed here. */
-  handedOver = false;
+  readonly handedOver: boolean = false;
   /** The period in which the lock may pass from one local caller to the next without the server (`localHandoff`). */
-  handoffWindow: HandoffWindow | undefined;
+  readonly handoffWindow: HandoffWindow | undefined;
   /** Whether its fencing token was reserved for a local handoff and differs from the server's. */
-  wasPassedOn = false;
+  readonly wasPassedOn: boolean = false;
   /** Whether a handle of it exists: one was issued here, or it was adopted from one. */
-  isShown = false;
+  readonly hasHandle: boolean = false;
   /** True when a claim of this owner may still be on its way to the server. */
-  uncertain = false;
+  readonly uncertain: boolean = false;
   /**
    * Whether a retried release found the lock gone. The key is then free, but may never have stayed busy after the
    * release, as `minHold` or a once-per-key marker requires.
    */
-  wasGoneOnRetry = false;
+  readonly wasGoneOnRetry: boolean = false;
+  /** The request or transaction in which it was acquired. */
+  readonly unit: WorkUnit | undefined;
+  /** Whether a guarded call uses it, so that it is released when its work ends. */
+  readonly isGuarded: boolean = false;
+
+  // These only describe the lock in messages and reports, so other files may set them.
   /** @internal The `name` in the traits of its backend, for messages. */
   backendName: string | undefined;
   /** The key pattern, for events. */
@@ -94,10 +106,6 @@ export class HeldLock implements Link<HeldLock> {
   source: LockSource | undefined;
   /** Whether a long hold needs no further report, because it has had one or is intended. */
   isKnownToLast = false;
-  /** The request or transaction in which it was acquired. */
-  unit: WorkUnit | undefined;
-  /** Whether a guarded call uses it, so that it is released when its work ends. */
-  isGuarded = false;
 
   /** Link in the renewal list. */
   before: HeldLock | undefined;
@@ -108,9 +116,9 @@ export class HeldLock implements Link<HeldLock> {
 
   constructor(
     readonly name: string,
-    public grant: Grant,
+    readonly grant: Grant,
     readonly renews: boolean,
-    public minHoldMs: number,
+    readonly minHoldMs: number,
     private readonly clock: Clock,
     private waitQueue: LocalWaiters | undefined,
   ) {
@@ -132,12 +140,73 @@ export class HeldLock implements Link<HeldLock> {
    *   handle and is not renewed here, because another holder of the handle may have extended it.
    */
   get isLeftToExpire(): boolean {
-    return this.isShown && !this.renews;
+    return this.hasHandle && !this.renews;
   }
 
   /** Whether another caller of this process waits for the key. */
   get isAwaited(): boolean {
     return this.waitQueue?.isAwaited === true;
+  }
+
+  /**
+   * @internal Records how it was acquired. Call it before automatic renewal starts.
+   *
+   * @param handoffWindow undefined without `localHandoff`
+   */
+  recordAcquisition(
+    this: Mutable,
+    uncertain: boolean,
+    wasPassedOn: boolean,
+    handoffWindow: HandoffWindow | undefined,
+  ): void {
+    this.uncertain = uncertain;
+    this.wasPassedOn = wasPassedOn;
+    this.handoffWindow = handoffWindow;
+  }
+
+  /** @internal Records that it was adopted from a handle, which says whether its fencing token came from a local handoff. */
+  recordAdoption(this: Mutable, wasPassedOn: boolean): void {
+    this.wasPassedOn = wasPassedOn;
+    this.hasHandle = true;
+  }
+
+  /** @internal Records that a handle was issued. A lock that is not renewed here then belongs to the adopter. */
+  recordHandle(this: Mutable): void {
+    this.handedOver ||= !this.renews;
+    this.hasHandle = true;
+  }
+
+  /** @internal Makes disposal send nothing, so that the key stays busy until the TTL expires. */
+  leaveBehind(this: Mutable): void {
+    this.handedOver = true;
+  }
+
+  /** @internal Records what uses it, so that shutdown waits for it. The first request or transaction stays. */
+  assignTo(this: Mutable, unit: WorkUnit | undefined, isGuarded: boolean): void {
+    this.unit ??= unit;
+    this.isGuarded ||= isGuarded;
+  }
+
+  /** @internal Counts another reentrant lease. */
+  addShare(this: Mutable): void {
+    this.shares++;
+  }
+
+  /** @internal Ends one lease. Returns true if it was the last one of a held lock, which is now released locally. */
+  releaseShare(this: Mutable): boolean {
+    if (--this.shares > 0 || this.state !== 'held') return false;
+    this.state = 'released';
+    return true;
+  }
+
+  /** @internal Releases it locally regardless of its shares. A lost lock stays lost. */
+  markReleased(this: Mutable): void {
+    if (this.state === 'held') this.state = 'released';
+  }
+
+  /** @internal Records what the latest retry of its release has found. */
+  recordReleaseRetry(this: Mutable, wasGone: boolean): void {
+    this.wasGoneOnRetry = wasGone;
   }
 
   /** @internal Lets single attempts for the key wait for a release that is about to begin. */
@@ -161,10 +230,13 @@ export class HeldLock implements Link<HeldLock> {
    * Whether the lock is simple enough for a local handoff: the local and the server's state agree, no request in flight
    * could change that, and it has no handle, no `minHold` and no longer TTL from earlier.
    */
-  get isWhole(): boolean {
+  get allowsLocalHandoff(): boolean {
     const isQuiet =
-      !this.renewal && !this.looking && !this.needsRevalidation && this.stragglerTtlMs === undefined;
-    const isPlain = !this.uncertain && !this.handedOver && !this.isShown && this.minHoldMs === 0;
+      !this.renewal &&
+      !this.isCheckingOwnership &&
+      !this.needsRevalidation &&
+      this.stragglerTtlMs === undefined;
+    const isPlain = !this.uncertain && !this.handedOver && !this.hasHandle && this.minHoldMs === 0;
     return isQuiet && isPlain && this.longestTtlMs === this.grant.claim.ttlMs;
   }
 
@@ -176,10 +248,84 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   /** Records that the server confirmed the lease for a request sent at `sentAtMs`. */
-  confirm(sentAtMs: number): void {
+  confirm(this: Mutable, sentAtMs: number): void {
     if (this.handoffWindow) this.handoffWindow.confirmedAtMs = sentAtMs;
     this.deadlineMs = deadlineOf(sentAtMs, this.reliableTtlMs);
     this.renewAtMs = this.renews ? sentAtMs + this.renewEveryMs : Infinity;
+  }
+
+  /** @internal Returns the grant to send for a new TTL. A longer TTL counts only once it is confirmed. */
+  beginExtension(this: Mutable, ttlMs: number): Grant {
+    const { claim } = this.grant;
+    const extended: Grant = { ...this.grant, claim: { ...claim, ttlMs } };
+    if (ttlMs < claim.ttlMs) {
+      // If the response is lost, the server may apply the shorter TTL now or later.
+      this.grant = extended;
+      this.deadlineMs = Math.min(this.deadlineMs, deadlineOf(this.clock.now(), ttlMs));
+    }
+    this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs);
+    return extended;
+  }
+
+  /** @internal */
+  beginRenewal(this: Mutable, renewal: Promise<unknown>): void {
+    this.renewal = renewal;
+  }
+
+  /** @internal Follow it with {@link confirmRenewal}, {@link retryRenewal} or {@link lose}, if the lock is still held. */
+  endRenewal(this: Mutable, failure: Failure | undefined): void {
+    this.renewal = undefined;
+    this.renewalFailure = failure;
+  }
+
+  /** @internal Adopts the grant that the server confirmed for a request sent at `sentAtMs`. */
+  confirmRenewal(this: Mutable, grant: Grant, sentAtMs: number): void {
+    this.grant = grant;
+    this.confirm(sentAtMs);
+  }
+
+  /** @internal Applies a confirmation that arrived after its timeout, unless the grant has changed since it was sent. */
+  confirmLateRenewal(this: Mutable, grant: Grant | undefined, sentAtMs: number): void {
+    if (this.state !== 'held' || this.grant !== grant) return;
+    this.deadlineMs = Math.max(this.deadlineMs, deadlineOf(sentAtMs, this.reliableTtlMs));
+  }
+
+  /** @internal Schedules the next attempt after a renewal of `grant` whose outcome is unknown. */
+  retryRenewal(this: Mutable, grant: Grant): void {
+    this.expectStraggler(grant.claim.ttlMs);
+    this.renewAtMs = this.renews ? this.clock.now() + this.retryDelayMs : Infinity;
+  }
+
+  /** @internal Records that a request with this TTL has timed out, and may still arrive. */
+  expectStraggler(this: Mutable, ttlMs: number): void {
+    this.stragglerTtlMs = Math.min(this.stragglerTtlMs ?? Infinity, ttlMs);
+  }
+
+  /** @internal */
+  beginOwnershipCheck(this: Mutable): void {
+    this.isCheckingOwnership = true;
+    this.renewAtMs = Infinity;
+  }
+
+  /** @internal */
+  endOwnershipCheck(this: Mutable): void {
+    this.isCheckingOwnership = false;
+  }
+
+  /** @internal Postpones a revalidation if a request is in flight, because its response may predate the reason. */
+  deferRevalidationIfBusy(this: Mutable): void {
+    this.needsRevalidation = this.renewal !== undefined || this.isCheckingOwnership;
+  }
+
+  /** @internal Makes a renewal or ownership check due within `ms`, which also serves a postponed revalidation. */
+  refreshWithin(this: Mutable, ms: number): void {
+    this.needsRevalidation = false;
+    if (this.state === 'held') this.renewAtMs = Math.min(this.renewAtMs, this.clock.now() + ms);
+  }
+
+  /** @internal The delay after a failed renewal or ownership check. */
+  get retryDelayMs(): number {
+    return Math.max(MIN_DELAY_MS, this.renewEveryMs / 4);
   }
 
   get renewEveryMs(): number {
@@ -219,8 +365,13 @@ export class HeldLock implements Link<HeldLock> {
     return Math.max(0, Math.ceil(this.sinceMs + this.minHoldMs - this.clock.now()));
   }
 
+  /** @internal Keeps the key busy until `ms` after its acquisition. */
+  lingerFor(this: Mutable, ms: number): void {
+    this.minHoldMs = ms;
+  }
+
   /** Keeps the key busy for at least `ms` from now. */
-  lingerAtLeast(ms: number): void {
+  lingerAtLeast(this: Mutable, ms: number): void {
     this.minHoldMs = Math.max(this.minHoldMs, this.clock.now() - this.sinceMs + ms);
   }
 
@@ -245,7 +396,7 @@ export class HeldLock implements Link<HeldLock> {
    *
    * @param lagMs the event loop lag
    */
-  lose(reason: LossReason, lagMs = 0): boolean {
+  lose(this: Mutable, reason: LossReason, lagMs = 0): boolean {
     if (this.state !== 'held') return false;
     this.state = 'lost';
     this.loss = this.diagnose(reason, lagMs);
@@ -258,14 +409,14 @@ export class HeldLock implements Link<HeldLock> {
    *
    * @returns false if a loss is already known, or if the lock belongs to an adopter, which may have released it
    */
-  loseAtRelease(reason: LossReason, lagMs = 0): boolean {
+  loseAtRelease(this: Mutable, reason: LossReason, lagMs = 0): boolean {
     if (this.loss || this.lateLoss || this.handedOver) return false;
     this.lateLoss = this.diagnose(reason, lagMs);
     return true;
   }
 
   /** Returns the error for a loss, and notes in `blockedMs` whether a blocked event loop has caused it. */
-  private diagnose(reason: LossReason, lagMs: number): LockLostError {
+  private diagnose(this: Mutable, reason: LossReason, lagMs: number): LockLostError {
     // A renewal is due with two thirds of the TTL left. A lag of up to one third still leaves time for retries, so only
     // a longer one is named as the cause of the loss.
     if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;

@@ -11,12 +11,10 @@ import { LinkedList } from '../../common/linked-list.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { LossReason } from '../../common/errors.js';
 import type { LockEvent } from '../telemetry/events.js';
-import { deadlineOf, subjectOf, type HeldLock } from './held-lock.js';
+import { MIN_DELAY_MS, subjectOf, type HeldLock } from './held-lock.js';
 import type { CallRunner } from '../requests/outcome.js';
 import { RENEWALS, type RequestMonitor } from '../health/request-monitor.js';
 
-/** The minimum delay between renewal attempts, however short the TTL. */
-const MIN_DELAY_MS = 10;
 /** A timer this overdue was set before a system suspend, and would fire late by the length of the suspend. */
 const STUCK_MS = 1_000;
 /** A renewal later than both thresholds is reported as a blocked event loop. */
@@ -85,8 +83,7 @@ export class LeaseRenewer {
   /** Checks immediately whether the matching locks are still held. */
   revalidate(matches: (hold: HeldLock) => boolean): void {
     const suspects = this.all.filter((hold) => hold.state === 'held' && matches(hold));
-    // A response in flight may predate the reason for revalidation.
-    for (const hold of suspects) hold.needsRevalidation = hold.renewal !== undefined || hold.looking;
+    for (const hold of suspects) hold.deferRevalidationIfBusy();
     this.refresh(suspects.filter((hold) => !hold.needsRevalidation));
   }
 
@@ -98,15 +95,7 @@ export class LeaseRenewer {
     // A loop, because another caller may have awaited the same renewal and started the next.
     while (hold.renewal) await hold.renewal;
     if (hold.state !== 'held') return false;
-    const { claim } = hold.grant;
-    const extended: Grant = { ...hold.grant, claim: { ...claim, ttlMs } };
-    if (ttlMs < claim.ttlMs) {
-      // If the response is lost, the server may apply the shorter TTL now or later.
-      hold.grant = extended;
-      hold.deadlineMs = Math.min(hold.deadlineMs, deadlineOf(this.clock.now(), ttlMs));
-    }
-    hold.longestTtlMs = Math.max(hold.longestTtlMs, ttlMs);
-    const [result] = await this.renew([hold], [extended]);
+    const [result] = await this.renew([hold], [hold.beginExtension(ttlMs)]);
     return result === 'renewed' && hold.state === 'held';
   }
 
@@ -169,13 +158,12 @@ export class LeaseRenewer {
 
   private async checkOwnership(hold: HeldLock): Promise<void> {
     const { key, owner } = hold.grant.claim;
-    hold.looking = true;
-    hold.renewAtMs = Infinity;
+    hold.beginOwnershipCheck();
     const outcome = await this.calls.outcome(() => this.backend.inspect(key));
-    hold.looking = false;
+    hold.endOwnershipCheck();
     if (outcome.ok && isLost(outcome.value, owner)) this.lose(hold, 'gone');
     else if (hold.needsRevalidation) this.scheduleRefresh(hold);
-    else if (!outcome.ok) this.scheduleRefresh(hold, retryDelayMs(hold));
+    else if (!outcome.ok) this.scheduleRefresh(hold, hold.retryDelayMs);
   }
 
   /** @param lagMs how late the timer fired */
@@ -194,9 +182,9 @@ export class LeaseRenewer {
     grants: readonly Grant[] = batch.map((hold) => hold.grant),
   ): Promise<readonly RenewOutcome[]> {
     // The backend may request revalidation during the call.
-    for (const hold of batch) hold.renewal = SENDING;
+    for (const hold of batch) hold.beginRenewal(SENDING);
     const renewal = this.send(batch, grants);
-    for (const hold of batch) hold.renewal = renewal;
+    for (const hold of batch) hold.beginRenewal(renewal);
     return renewal;
   }
 
@@ -205,8 +193,11 @@ export class LeaseRenewer {
     let isAwaited = true;
     const call = async (): Promise<readonly RenewOutcome[]> => {
       const results = renewOutcomesOf(await this.backend.renew(grants));
-      if (!isAwaited)
-        batch.forEach((hold, index) => settleLate(hold, grants[index], results[index], sentAtMs));
+      if (isAwaited) return results;
+      // On a slow server, every response may arrive after its timeout. Any outcome but a confirmation is left to the retry.
+      batch.forEach((hold, index) => {
+        if (results[index] === 'renewed') hold.confirmLateRenewal(grants[index], sentAtMs);
+      });
       return results;
     };
     const outcome = await this.calls.outcome(call, this.timeoutMs(batch));
@@ -219,8 +210,7 @@ export class LeaseRenewer {
         outcome.ok ? 'the lock server did not confirm them' : outcome.error.message,
       );
     batch.forEach((hold, index) => {
-      hold.renewal = undefined;
-      hold.renewalFailure = outcome.ok ? undefined : outcome;
+      hold.endRenewal(outcome.ok ? undefined : outcome);
       this.settle(hold, grants[index] ?? hold.grant, results[index] ?? 'unknown', sentAtMs);
     });
     for (const hold of batch) if (hold.needsRevalidation) this.scheduleRefresh(hold);
@@ -230,22 +220,15 @@ export class LeaseRenewer {
   private settle(hold: HeldLock, grant: Grant, result: RenewOutcome, sentAtMs: number): void {
     if (hold.state !== 'held') return;
     if (result === 'gone') return this.lose(hold, 'gone');
-    if (result === 'renewed') {
-      hold.grant = grant;
-      hold.confirm(sentAtMs);
-    } else {
-      hold.stragglerTtlMs = Math.min(hold.stragglerTtlMs ?? Infinity, grant.claim.ttlMs);
-      hold.renewAtMs = hold.renews ? this.clock.now() + retryDelayMs(hold) : Infinity;
-    }
+    if (result === 'renewed') hold.confirmRenewal(grant, sentAtMs);
+    else hold.retryRenewal(grant);
     this.wakeBy(hold.dueAtMs);
   }
 
   /** Delayed, or a backend that requests revalidation on every renewal would starve the event loop. */
   private scheduleRefresh(hold: HeldLock, afterMs = MIN_DELAY_MS): void {
-    hold.needsRevalidation = false;
-    if (hold.state !== 'held') return;
-    hold.renewAtMs = Math.min(hold.renewAtMs, this.clock.now() + afterMs);
-    this.wakeBy(hold.dueAtMs);
+    hold.refreshWithin(afterMs);
+    if (hold.state === 'held') this.wakeBy(hold.dueAtMs);
   }
 
   /** Short enough that a lost reply leaves time for another try before the deadline. */
@@ -269,25 +252,7 @@ function isLost(snapshot: LockSnapshot | null, owner: string): boolean {
   return !(holders as HolderSnapshot[]).some((holder) => holder?.owner === owner && !holder.state);
 }
 
-/**
- * Applies a response that arrived after its timeout, as all may on a slow server. A confirmation counts from when its
- * request was sent; any other outcome is left to the retry.
- */
-function settleLate(
-  hold: HeldLock,
-  grant: Grant | undefined,
-  result: RenewOutcome | undefined,
-  sentAtMs: number,
-): void {
-  if (hold.state !== 'held' || result !== 'renewed' || hold.grant !== grant) return;
-  hold.deadlineMs = Math.max(hold.deadlineMs, deadlineOf(sentAtMs, hold.reliableTtlMs));
-}
-
 const keyOf = (hold: HeldLock): string => hold.grant.claim.key;
-
-function retryDelayMs(hold: HeldLock): number {
-  return Math.max(MIN_DELAY_MS, hold.renewEveryMs / 4);
-}
 
 /** Renewing slightly early lets leases acquired at different times share a batch. */
 function slackMs(hold: HeldLock): number {

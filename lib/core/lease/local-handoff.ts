@@ -42,7 +42,7 @@ export class LocalHandoff {
   }
 
   private canHandOff(hold: HeldLock, { endsAtMs }: HandoffWindow, nowMs: number): boolean {
-    return hold.isAwaited && hold.isWhole && nowMs < endsAtMs && nowMs < hold.renewAtMs;
+    return hold.isAwaited && hold.allowsLocalHandoff && nowMs < endsAtMs && nowMs < hold.renewAtMs;
   }
 
   /** Returns whether the server confirmed ownership and reserved the fencing tokens. */

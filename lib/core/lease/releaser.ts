@@ -151,9 +151,7 @@ export class Releaser implements ReleaseHost {
 
   /** Ends a lock locally and leaves it on the server. Returns whether it was still held. */
   leave(hold: HeldLock): boolean {
-    const wasHeld = hold.state === 'held';
-    if (--hold.shares > 0 || !wasHeld) return wasHeld;
-    hold.state = 'released';
+    if (!hold.releaseShare()) return hold.state === 'held';
     this.renewer.remove(hold);
     hold.end();
     this.emitReleased(hold, undefined);
@@ -222,9 +220,7 @@ export class Releaser implements ReleaseHost {
   }
 
   private releaseShare(hold: HeldLock, done: (release: ReleaseResult) => void): void {
-    if (--hold.shares > 0) return done(hold.state === 'held');
-    if (hold.state !== 'held') return done(false);
-    hold.state = 'released';
+    if (!hold.releaseShare()) return done(hold.state === 'held');
     this.pending++;
     const nowMs = this.clock.now();
     // After a blocked event loop, the work can end before the renewal timer has noticed the expiry.
@@ -308,7 +304,7 @@ export class Releaser implements ReleaseHost {
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
       const outcome = await this.calls.outcome(() => this.resend(hold, wasBatched), leftMs);
-      hold.wasGoneOnRetry = outcome.ok && outcome.value === 'gone';
+      hold.recordReleaseRetry(outcome.ok && outcome.value === 'gone');
       // 'gone' after an unknown outcome within the lease means that the earlier attempt released it.
       if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
       failure = outcome;
