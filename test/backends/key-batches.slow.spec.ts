@@ -122,8 +122,11 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
   });
 
   it('counts the permits of many holders against the smallest limit', async () => {
+    // `permits(limit, count)`: these 47 holders have a limit of 100, and use 3 + 46 * 2 = 95 permits.
     await granted(other, claim(permits(100, 3)));
     const grants = await grantsOf(claims(46, permits(100, 2)));
+    // The batch releases two grants, which leaves 91 in use, and then makes four claims of 3. Three of them reach 100.
+    // The fourth would fit its own limit of 200, but not the limit of the earlier holders.
     expect(await outcomesOf([...grants.slice(0, 2), ...claims(4, permits(200, 3))])).toBe(
       'released,released,granted,granted,granted,busy',
     );

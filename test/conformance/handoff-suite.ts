@@ -135,6 +135,9 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       checkTiming(() => expect(snapshot).toMatchObject({ holders: [], waiting: 1 }));
     });
 
+    // A waiter counts a handed-off lease from its last heartbeat, so part of the TTL has passed when the grant arrives.
+    // That does not suit a `firm` claim, which needs its full TTL, or a TTL below that of a queue entry (a "place").
+    // The release therefore leaves the key free, and the waiter requests the lock itself.
     it.each([
       ['is not going to be renewed', { firm: true }],
       ['is shorter than that of a place', { ttlMs: SILENCE_MS - 1 }],
@@ -142,6 +145,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       const [holder, place] = await begin(overrides);
       await here.release(holder);
       expect(await holders()).toEqual([]);
+      // Only a grant that a notification has delivered has `cameAtMs`.
       expect(((await place.retry()) as Grant).cameAtMs).toBeUndefined();
     });
 

@@ -83,13 +83,16 @@ describe.each(GUARDS)('a tick under %s', (_name, guard) => {
 });
 
 it('a @Locked tick that loses its lock before its record arrives is reported, although the others skipped it', async () => {
-  const [one] = [await start(daily, () => Locked('job')), await start(daily, () => Locked('job'))];
+  // The first instance acquires the lock at the tick, so the second one skips the tick.
+  const [holder] = [await start(daily, () => Locked('job')), await start(daily, () => Locked('job'))];
+  // All of the holder's messages are lost from the moment it tries to record the run, and its lock expires. It may not
+  // start the run without a confirmed record, so no instance runs the tick.
   let isRecording = false;
   const conditions: Conditions = (_message, service) => {
     isRecording ||= service === 'records' && timeOf(new Date()) >= '03:01:00';
     return isRecording ? 'lost' : 0;
   };
-  await disturb([one], conditions, '03:01:45');
+  await disturb([holder], conditions, '03:01:45');
   expect([fixture.ran, fixture.reported]).toEqual([[], ['Job.run missed not-started']]);
 });
 

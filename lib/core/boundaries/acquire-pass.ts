@@ -162,8 +162,11 @@ export class AcquirePass implements SharingPass {
   }
 
   /**
-   * Waits until no other owner excludes the caller, and resolves like `share`. Starts over for the key if the caller can
-   * no longer share that lock.
+   * Waits for the caller's turn at a lock that this process already holds, but that another call or boundary is using.
+   * Resolves with a share of that lock, or with a failure on timeout or abort.
+   *
+   * During the wait, the lock may be released or may no longer be available to the caller. The result is then that of a
+   * new call of `share`, which is undefined if the acquirer must ask the server.
    */
   private async awaitTurn(named: NamedKey, hold: HeldLock): Promise<HeldLock | AcquireFailure | undefined> {
     const owners = LockOwners.of(hold);

@@ -124,8 +124,11 @@ export class ManualTransaction {
   }
 
   /**
-   * Call when a lock call has the transaction in its async context, which suggests that no helper began it. Releases the
-   * locks that the transaction kept in case a helper had: they belong to parallel branches, and could cause a deadlock.
+   * Call when a lock call has this transaction in its async context. Such a call is a "direct caller".
+   *
+   * Until then, the transaction also retains the locks of calls outside its context, on the assumption that a helper
+   * has returned it to them. A direct caller suggests that there is no helper, and that those calls are unrelated
+   * parallel branches. The locks retained on that assumption are released, because keeping them could cause a deadlock.
    *
    * @example
    * await Promise.all([

@@ -16,15 +16,22 @@ const MAX_SILENCE_MS = HEARTBEAT_MS * 1.5;
 
 type LabelKind = 'handlers' | 'stops';
 
-/** Listed among the jobs of an instance that writes the change log, because older releases preserve that list. */
+// An instance announces the names of its jobs in its heartbeats. It adds the labels below to that list to announce
+// other facts about itself, because older releases preserve the list.
+
+/** Marks an instance that writes the change log. */
 export const CURRENT_RELEASE = CHANGE_LOG;
-/** Listed there too, followed by the name of a handler or by the instance's address for notifications. */
+/** Label prefixes, followed by the name of a handler or by the instance's address for notifications. */
 export const HANDLER_LABEL = '~~handler:';
 export const ADDRESS_LABEL = '~~address:';
-/** Listed there by an instance that respects the whole lease. Releases up to 0.5 assume one of `REPLICA_TTL_MS`. */
+/**
+ * Marks an instance that waits `DEFAULT_TTL_MS` after another's last heartbeat before it treats that one's stored runs
+ * as crashed. Releases up to 0.5 wait only `REPLICA_TTL_MS`, so an instance relies on the longer lease only if all
+ * recently live instances have this label. The failover settings can extend the lease.
+ */
 const LONG_LEASE = '~~long-lease';
 
-/** Listed there too, followed by the name of the job whose `@Cron`, `@Interval` or `@Timeout` has this name. */
+/** A label prefix, followed by the name of the job whose `@Cron`, `@Interval` or `@Timeout` has this name. */
 export function timerLabel(timerName: string): string {
   return `~~timer:${JSON.stringify(timerName)}`;
 }

@@ -222,13 +222,18 @@ export class RunExecutor {
   }
 
   /**
-   * Called when a decorator has skipped a call of the method `site`. The enclosing run is marked as skipped if that is
-   * the job's own method. A skip of another method counts only if the job does nothing but call it (see `Delegation`).
+   * Called when a decorator has skipped a method call, as when its lock is busy. If the method is the job's own, the
+   * current run is marked as skipped. If it is another method, the run counts as skipped only if the job does
+   * nothing but call that method, which `Delegation` decides.
+   *
+   * @param site the label of the skipped method
    */
   markSkipped(site: string, why: string, code: RefusalCode): void {
     const scope = currentRunScope();
     const execution = scope && this.executions.get(scope);
+    // A call that was skipped for a shutdown may leave the run's work incomplete, so it counts as a request to stop.
     if (code === 'shutdown') scope?.onStopSeen();
+    // An `overlap` of another method is not an overlap of this job's runs, so it is recorded as `guard`.
     if (execution?.job.sites.has(site)) execution.scope.skip = explain(code, why);
     else execution?.delegation.noteSkip(explain(code === 'shutdown' ? code : 'guard', why));
   }

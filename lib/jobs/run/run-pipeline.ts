@@ -272,7 +272,10 @@ export class RunPipeline {
     }
   }
 
-  /** Records the start of a run and executes it. Before bootstrap there is no journal, so it just runs. */
+  /**
+   * Records the start of a run in the job's journal, then executes the run. If the job has been removed or the journal
+   * refuses the start, returns the reason instead. Before bootstrap there is no journal, so the body runs unrecorded.
+   */
   private async record(run: Tick | Direct, grant: RunGrant): Promise<RunOutcome> {
     const { recording, executor } = this.parts;
     const { call, job, tick } = run;
@@ -282,18 +285,23 @@ export class RunPipeline {
     if (!journal) return { result: await grant.body() };
     const { tickMs = wallNowMs(), source, isResumed } = tick;
     const { shards, signals } = grant;
+    // A run may wait in `begin` for the previous run, after its start is recorded. `begin` calls this before that wait,
+    // so that other ticks are not held up. The call below covers the other runs; a second call has no effect.
     const onRecorded = (): void => [tick, grant].forEach(({ onStarted }) => onStarted?.());
-    // An interval of Nest's looks like a direct call. With `@OncePerTick`, it can start a shared tick after a stall, and
-    // the next tick must wait for that late run, so it counts as timed.
+    // A timed run may have to wait for a previous run that started late. A call from Nest's `@Interval` looks like a
+    // direct call, but with `@OncePerTick` it runs a tick that all instances share, and a stall can make it late.
     const isTimed = run.kind === 'tick' || (job.isOncePerTick && call.schedule.kind === 'interval');
     const start = { job, tickMs, source, isResumed, shards, signals, isTimed, onRecorded };
     const started = await journal.begin({ ...start, ...claimOf(run, grant) });
     if ('why' in started) return started;
     onRecorded();
     const isFiredByNest = tick.origin === 'scheduler';
-    const checked = { ...grant, call, isFiredByNest, startCheck: this.startCheckOf(job, started) };
+    const grantWithCheck = { ...grant, call, isFiredByNest, startCheck: this.startCheckOf(job, started) };
     try {
-      return { result: await executor.execute(job, started, journal, checked), isNoted: started.isNoted };
+      return {
+        result: await executor.execute(job, started, journal, grantWithCheck),
+        isNoted: started.isNoted,
+      };
     } catch (thrown) {
       tick.onFailed?.();
       // Nest's scheduler logs the error too, but without the job's name

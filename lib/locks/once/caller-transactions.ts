@@ -18,9 +18,12 @@ export function contextTransactions(): OpenTransaction[] {
 }
 
 /**
- * Call when the work under the lease starts, and call the result when the work has settled. The result returns the
- * transactions that the work has used, and the manual ones that it has begun and left open. A transaction that both
- * began and ended during the work is omitted, because the work has seen its outcome.
+ * Finds the transactions that the work under a lease depends on. Call it when the work starts, so that it can remember
+ * the transactions that are open then: they may end before the work does.
+ *
+ * @returns a function to call when the work has settled. It lists the transactions that the work has used, and the
+ * manual ones that the work has begun and left open. It omits a transaction that both began and ended during the work,
+ * because the work has seen its outcome.
  */
 export function watchUsedTransactions(lease: HeldLease): () => OpenTransaction[] {
   const openAtStart = [...openTransactions];

@@ -51,7 +51,13 @@ export class LeaseLedger {
     };
   }
 
-  /** Call before sending a request that may end a claim's lease. Pass the outcome of a release to the result. */
+  /**
+   * Call before a release, an abandon or a stop of the backend. The server may end the claim's lease at any time from
+   * then on, so the ledger forgets it at once: granting the key to another owner is no longer a violation.
+   *
+   * @returns a callback for the outcome of a release. It records a violation if the server reports the lease as `gone`
+   * although its TTL has not expired.
+   */
   ending(claim: Claim): (outcome: string) => void {
     const lease = this.leaseOf(claim);
     this.leases.get(claim.key)?.delete(claim.owner);

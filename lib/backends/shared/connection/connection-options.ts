@@ -186,10 +186,15 @@ function dropOverriddenUrls(
   }
 }
 
+/**
+ * Returns a copy of the driver options in which strings are converted to the numbers and booleans that the driver
+ * expects, because options often come from environment variables. An option's name determines its type.
+ */
 function coerceDriverOptions(given: object): DriverOptions {
   const options: DriverOptions = { ...given };
   for (const name of Object.keys(options)) {
     if (NUMERIC_OPTION.test(name) && isBlank(options[name])) {
+      // A blank value counts as unset. Some options keep an empty string, so that the backend can warn about it.
       if (REPORTED_IF_BLANK.has(name)) options[name] = '';
       else delete options[name];
       continue;
@@ -200,7 +205,8 @@ function coerceDriverOptions(given: object): DriverOptions {
     if (SERVER_TIMEOUT.test(name) && typeof value === 'string') options[name] = unquote(value);
     if (!NESTED_OPTIONS.has(name) || typeof value !== 'object' || value === null) continue;
     const nested = coerceDriverOptions(value);
-    // Copied only if necessary: applications rotate certificates in place, and pg hides `key` from copies.
+    // An application may rotate certificates by mutating its nested object, so that object is replaced only if a value
+    // was converted. The copy gets `key` explicitly, because pg makes it non-enumerable and a spread would omit it.
     if (Object.entries(value).some(([key, before]) => nested[key] !== before))
       options[name] = { ...nested, ...('key' in value && { key: value.key }) };
   }

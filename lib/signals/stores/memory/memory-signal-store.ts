@@ -38,11 +38,14 @@ class SharedSignals {
     return address;
   }
 
-  /** Also deletes expired entries. */
+  /**
+   * Deletes the expired listeners, retained signals and claims, and returns the current time. No timer deletes them, so
+   * an operation must call this before it reads those maps, even if it does not need the time.
+   */
   now(): number {
     const nowMs = this.clock.now();
-    for (const some of [this.listeners, this.retained, this.claims] as Map<string, { untilMs: number }>[])
-      for (const [key, { untilMs }] of some) if (untilMs <= nowMs) some.delete(key);
+    for (const map of [this.listeners, this.retained, this.claims] as Map<string, { untilMs: number }>[])
+      for (const [key, { untilMs }] of map) if (untilMs <= nowMs) map.delete(key);
     return nowMs;
   }
 

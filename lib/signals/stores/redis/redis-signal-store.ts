@@ -42,6 +42,10 @@ export class RedisSignalStore implements SignalStore {
     this.keys = keyFamily(link, `{${prefix}}:signals:1`);
   }
 
+  /**
+   * Renews the listener's lease, updates its subscriptions and forwards its acknowledgements, in one script call. The
+   * header of `sync.lua` describes the order of the arguments and of the reply.
+   */
   async sync({
     listener,
     leaseMs,
@@ -51,6 +55,7 @@ export class RedisSignalStore implements SignalStore {
     acks,
   }: SyncRequest): Promise<SyncResponse> {
     const isAckOnly = acks.length > 0 && added.length === 0;
+    // Outside a burst, other listeners on this machine get time to read the signal first (see `ACK_DELAY_MS`).
     if (isAckOnly && this.clock.now() - this.ranAtMs > BURST_MS) await realDelay(ACK_DELAY_MS);
     const { channel, mark } = this.address;
     const args = [listener, channel, mark, String(leaseMs), flag(fetchesUnacked), String(added.length)];
@@ -59,8 +64,17 @@ export class RedisSignalStore implements SignalStore {
     for (const name of removed) args.push(name);
     for (const { id, to, text } of acks) args.push(id, to.channel, to.mark + text);
     const reply = await this.run({ what: 'wait for signals', script: scripts.sync, args });
-    const [wasKnown, newFlags, envelopes, ...retained] = reply as [number, string, string[], ...string[][]];
-    const found = retained.map((some, index) => ({ isNew: newFlags.charAt(index) === '1', retained: some }));
+    const [wasKnown, newFlags, envelopes, ...retainedByPattern] = reply as [
+      number,
+      string,
+      string[],
+      ...string[][],
+    ];
+    // `newFlags` has one digit for each added pattern, and `retainedByPattern` one list, in the order of `added`.
+    const found = retainedByPattern.map((retained, index) => ({
+      isNew: newFlags.charAt(index) === '1',
+      retained,
+    }));
     return { wasKnown: Number(wasKnown) === 1, envelopes, found };
   }
 
