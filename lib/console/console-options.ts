@@ -1,5 +1,5 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */

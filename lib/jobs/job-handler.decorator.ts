@@ -1,7 +1,7 @@
 /** `@JobHandler`: marks a method as the handler of stored jobs. */
 import { applyDecorators } from '@nestjs/common';
 import { LockConfigurationError, quote, show } from '../common/errors.js';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { markedMethods, markMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { JobHandler as RegisteredHandler } from './definitions/registered-job.js';

@@ -5,7 +5,7 @@ import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ANY_CRON } from '../nest/internals/schedule.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { LockConfigurationError } from '../common/errors.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import type { JobChangeOptions } from './changes/change-options.js';
 import { JobChanges, type ChangeCall } from './changes/job-changes.js';
 import type { JoinedTransaction } from './changes/job-transactions.js';

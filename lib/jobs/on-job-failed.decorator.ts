@@ -1,5 +1,5 @@
 /** `@OnJobFailed`: marks a method as a listener for final job failures. */
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 

@@ -1,7 +1,7 @@
 /** Store access, retries and shutdown for the latch, barrier and counter services. */
 import { Lazy } from '../common/lazy.js';
 import { retry } from '../common/retry.js';
-import { checkSignal } from '../core/input/options.js';
+import { checkSignal } from '../common/option-checks.js';
 import { OwnerIds } from '../core/lease/owner.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';

@@ -1,5 +1,5 @@
 import { Module, type DynamicModule } from '@nestjs/common';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { featureModuleOf, type FeatureExtras } from '../locks/feature-module.js';
 import { BarrierService } from './barrier.service.js';
 import { CounterService } from './counter.service.js';

@@ -5,7 +5,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { assertKnownKeys, readOptions } from '../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../common/option-checks.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';

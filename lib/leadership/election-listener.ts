@@ -1,7 +1,7 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
 import { decoratedValue, refuseClass } from '../nest/invocation/guarded-method.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';

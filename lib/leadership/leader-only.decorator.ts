@@ -1,6 +1,6 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { from, isObservable, mergeMap, of, type Observable } from 'rxjs';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';

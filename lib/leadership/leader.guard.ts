@@ -8,7 +8,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { LockConfigurationError } from '../common/errors.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';

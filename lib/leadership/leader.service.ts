@@ -1,7 +1,7 @@
 /** The public API of leader election. */
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { safeStream } from '../common/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';

@@ -2,7 +2,7 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/lease/held-lock.js';
-import { assertKnownKeys, readOptions, flag } from '../core/input/options.js';
+import { assertKnownKeys, readOptions, flag } from '../common/option-checks.js';
 import { outlastingDeadlineMs, type FailoverSettings } from '../spi/failover.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */

@@ -13,7 +13,7 @@ import {
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { coerceOptions } from '../common/option-values.js';
-import { flag, readOptions } from '../core/input/options.js';
+import { flag, readOptions } from '../common/option-checks.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
 import type { LockService } from '../locks/lock.service.js';

@@ -1,6 +1,6 @@
 /** The options of `LockModule`, and their validation. */
 import { LockConfigurationError, show } from '../common/errors.js';
-import { flag, assertKnownKeys } from '../core/input/options.js';
+import { flag, assertKnownKeys } from '../common/option-checks.js';
 import { SETTING_NAMES, resolveSettings, type LockSettings } from '../core/input/settings.js';
 import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';

@@ -1,4 +1,4 @@
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';

@@ -1,7 +1,7 @@
 /** Validates, traces and reports the pushes of a service. */
 import { PayloadChecker } from '../common/payload-checker.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { transactionClientOf } from '../runtime/transaction-option.js';

@@ -3,7 +3,7 @@ import { abridge } from '../common/abridge.js';
 import { describeForStorage } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';

@@ -1,5 +1,5 @@
 /** Validates the paging options of the methods that list messages. */
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkCount, MAX_RESPONSE_BYTES } from './queue-settings.js';
 

@@ -1,5 +1,5 @@
 /** Options of a push, and their validation. */
-import { assertKnownKeys, readOptions } from '../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../common/option-checks.js';
 import { binaryLengthOf } from '../common/binary-length.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';

@@ -1,4 +1,4 @@
-import { flag, assertKnownKeys, readOptions } from '../core/input/options.js';
+import { flag, assertKnownKeys, readOptions } from '../common/option-checks.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';

@@ -7,7 +7,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';

@@ -1,7 +1,7 @@
 /** Validates shard group options and computes each instance's quota. */
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { readOptions } from '../core/input/options.js';
+import { readOptions } from '../common/option-checks.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
 

@@ -1,4 +1,4 @@
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { decoratedValue } from '../nest/invocation/guarded-method.js';
 import { parametersOf } from '../locks/parameter-names.js';

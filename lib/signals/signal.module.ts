@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
-import { assertKnownKeys } from '../core/input/options.js';
+import { assertKnownKeys } from '../common/option-checks.js';
 import { SignalService } from './signal.service.js';
 import { signalServiceToken } from './signal.tokens.js';
 

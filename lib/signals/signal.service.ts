@@ -7,7 +7,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { onceAborted } from '../common/abort.js';
-import { checkSignal, readOptions } from '../core/input/options.js';
+import { checkSignal, readOptions } from '../common/option-checks.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';

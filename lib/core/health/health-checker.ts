@@ -5,7 +5,7 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { optionNames } from '../../common/option-names.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
-import { readOptions } from '../input/options.js';
+import { readOptions } from '../../common/option-checks.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 

@@ -3,7 +3,7 @@ import { LockConfigurationError, quote, show } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { HolderSnapshot, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
-import { assertKnownKeys } from '../input/options.js';
+import { assertKnownKeys } from '../../common/option-checks.js';
 import type { ForceReleaseOptions } from './lock-info.js';
 
 const OPTIONS = optionNames<ForceReleaseOptions>({ fence: true, by: true });

@@ -1,9 +1,9 @@
 /** The options of an acquisition, with their validation and defaults. */
-import { coerceOptions } from '../../common/option-values.js';
 import type { LockMode } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import { durationMs, type Duration, type DurationLimits } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
+import { checkSignal, count, flag, oneOf, readOptions } from '../../common/option-checks.js';
 import { optionNames } from '../../common/option-names.js';
 
 const DAY_MS = 86_400_000;
@@ -14,8 +14,6 @@ const MIN_HOLD: DurationLimits = { minMs: 0, maxMs: DAY_MS };
 const LOCAL_HANDOFF: DurationLimits = { minMs: 0, maxMs: 100 };
 const MAX_PERMITS = 1_000_000;
 export const MAX_PATTERN_LENGTH = 200;
-/** These options are accepted, but messages do not offer them. */
-const DEPRECATED_NAMES: ReadonlySet<string> = new Set(['turns']);
 
 /** The options of an acquisition. */
 export interface LockOptions {
@@ -201,41 +199,6 @@ export function ttlMsOf(value: unknown): number {
   return durationMs('ttl', value, TTL);
 }
 
-/**
- * Refuses unknown options, and returns the others with their strings converted by {@link coerceOptions}.
- *
- * @param what as for {@link assertKnownKeys}
- */
-export function readOptions<T>(what: string, given: T, names: ReadonlySet<string>): T {
-  assertKnownKeys(what, given, names);
-  return coerceOptions(given);
-}
-
-/** @param what describes the property in messages, as in `option of health` */
-export function assertKnownKeys(what: string, given: unknown, names: ReadonlySet<string>): void {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) {
-    const [noun, qualifier] = nounAndQualifierOf(what);
-    const [first = ''] = names;
-    const example = names.has('ttl') ? "{ ttl: '30s' }" : `{ ${first}: … }`;
-    throw new LockConfigurationError(
-      `The ${noun}s${qualifier} are ${show(given)}; expected an object such as ${example}.`,
-    );
-  }
-  for (const name of Object.keys(given)) {
-    if (names.has(name)) continue;
-    const [noun, qualifier] = nounAndQualifierOf(what);
-    const offered = [...names].filter((known) => !DEPRECATED_NAMES.has(known));
-    throw new LockConfigurationError(
-      `There is no ${noun} ${show(name)}${qualifier}; expected one of: ${offered.join(', ')}.`,
-    );
-  }
-}
-
-function nounAndQualifierOf(what: string): [string, string] {
-  const [noun = what, qualifier = ''] = what.split(/(?= of )/);
-  return [noun, qualifier];
-}
-
 function sharing(given: LockOptions): Pick<ResolvedLockOptions, 'mode' | 'take' | 'of'> {
   const mode = oneOf('mode', given.mode, ['exclusive', 'shared']);
   if (given.permits === undefined) {
@@ -255,35 +218,10 @@ function sharing(given: LockOptions): Pick<ResolvedLockOptions, 'mode' | 'take' 
   return { mode: 'permits', take: count('take', given.take ?? 1, of), of };
 }
 
-function count(option: string, value: unknown, max: number): number {
-  if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
-  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer from 1 to ${max}.`);
-}
-
 export function checkReentrant(value: unknown, fallback: boolean | 'serial' = true): boolean | 'serial' {
   if (value === undefined) return fallback;
   if (typeof value === 'boolean' || value === 'serial') return value;
   throw new LockConfigurationError(`reentrant is ${show(value)}; expected true, false or 'serial'.`);
-}
-
-export function flag(option: string, value: unknown, fallback: boolean): boolean {
-  if (value === undefined) return fallback;
-  if (typeof value === 'boolean') return value;
-  throw new LockConfigurationError(`${option} is ${show(value)}; expected true or false.`);
-}
-
-function oneOf<T extends string>(option: string, value: unknown, choices: readonly [T, ...T[]]): T {
-  if (value === undefined) return choices[0];
-  const choice = choices.find((candidate) => candidate === value);
-  if (choice !== undefined) return choice;
-  throw new LockConfigurationError(
-    `${option} is ${show(value)}; expected ${choices.map((c) => `'${c}'`).join(' or ')}.`,
-  );
-}
-
-export function checkSignal(signal: unknown): AbortSignal | undefined {
-  if (signal === undefined || signal instanceof AbortSignal) return signal;
-  throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
 }
 
 function checkPattern(pattern: unknown): string | undefined {

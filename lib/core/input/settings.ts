@@ -5,7 +5,8 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
 import { checkPrefix } from '../../common/key.js';
 import { outlastingDeadlineMs, outlastingLeaseMs } from '../../spi/failover.js';
-import { checkReentrant, DEFAULT_TTL_MS, flag, resolveLockDefaults, readOptions } from './options.js';
+import { flag, readOptions } from '../../common/option-checks.js';
+import { checkReentrant, DEFAULT_TTL_MS, resolveLockDefaults } from './options.js';
 
 /** Lock service settings. All have defaults. */
 export interface LockSettings {

@@ -2,7 +2,7 @@
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { VERSION } from '../../common/version.js';
-import { readOptions } from '../../core/input/options.js';
+import { readOptions } from '../../common/option-checks.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import { labelsOf } from './lock-metrics.js';

@@ -1,5 +1,5 @@
 /** Builds a job definition from the arguments of `JobService.register`. */
-import { assertKnownKeys } from '../../core/input/options.js';
+import { assertKnownKeys } from '../../common/option-checks.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import type { Method } from '../../nest/invocation/method-wrapper.js';
 import { LockConfigurationError, show } from '../../common/errors.js';

@@ -1,7 +1,7 @@
 /** The options of `@OncePerTick` and their validation. */
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { assertKnownKeys, readOptions } from '../../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './job-definition.js';
 import { wallNowMs } from '../wall-clock.js';

@@ -1,5 +1,5 @@
 /** Job history queries and admin actions. */
-import { assertKnownKeys, readOptions } from '../../core/input/options.js';
+import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js';

@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { losslessJson } from '../../common/lossless-json.js';
-import { readOptions } from '../../core/input/options.js';
+import { readOptions } from '../../common/option-checks.js';
 import type { JobTransactionOption } from '../changes/change-options.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 import { systemZone, type PlanSchedule } from '../definitions/job-plan.js';

@@ -9,7 +9,7 @@
  */
 import { Batcher } from '../../common/batcher.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
-import { assertKnownKeys } from '../../core/input/options.js';
+import { assertKnownKeys } from '../../common/option-checks.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';

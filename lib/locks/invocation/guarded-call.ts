@@ -11,10 +11,10 @@ import {
 import type { CallRecord } from '../../core/holders/call-record.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import type { Keys } from '../../common/key.js';
+import { assertKnownKeys } from '../../common/option-checks.js';
 import {
   LOCK_OPTION_NAMES,
   MAX_PATTERN_LENGTH,
-  assertKnownKeys,
   resolveLockOptions,
   type GuardOptions,
 } from '../../core/input/options.js';

@@ -2,7 +2,8 @@
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show, type LockDuplicateError } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
-import { readOptions, type GuardOptions } from '../../core/input/options.js';
+import { readOptions } from '../../common/option-checks.js';
+import type { GuardOptions } from '../../core/input/options.js';
 import { MAX_LINGER_MS, type BackendTraits } from '../../spi/lock-backend.js';
 import { applyFallback, checkFallback, type Fallback, type OnUnavailable } from '../invocation/fallback.js';
 import { outageHandlerOf, splitOptions, type GuardedCall } from '../invocation/guarded-call.js';

@@ -2,7 +2,8 @@
 import type { Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { optionNames } from '../../common/option-names.js';
-import { assertKnownKeys, type GuardOptions, type LockDefaults } from '../../core/input/options.js';
+import { assertKnownKeys } from '../../common/option-checks.js';
+import type { GuardOptions, LockDefaults } from '../../core/input/options.js';
 import { checkFallback, type OnUnavailable } from '../invocation/fallback.js';
 
 /** Short, so that a killed loader is replaced within five seconds. A running one renews it. */
