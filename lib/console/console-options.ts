@@ -1,5 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */
@@ -47,8 +48,21 @@ export interface ConsoleExtras extends Pick<ModuleMetadata, 'imports'> {
 
 export type RouteOptions = Required<Pick<ConsoleExtras, 'path' | 'guards' | 'decorators'>>;
 
-const OPTIONS: ReadonlySet<string> = new Set(['write', 'title', 'by', 'csrfToken', 'csrfHeader']);
-const EXTRAS: ReadonlySet<string> = new Set(['path', 'guards', 'decorators', 'open', 'locks', 'imports']);
+const OPTIONS = optionNames<ConsoleOptions>({
+  write: true,
+  title: true,
+  by: true,
+  csrfToken: true,
+  csrfHeader: true,
+});
+const EXTRAS = optionNames<ConsoleExtras>({
+  path: true,
+  guards: true,
+  decorators: true,
+  open: true,
+  locks: true,
+  imports: true,
+});
 /** Only literal segments, because routers treat other characters as patterns. */
 const PATH = /^\/?[\w.~-]+(?:\/[\w.~-]+)*\/?$/;
 

@@ -2,6 +2,7 @@
 import { applyDecorators } from '@nestjs/common';
 import { LockConfigurationError, quote, show } from '../common/errors.js';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { markedMethods, markMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { JobHandler as RegisteredHandler } from './definitions/registered-job.js';
@@ -12,7 +13,7 @@ import { jobServiceToken } from './job.tokens.js';
 import type { Refusal } from '../nest/invocation/job-tracker.js';
 
 const JOB_HANDLERS = Symbol.for('nestjs-interlock.job-handlers');
-const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'locks']);
+const OPTIONS = optionNames<JobHandlerOptions>({ concurrency: true, locks: true });
 const MAX_CONCURRENCY = 10_000;
 
 /** The argument of a `@JobHandler` method. */

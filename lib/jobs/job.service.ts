@@ -6,6 +6,7 @@ import { ANY_CRON } from '../nest/internals/schedule.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { LockConfigurationError } from '../common/errors.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { JobChangeOptions } from './changes/change-options.js';
 import { JobChanges, type ChangeCall } from './changes/job-changes.js';
 import type { JoinedTransaction } from './changes/job-transactions.js';
@@ -25,7 +26,7 @@ import type { StoredJobFilter, StoredJobPage } from './stored/stored-jobs.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { coerceOptions } from '../common/option-values.js';
 
-const CHANGE_OPTIONS: ReadonlySet<string> = new Set(['by', 'transaction']);
+const CHANGE_OPTIONS = optionNames<JobChangeOptions>({ by: true, transaction: true });
 
 /**
  * Lists and controls the guarded jobs of all instances and their run history. Admin actions apply to every

@@ -1,10 +1,11 @@
 /** `@OnJobFailed`: marks a method as a listener for final job failures. */
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 export const JOB_FAILED: unique symbol = Symbol.for('nestjs-interlock.on-job-failed');
-const OPTIONS: ReadonlySet<string> = new Set(['locks']);
+const OPTIONS = optionNames<JobListenerOptions>({ locks: true });
 
 /** The options of `@OnJobFailed`. */
 export interface JobListenerOptions {

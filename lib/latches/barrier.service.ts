@@ -6,6 +6,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -38,7 +39,7 @@ export interface BarrierRound {
   readonly round: number;
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['parties', 'timeout', 'signal', 'ttl']);
+const OPTIONS = optionNames<BarrierOptions>({ parties: true, timeout: true, signal: true, ttl: true });
 const MAX_PARTIES = 1_000;
 const TTL = { minMs: 1_000, maxMs: 86_400_000 };
 

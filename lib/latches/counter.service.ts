@@ -3,6 +3,7 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -26,7 +27,7 @@ export interface AddOptions {
   readonly fence?: bigint;
 }
 
-const ADD_OPTIONS: ReadonlySet<string> = new Set(['fence']);
+const ADD_OPTIONS = optionNames<AddOptions>({ fence: true });
 /** Ids may run this far ahead of the clock; see `stores/redis/reserve.lua`. */
 const MAX_BLOCK = 10_000;
 const MAX_ATTEMPTS = 100;

@@ -1,12 +1,13 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { featureModuleOf, type FeatureExtras } from '../locks/feature-module.js';
 import { BarrierService } from './barrier.service.js';
 import { CounterService } from './counter.service.js';
 import { barrierServiceToken, counterServiceToken, latchServiceToken } from './latch.tokens.js';
 import { LatchService } from './latch.service.js';
 
-const EXTRAS: ReadonlySet<string> = new Set(['locks', 'global']);
+const EXTRAS = optionNames<FeatureExtras>({ locks: true, global: true });
 
 /** Provides latches, barriers and counters on the lock server. Requires `LockModule.forRoot`. */
 @Module({})

@@ -6,6 +6,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { assertKnownKeys, readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -42,9 +43,9 @@ export interface CountDownOptions {
   readonly id?: string;
 }
 
-const OPEN_OPTIONS: ReadonlySet<string> = new Set(['count', 'ttl']);
-const WAIT_OPTIONS: ReadonlySet<string> = new Set(['timeout', 'signal']);
-const COUNT_DOWN_OPTIONS: ReadonlySet<string> = new Set(['id']);
+const OPEN_OPTIONS = optionNames<LatchOptions>({ count: true, ttl: true });
+const WAIT_OPTIONS = optionNames<WaitOptions>({ timeout: true, signal: true });
+const COUNT_DOWN_OPTIONS = optionNames<CountDownOptions>({ id: true });
 const MAX_COUNT = 1_000_000;
 const TTL = { minMs: 1_000, maxMs: 30 * 86_400_000 };
 const DEFAULT_TTL_MS = 12 * 3_600_000;

@@ -2,6 +2,7 @@
 import { LockConfigurationError, show } from '../common/errors.js';
 import { decoratedValue, refuseClass } from '../nest/invocation/guarded-method.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';
@@ -14,7 +15,7 @@ export interface ElectionListenerOptions {
   readonly locks?: string;
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['locks']);
+const OPTIONS = optionNames<ElectionListenerOptions>({ locks: true });
 
 /** Records a method as an election listener without wrapping it. */
 export function electionListener(

@@ -1,6 +1,7 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { from, isObservable, mergeMap, of, type Observable } from 'rxjs';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
@@ -27,7 +28,7 @@ import { isAutomaticMock } from '../runtime/test-doubles.js';
 
 const DECORATOR = '@LeaderOnly()';
 
-const OPTIONS: ReadonlySet<string> = new Set(['onFollower', 'locks']);
+const OPTIONS = optionNames<LeaderOnlyOptions>({ onFollower: true, locks: true });
 
 /** The options of `@LeaderOnly`. */
 export interface LeaderOnlyOptions {

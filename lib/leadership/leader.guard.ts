@@ -9,12 +9,13 @@ import {
 } from '@nestjs/common';
 import { LockConfigurationError } from '../common/errors.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import { recordDeclaration } from '../nest/discovery/declared-options.js';
 
-const OPTIONS: ReadonlySet<string> = new Set(['locks']);
+const OPTIONS = optionNames<NonNullable<Parameters<typeof LeaderGuard.of>[1]>>({ locks: true });
 
 /**
  * Admits requests and messages on the leader, and rejects them on followers with a `NotLeaderError` that

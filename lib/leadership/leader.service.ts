@@ -2,6 +2,7 @@
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { safeStream } from '../common/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
@@ -31,8 +32,8 @@ export interface LeaderWrapOptions {
   readonly onFollower?: OnFollower;
 }
 
-const WAIT_OPTIONS: ReadonlySet<string> = new Set(['group', 'signal']);
-const WRAP_OPTIONS: ReadonlySet<string> = new Set(['onFollower']);
+const WAIT_OPTIONS = optionNames<LeadershipWait>({ group: true, signal: true });
+const WRAP_OPTIONS = optionNames<LeaderWrapOptions>({ onFollower: true });
 
 /** The options of `LeaderService.waitForLeadership`. */
 export interface LeadershipWait {

@@ -3,6 +3,7 @@ import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/lease/held-lock.js';
 import { assertKnownKeys, readOptions, flag } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { outlastingDeadlineMs, type FailoverSettings } from '../spi/failover.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */
@@ -52,9 +53,17 @@ export interface ResolvedElection {
 const TTL = { minMs: 100, maxMs: 86_400_000 };
 const INTERVAL = { minMs: 5, maxMs: 86_400_000 };
 const STEP_DOWN = { minMs: 0, maxMs: 600_000 };
-const ELECTION: readonly string[] = ['candidate', 'ttl', 'renewDeadline', 'retry', 'stepDownTimeout'];
-const NAMES: ReadonlySet<string> = new Set([...ELECTION, 'address', 'groups']);
-const GROUP_NAMES: ReadonlySet<string> = new Set(ELECTION);
+const GROUP_NAMES = optionNames<ElectionSettings>({
+  candidate: true,
+  ttl: true,
+  renewDeadline: true,
+  retry: true,
+  stepDownTimeout: true,
+});
+const NAMES: ReadonlySet<string> = new Set([
+  ...GROUP_NAMES,
+  ...optionNames<Omit<LeadershipSettings, keyof ElectionSettings>>({ address: true, groups: true }),
+]);
 /** The minimum of `renewDeadline / retry`; less leaves no room for a late renewal. */
 const MIN_DEADLINE_RATIO = 1.2;
 /** The 128 characters of an owner id, minus its unique suffix. */

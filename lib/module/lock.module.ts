@@ -14,6 +14,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { coerceOptions } from '../common/option-values.js';
 import { flag, readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -26,21 +27,19 @@ import {
 import { shardServiceToken } from '../sharding/shard.tokens.js';
 import { companionProviders, LIBRARY_HOOKS } from './companion-providers.js';
 import { DrainModule } from './drain.module.js';
-import { checkObject, checkOptions, ROOT_SETTINGS, type LockModuleOptions } from './module-options.js';
+import {
+  checkObject,
+  checkOptions,
+  ROOT_SETTINGS,
+  type LockModuleExtras,
+  type LockModuleOptions,
+} from './module-options.js';
 import { OptionDependencies, supplierOfOptionDependencies } from './option-dependencies.js';
 import { OptionsSource } from './options-source.js';
 import { StartupReport } from './startup-report.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
 
-export type { LockModuleOptions };
-
-/** Options that must be known before the `forRootAsync` factory runs. */
-export interface LockModuleExtras {
-  /** Names an additional, independent service, for `@InjectLocks(name)` and `{ locks: name }`. Default: none. */
-  readonly name?: string;
-  /** Whether the module is global. Default true. */
-  readonly global?: boolean;
-}
+export type { LockModuleExtras, LockModuleOptions };
 
 /** A provider that creates the options of a lock service. */
 export interface LockOptionsFactory {
@@ -60,15 +59,15 @@ export interface LockModuleAsyncOptions extends LockModuleExtras, Pick<ModuleMet
   readonly useExisting?: InjectionToken<LockOptionsFactory>;
 }
 
-const ASYNC_OPTIONS: ReadonlySet<string> = new Set([
-  'name',
-  'global',
-  'imports',
-  'inject',
-  'useFactory',
-  'useClass',
-  'useExisting',
-]);
+const ASYNC_OPTIONS = optionNames<LockModuleAsyncOptions>({
+  name: true,
+  global: true,
+  imports: true,
+  inject: true,
+  useFactory: true,
+  useClass: true,
+  useExisting: true,
+});
 
 /** Provides `LockService` to an application, and to the decorators of this package. */
 @Module({ imports: [DrainModule, FilterPrecedenceModule] })

@@ -1,6 +1,7 @@
 /** The options of `LockModule`, and their validation. */
 import { LockConfigurationError, show } from '../common/errors.js';
 import { flag, assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { SETTING_NAMES, resolveSettings, type LockSettings } from '../core/input/settings.js';
 import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';
@@ -30,6 +31,14 @@ export interface LockModuleOptions extends LockSettings {
   readonly version?: string;
 }
 
+/** Options that must be known before the `forRootAsync` factory runs. */
+export interface LockModuleExtras {
+  /** Names an additional, independent service, for `@InjectLocks(name)` and `{ locks: name }`. Default: none. */
+  readonly name?: string;
+  /** Whether the module is global. Default true. */
+  readonly global?: boolean;
+}
+
 const BACKEND_METHODS: readonly Exclude<keyof LockBackend, 'traits'>[] = [
   'start',
   'claim',
@@ -48,13 +57,18 @@ export const MAX_VERSION_LENGTH = 50;
 const SETTINGS: ReadonlySet<string> = new Set([
   'backend',
   ...SETTING_NAMES,
-  'leadership',
-  'records',
-  'version',
-  'requestScope',
-  'trackTransactions',
+  ...optionNames<Omit<LockModuleOptions, 'backend' | keyof LockSettings>>({
+    leadership: true,
+    records: true,
+    version: true,
+    requestScope: true,
+    trackTransactions: true,
+  }),
 ]);
-export const ROOT_SETTINGS: ReadonlySet<string> = new Set([...SETTINGS, 'name', 'global']);
+export const ROOT_SETTINGS: ReadonlySet<string> = new Set([
+  ...SETTINGS,
+  ...optionNames<LockModuleExtras>({ name: true, global: true }),
+]);
 
 export function checkObject(options: unknown): void {
   if (typeof options === 'object' && options !== null && !Array.isArray(options)) return;

@@ -1,4 +1,5 @@
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
@@ -48,14 +49,14 @@ export interface Consumer {
 
 /** `Symbol.for`: this package may be loaded twice. */
 export const CONSUMERS: unique symbol = Symbol.for('nestjs-interlock.consumers');
-const OPTIONS: ReadonlySet<string> = new Set([
-  'concurrency',
-  'prefetch',
-  'visibility',
-  'timeout',
-  'backoff',
-  'locks',
-]);
+const OPTIONS = optionNames<ConsumesOptions>({
+  concurrency: true,
+  prefetch: true,
+  visibility: true,
+  timeout: true,
+  backoff: true,
+  locks: true,
+});
 const MAX_CONCURRENCY = 1_000;
 const MAX_PREFETCH = 10_000;
 const TIMEOUT = { minMs: 1, maxMs: 30 * 86_400_000 };

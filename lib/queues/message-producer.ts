@@ -2,6 +2,7 @@
 import { PayloadChecker } from '../common/payload-checker.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { transactionClientOf } from '../runtime/transaction-option.js';
@@ -19,7 +20,7 @@ import type { QueueLifecycle } from './queue-lifecycle.js';
 import { checkCount, type ResolvedQueue } from './queue-settings.js';
 import type { NewMessage } from './queue-store.js';
 
-const PUSH_ALL: ReadonlySet<string> = new Set(['transaction']);
+const PUSH_ALL = optionNames<PushAllOptions>({ transaction: true });
 const MAX_ATOMIC_PUSH = 1_000;
 
 export class MessageProducer {

@@ -4,6 +4,7 @@ import { describeForStorage } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
@@ -13,7 +14,7 @@ import type { Death, Settlement } from './queue-store.js';
 import { redeliveryDelayMs } from './redelivery-backoff.js';
 import type { InputWarnings } from '../core/input/input-warnings.js';
 
-const NACK: ReadonlySet<string> = new Set(['delay', 'error']);
+const NACK = optionNames<NonNullable<Parameters<Message<unknown>['nack']>[0]>>({ delay: true, error: true });
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };
 const MAX_REASON_LENGTH = 200;
 const MAX_ERROR_LENGTH = 1_000;

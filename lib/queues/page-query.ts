@@ -1,9 +1,10 @@
 /** Validates the paging options of the methods that list messages. */
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkCount, MAX_RESPONSE_BYTES } from './queue-settings.js';
 
-const OPTIONS: ReadonlySet<string> = new Set(['limit', 'cursor']);
+const OPTIONS = optionNames<Parameters<typeof pageQueryOf>[1]>({ limit: true, cursor: true });
 const DEFAULT_LIMIT = 20;
 const MAX_LIMIT = 100;
 

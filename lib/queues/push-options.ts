@@ -1,5 +1,6 @@
 /** Options of a push, and their validation. */
 import { assertKnownKeys, readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { binaryLengthOf } from '../common/binary-length.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
@@ -60,8 +61,15 @@ const PRIORITIES: ReadonlyMap<unknown, -1 | 0 | 1> = new Map([
   ['normal', 0],
   ['low', 1],
 ]);
-const OPTIONS: ReadonlySet<string> = new Set(['key', 'delay', 'priority', 'ttl', 'dedupe', 'transaction']);
-const DEDUPE: ReadonlySet<string> = new Set(['id', 'ttl']);
+const OPTIONS = optionNames<PushOptions>({
+  key: true,
+  delay: true,
+  priority: true,
+  ttl: true,
+  dedupe: true,
+  transaction: true,
+});
+const DEDUPE = optionNames<NonNullable<PushOptions['dedupe']>>({ id: true, ttl: true });
 
 /** @throws LockConfigurationError unless it is an array of messages */
 export function checkMessages(messages: unknown): readonly PushedMessage[] {

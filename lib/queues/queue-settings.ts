@@ -1,4 +1,5 @@
 import { flag, assertKnownKeys, readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';
@@ -68,18 +69,21 @@ export const VISIBILITY = { minMs: 20, maxMs: DAY_MS };
 export const MAX_RESPONSE_BYTES = 500_000;
 const KEEP_DEAD = { minMs: 1_000, maxMs: 3_650 * DAY_MS, endless: true };
 const POLL_INTERVAL = { minMs: 250, maxMs: 60_000 };
-const OPTIONS: ReadonlySet<string> = new Set([
-  'order',
-  'maxLength',
-  'maxDeliveries',
-  'backoff',
-  'visibility',
-  'maxDead',
-  'keepDead',
-  'strictPayloads',
-  'pollInterval',
+const OPTIONS = optionNames<QueueOptions>({
+  order: true,
+  maxLength: true,
+  maxDeliveries: true,
+  backoff: true,
+  visibility: true,
+  maxDead: true,
+  keepDead: true,
+  strictPayloads: true,
+  pollInterval: true,
+});
+const SETTINGS: ReadonlySet<string> = new Set([
+  ...OPTIONS,
+  ...optionNames<Omit<QueueSettings, keyof QueueOptions>>({ queues: true }),
 ]);
-const SETTINGS: ReadonlySet<string> = new Set([...OPTIONS, 'queues']);
 
 /** Validates the module's settings and resolves them per queue. */
 export class QueueSettingsResolver {

@@ -8,6 +8,7 @@ import {
 } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -56,7 +57,7 @@ export interface RedriveOptions {
   readonly max?: number;
 }
 
-const REDRIVE: ReadonlySet<string> = new Set(['max']);
+const REDRIVE = optionNames<RedriveOptions>({ max: true });
 const MAX_TAKE = 100;
 /** Bulk operations run in batches with pauses, which leave the server to other clients. */
 const BATCH_SIZE = 100;

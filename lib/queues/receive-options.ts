@@ -1,5 +1,6 @@
 /** Options of `take`, `takeMany` and `pop`, and their validation. */
 import { durationMs, type Duration } from '../common/duration.js';
+import { optionNames } from '../common/option-names.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ReceiveOptions } from './pending-receive.js';
 import { VISIBILITY, type ResolvedQueue } from './queue-settings.js';
@@ -23,8 +24,11 @@ export interface TakeOptions extends PopOptions {
   readonly renew?: boolean;
 }
 
-export const POP: ReadonlySet<string> = new Set(['wait', 'signal']);
-export const TAKE: ReadonlySet<string> = new Set([...POP, 'visibility', 'renew']);
+export const POP = optionNames<PopOptions>({ wait: true, signal: true });
+export const TAKE: ReadonlySet<string> = new Set([
+  ...POP,
+  ...optionNames<Omit<TakeOptions, keyof PopOptions>>({ visibility: true, renew: true }),
+]);
 export const TAKE_MANY: ReadonlySet<string> = new Set(['max', ...TAKE]);
 const WAIT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 

@@ -2,6 +2,7 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
 
@@ -31,7 +32,7 @@ export interface ShardSettings {
   readonly handoffTimeoutMs: number;
 }
 
-const NAMES: ReadonlySet<string> = new Set(['group', 'shards', 'ttl']);
+const NAMES = optionNames<ShardOptions>({ group: true, shards: true, ttl: true });
 const TTL = { minMs: 200, maxMs: 3_600_000 };
 const MAX_SHARDS = 1_024;
 

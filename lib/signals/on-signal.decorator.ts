@@ -1,4 +1,5 @@
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { decoratedValue } from '../nest/invocation/guarded-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
@@ -48,7 +49,7 @@ export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDec
   };
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['locks']);
+const OPTIONS = optionNames<OnSignalOptions>({ locks: true });
 const MODULE = { decorator: '@OnSignal', module: 'SignalModule', token: signalServiceToken };
 
 function metadataOf(

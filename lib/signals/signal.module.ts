@@ -1,10 +1,11 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
 import { assertKnownKeys } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { SignalService } from './signal.service.js';
 import { signalServiceToken } from './signal.tokens.js';
 
-const EXTRAS: ReadonlySet<string> = new Set(['locks', 'global']);
+const EXTRAS = optionNames<SignalModuleOptions>({ locks: true, global: true });
 
 /** Options of `SignalModule.forRoot`. */
 export interface SignalModuleOptions extends FeatureExtras {}

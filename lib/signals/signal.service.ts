@@ -8,6 +8,7 @@ import {
 } from '@nestjs/common';
 import { onceAborted } from '../common/abort.js';
 import { checkSignal, readOptions } from '../common/option-checks.js';
+import { optionNames } from '../common/option-names.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -49,8 +50,8 @@ export interface BroadcastOptions {
 const DAY_MS = 86_400_000;
 const TIMEOUT: DurationLimits = { minMs: 0, maxMs: 30 * DAY_MS, endless: true };
 const REMEMBER: DurationLimits = { minMs: 0, maxMs: DAY_MS };
-const WAIT_OPTIONS: ReadonlySet<string> = new Set(['timeout', 'signal']);
-const BROADCAST_OPTIONS: ReadonlySet<string> = new Set(['remember']);
+const WAIT_OPTIONS = optionNames<SignalWaitOptions>({ timeout: true, signal: true });
+const BROADCAST_OPTIONS = optionNames<BroadcastOptions>({ remember: true });
 
 /**
  * Publish/subscribe between processes, by signal name. Delivery is at most once and reaches only current

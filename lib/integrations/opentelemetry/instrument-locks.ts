@@ -3,6 +3,7 @@ import { metrics, trace, type MeterProvider, type TracerProvider } from '@opente
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { VERSION } from '../../common/version.js';
 import { readOptions } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import { labelsOf } from './lock-metrics.js';
@@ -34,7 +35,15 @@ export interface LockTelemetryOptions {
 const SCOPE = 'nestjs-interlock';
 const REPEAT_INTERVAL_MS = 30_000;
 const FLAGS = ['metrics', 'spans', 'keys', 'nodes', 'queues'] as const;
-const NAMES: ReadonlySet<string> = new Set(['meterProvider', 'tracerProvider', ...FLAGS]);
+const NAMES = optionNames<LockTelemetryOptions>({
+  meterProvider: true,
+  tracerProvider: true,
+  metrics: true,
+  spans: true,
+  keys: true,
+  nodes: true,
+  queues: true,
+});
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {

@@ -1,5 +1,6 @@
 /** Builds a job definition from the arguments of `JobService.register`. */
 import { assertKnownKeys } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import type { Method } from '../../nest/invocation/method-wrapper.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
@@ -16,7 +17,10 @@ export interface RegisterJobOptions extends JobSchedule, Omit<OncePerTickOptions
 /** The work of a registered job. The run ends when its result settles. */
 export type JobHandler = (run: CurrentJobRun) => unknown;
 
-const OPTIONS: ReadonlySet<string> = new Set(['cron', 'timeZone', ...POLICY_OPTIONS]);
+const OPTIONS: ReadonlySet<string> = new Set([
+  ...optionNames<Omit<RegisterJobOptions, keyof OncePerTickOptions>>({ cron: true, timeZone: true }),
+  ...POLICY_OPTIONS,
+]);
 
 /** @throws LockConfigurationError if an argument is invalid */
 export function registeredJob(

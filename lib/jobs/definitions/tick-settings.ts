@@ -2,6 +2,7 @@
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './job-definition.js';
 import { wallNowMs } from '../wall-clock.js';
@@ -96,19 +97,19 @@ export interface TickSettings {
 }
 
 /** The options that `JobService.register` shares with `@OncePerTick`. */
-export const POLICY_OPTIONS = [
-  'keep',
-  'onCrash',
-  'ttl',
-  'atMost',
-  'retry',
-  'misfire',
-  'overlap',
-  'after',
-  'place',
-] as const;
+export const POLICY_OPTIONS = optionNames<Omit<OncePerTickOptions, 'job' | 'locks'>>({
+  keep: true,
+  onCrash: true,
+  ttl: true,
+  atMost: true,
+  retry: true,
+  misfire: true,
+  overlap: true,
+  after: true,
+  place: true,
+});
 const NAMES: ReadonlySet<string> = new Set(['job', ...POLICY_OPTIONS, 'locks']);
-const RETRY_NAMES: ReadonlySet<string> = new Set(['times', 'backoff', 'maxBackoff']);
+const RETRY_NAMES = optionNames<JobRetry>({ times: true, backoff: true, maxBackoff: true });
 const MAX_RETRIES = 100;
 const BACKOFF = { minMs: 0, maxMs: 7 * 86_400_000 };
 const KEEP = { minMs: 60_000, maxMs: 86_400_000 };

@@ -1,5 +1,6 @@
 /** Job history queries and admin actions. */
 import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js';
@@ -38,9 +39,9 @@ export interface LocalJobs {
 }
 
 const NO_JOBS: LocalJobs = { planOf: () => undefined, withTimer: () => [] };
-const ACTOR: ReadonlySet<string> = new Set(['by']);
-const RUNS: ReadonlySet<string> = new Set(['limit']);
-const SCHEDULE: ReadonlySet<string> = new Set(['cron', 'timeZone']);
+const ACTOR = optionNames<JobActor>({ by: true });
+const RUNS = optionNames<JobRunsOptions>({ limit: true });
+const SCHEDULE = optionNames<JobSchedule>({ cron: true, timeZone: true });
 const MAX_RUNS = 100;
 const MAX_ACTOR_LENGTH = 100;
 

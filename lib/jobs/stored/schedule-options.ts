@@ -4,6 +4,7 @@ import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { losslessJson } from '../../common/lossless-json.js';
 import { readOptions } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import type { JobTransactionOption } from '../changes/change-options.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 import { systemZone, type PlanSchedule } from '../definitions/job-plan.js';
@@ -44,17 +45,20 @@ export interface StoredDefinition {
   readonly overlap: JobOverlap;
 }
 
-const POLICY = ['retry', 'overlap', 'atMost', 'onCrash', 'misfire'];
-const OPTIONS: ReadonlySet<string> = new Set([
-  'handler',
-  'cron',
-  'timeZone',
-  'every',
-  'at',
-  'data',
-  'transaction',
-  ...POLICY,
-]);
+const OPTIONS = optionNames<ScheduleOptions>({
+  handler: true,
+  cron: true,
+  timeZone: true,
+  every: true,
+  at: true,
+  data: true,
+  transaction: true,
+  retry: true,
+  overlap: true,
+  atMost: true,
+  onCrash: true,
+  misfire: true,
+});
 const MAX_DATA_BYTES = 16_384;
 const EVERY = { minMs: 1_000, maxMs: 3_660 * 86_400_000 };
 /** Earlier numbers are probably Unix seconds. */

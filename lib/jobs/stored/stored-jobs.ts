@@ -10,6 +10,7 @@
 import { Batcher } from '../../common/batcher.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import { assertKnownKeys } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';
@@ -27,7 +28,13 @@ import type { ScheduleRow } from './schedule-store.js';
 import { STORED_JOB_STATES, StoredJob, type StoredJobState } from './stored-job.js';
 import { coerceOptions } from '../../common/option-values.js';
 
-const FILTERS: ReadonlySet<string> = new Set(['prefix', 'handler', 'state', 'after', 'limit']);
+const FILTERS = optionNames<StoredJobFilter>({
+  prefix: true,
+  handler: true,
+  state: true,
+  after: true,
+  limit: true,
+});
 const MAX_PAGE_SIZE = 1_000;
 
 /** A stored job. */

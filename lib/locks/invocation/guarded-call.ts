@@ -12,6 +12,7 @@ import type { CallRecord } from '../../core/holders/call-record.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import type { Keys } from '../../common/key.js';
 import { assertKnownKeys } from '../../common/option-checks.js';
+import { optionNames } from '../../common/option-names.js';
 import {
   LOCK_OPTION_NAMES,
   MAX_PATTERN_LENGTH,
@@ -129,10 +130,12 @@ export interface SplitOptions {
 
 const NAMES: ReadonlySet<string> = new Set([
   ...LOCK_OPTION_NAMES,
-  'onBusy',
-  'atMost',
-  'locks',
-  'onUnavailable',
+  ...optionNames<Omit<LockedOptions, keyof GuardOptions>>({
+    onBusy: true,
+    atMost: true,
+    locks: true,
+    onUnavailable: true,
+  }),
 ]);
 
 /** Lets any module default pass the checks that can only be made at the call. */

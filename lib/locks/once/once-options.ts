@@ -64,7 +64,10 @@ export const ONCE_OPTION_NAMES = optionNames<OnceOptions>({
   signal: true,
   pattern: true,
 });
-const DECLARED_OPTION_NAMES: ReadonlySet<string> = new Set([...ONCE_OPTION_NAMES, 'locks']);
+const DECLARED_OPTION_NAMES: ReadonlySet<string> = new Set([
+  ...ONCE_OPTION_NAMES,
+  ...optionNames<Omit<OncePerKeyOptions, keyof OnceOptions>>({ locks: true }),
+]);
 
 /** The validated options of one method, interceptor or call. */
 export class OncePolicy {
