@@ -1,6 +1,6 @@
 /** Recognizes durations that were probably meant in another unit, as other libraries read them. */
 import { unitlessMs } from '../../common/duration.js';
-import { isDurationOption } from '../../common/option-values.js';
+import { isDurationOption, type DurationOption } from '../../common/option-values.js';
 
 type Test = (ms: number) => boolean;
 
@@ -14,28 +14,41 @@ const isOddWait: Test = (ms) => ms < 100 || (ms % HOUR_S === 0 && ms % 1_000 !==
 const isOddDelay: Test = (ms) => isOddWait(ms) || USUAL_MINUTES_S.has(ms);
 const isOddLifetime: Test = (ms) => isOddDelay(ms) || ms < SHORT_LEASE_MS;
 
-/** By option name, in every feature. Options that are normally milliseconds, such as `localHandoff`, are absent. */
-const TESTS: ReadonlyMap<string, Test> = new Map([
-  ...['wait', 'callTimeout', 'lockDelay'].map((name) => [name, isOddWait] as const),
-  ...['timeout', 'delay', 'backoff', 'maxBackoff', 'minHold', 'retry'].map(
-    (name) => [name, isOddDelay] as const,
-  ),
-  ...[
-    'atMost',
-    'every',
-    'failoverTime',
-    'keep',
-    'keepDead',
-    'remember',
-    'renewDeadline',
-    'shutdownTimeout',
-    'startTimeout',
-    'stepDownTimeout',
-    'ttl',
-    'visibility',
-    'within',
-  ].map((name) => [name, isOddLifetime] as const),
-]);
+/** By option name, in every feature. Options that are normally milliseconds, such as `localHandoff`, have no test. */
+const TESTS: ReadonlyMap<string, Test | undefined> = new Map(
+  Object.entries({
+    atMost: isOddLifetime,
+    backoff: isOddDelay,
+    callTimeout: isOddWait,
+    delay: isOddDelay,
+    every: isOddLifetime,
+    failoverTime: isOddLifetime,
+    keep: isOddLifetime,
+    keepDead: isOddLifetime,
+    localHandoff: undefined,
+    lockDelay: isOddWait,
+    maxAge: undefined,
+    maxBackoff: isOddDelay,
+    maxTtl: undefined,
+    minHold: isOddDelay,
+    nodeTimeout: undefined,
+    pollInterval: undefined,
+    remember: isOddLifetime,
+    renewDeadline: isOddLifetime,
+    replicaTimeout: undefined,
+    requestTimeout: undefined,
+    retry: isOddDelay,
+    shutdownTimeout: isOddLifetime,
+    startTimeout: isOddLifetime,
+    stepDownTimeout: isOddLifetime,
+    timeout: isOddDelay,
+    ttl: isOddLifetime,
+    turns: undefined,
+    visibility: isOddLifetime,
+    wait: isOddWait,
+    within: isOddLifetime,
+  } satisfies Record<DurationOption, Test | undefined>),
+);
 
 /** Returns the number if the option is a duration and its value is far more plausible as seconds. */
 export function probableSeconds(option: string, value: unknown): number | undefined {
