@@ -97,6 +97,10 @@ export class HeldLock implements Link<HeldLock> {
   /** Whether a guarded call uses it, so that it is released when its work ends. */
   readonly isGuarded: boolean = false;
 
+  /** Link in the renewal list, which maintains it. */
+  before: HeldLock | undefined;
+  after: HeldLock | undefined;
+
   // These only describe the lock in messages and reports, so other files may set them.
   /** @internal The `name` in the traits of its backend, for messages. */
   backendName: string | undefined;
@@ -106,10 +110,6 @@ export class HeldLock implements Link<HeldLock> {
   source: LockSource | undefined;
   /** Whether a long hold needs no further report, because it has had one or is intended. */
   isKnownToLast = false;
-
-  /** Link in the renewal list. */
-  before: HeldLock | undefined;
-  after: HeldLock | undefined;
 
   private controller: AbortController | undefined;
   private lossListeners: Set<() => void> | undefined;
@@ -296,7 +296,7 @@ export class HeldLock implements Link<HeldLock> {
     this.renewAtMs = this.renews ? this.clock.now() + this.retryDelayMs : Infinity;
   }
 
-  /** @internal Records that a request with this TTL has timed out, and may still arrive. */
+  /** @internal Records that a request with this TTL has an unknown outcome, and may still arrive. */
   expectStraggler(this: Mutable, ttlMs: number): void {
     this.stragglerTtlMs = Math.min(this.stragglerTtlMs ?? Infinity, ttlMs);
   }

@@ -21,8 +21,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/lease/lease-renewer.ts',
-        find: 'hold.confirm(sentAtMs);',
-        replace: 'hold.confirm(this.clock.now());',
+        find: 'hold.confirmRenewal(grant, sentAtMs);',
+        replace: 'hold.confirmRenewal(grant, this.clock.now());',
       },
     ],
   },
