@@ -25,3 +25,15 @@ it.each([
   expect(error).toMatch(/Failed query: insert: duplicate key$/);
   expect(`${error} ${stack}`).not.toContain('hunter2');
 });
+
+it.each([
+  ['a copy of the message', new Error(query.message)],
+  [
+    'an aggregate of two statements that begin alike',
+    new AggregateError([Object.assign(new Error('Failed query: select\nparams: 1'), { params: [1] }), query]),
+  ],
+])("leaves a statement's parameters out of %s", (_, thrown) => {
+  const { error, stack } = describeError(thrown);
+  expect(error).toContain('Failed query: insert');
+  expect(`${error} ${stack}`).not.toContain('hunter2');
+});

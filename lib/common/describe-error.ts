@@ -6,6 +6,8 @@ const MAX_STACK_LENGTH = 1_500;
 /** Far more than a statement with its reason, but an error may also quote a whole response body. */
 const MAX_LOGGED_LENGTH = 16_000;
 const MAX_ERRORS = 5;
+/** For a copy of Drizzle's message without its error. Nothing shows where the values end, so all the rest is removed. */
+const QUERY_PARAMETERS = /^(Failed query: .*?)\nparams: .*/s;
 
 /** The description of a thrown value. */
 export interface ErrorDescription {
@@ -38,8 +40,7 @@ export function truncate(text: string, length: number): string {
 function describe(thrown: unknown, maxLength: number, maxStackLength: number): ErrorDescription {
   try {
     const chain = chainOf(thrown);
-    const parameters = chain.flatMap(parametersOf);
-    const redact = (text: string): string => parameters.reduce((rest, one) => rest.replaceAll(one, ''), text);
+    const redact = redactorOf(chain);
     const messages = chain
       .map((one) => redact(messageOf(one)))
       .reduce((text, next) => (text.includes(next) ? text : `${text}: ${next}`));
@@ -68,12 +69,20 @@ function messageOf(value: unknown): string {
 }
 
 /** A long message must not push the frames out. */
-function stackOf(value: unknown, redact: (text: string) => string): string {
-  const message = redact(messageOf(value));
-  return redact(textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(message));
+function stackOf(value: unknown, redact: (message: string) => string): string {
+  const message = messageOf(value);
+  return (textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(redact(message)));
 }
 
-/** The text with which Drizzle appends a statement's values to its message. They may be secrets, and wrappers repeat them. */
+/** Returns a function that removes a statement's values from a message of the chain. They may be secrets. */
+function redactorOf(chain: readonly unknown[]): (message: string) => string {
+  // longest first, because one list may be the beginning of another
+  const lists = chain.flatMap(parametersOf).toSorted((one, other) => other.length - one.length);
+  return (message) =>
+    lists.reduce((rest, list) => rest.replaceAll(list, ''), message).replace(QUERY_PARAMETERS, '$1');
+}
+
+/** The text with which Drizzle appends a statement's values to its message. Wrappers repeat it. */
 function parametersOf(value: unknown): string[] {
   const { params } = Object(value) as { params?: unknown };
   const isPrinted = Array.isArray(params) && messageOf(value).includes('\nparams: ');
