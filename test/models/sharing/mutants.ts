@@ -25,14 +25,14 @@ export const MUTANTS: readonly Mutant[] = [
   mutant(
     'a request frees the siblings of a transaction',
     BEFORE_COMMIT,
-    'boundaries/lease-sharing',
+    'boundaries/lock-owners',
     'if (owners.add(boundary, aroundBoundary))',
     'if (!outerCalls.some(({ request }) => request) && owners.add(boundary, aroundBoundary))',
   ),
   mutant(
     'a scope is no owner of the locks that it retains',
     BEFORE_SCOPE_END,
-    'boundaries/lease-sharing',
+    'boundaries/lock-owners',
     'if (owners.add(boundary, aroundBoundary))',
     "if (!('encloses' in boundary) && owners.add(boundary, aroundBoundary))",
   ),
