@@ -13,7 +13,7 @@ type Row<Name, Value> = [Duration, NonNullable<Value>] extends [Value, Duration]
  * does not compile, nor does a duration that is not a {@link DurationOption}.
  */
 export function optionNames<Options>(names: {
-  [Name in keyof Options]-?: Row<Name, Options[Name]>;
+  [Name in keyof Options & string]: Row<Name, Options[Name]>;
 }): ReadonlySet<string> {
   return new Set(Object.keys(names));
 }
