@@ -24,7 +24,7 @@ export default {
     { file: 'cli/jobs.*', titles: ['pauses, resumes and triggers a job'], note: 'name the user' },
     {
       file: 'storage/formats.*',
-      titles: ['change only with their version'],
+      titles: ['of MySQL and MariaDB change only', 'of PostgreSQL change only with their version for queues'],
       internal: 'the versions and fingerprints of the SQL routines',
     },
   ],
