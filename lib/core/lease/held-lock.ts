@@ -41,8 +41,8 @@ interface LocalWaiters {
   passOn(offer: HandoffOffer): boolean;
 }
 
-/** The type of `this` in a method that changes the state. Unlike getters, it costs nothing at run time. */
-type Mutable = HeldLock & { -readonly [Field in keyof HeldLock]: HeldLock[Field] };
+/** Lets the methods of `HeldLock` assign its read-only fields. Unlike getters, this costs nothing at run time. */
+type Mutable = { -readonly [Field in keyof HeldLock]: HeldLock[Field] };
 
 /**
  * A key held by this process: the server's grant, its local deadline and the number of leases that share it.
@@ -154,59 +154,58 @@ export class HeldLock implements Link<HeldLock> {
    * @param handoffWindow undefined without `localHandoff`
    */
   recordAcquisition(
-    this: Mutable,
     uncertain: boolean,
     wasPassedOn: boolean,
     handoffWindow: HandoffWindow | undefined,
   ): void {
-    this.uncertain = uncertain;
-    this.wasPassedOn = wasPassedOn;
-    this.handoffWindow = handoffWindow;
+    (this as Mutable).uncertain = uncertain;
+    (this as Mutable).wasPassedOn = wasPassedOn;
+    (this as Mutable).handoffWindow = handoffWindow;
   }
 
   /** @internal Records that it was adopted from a handle, which says whether its fencing token came from a local handoff. */
-  recordAdoption(this: Mutable, wasPassedOn: boolean): void {
-    this.wasPassedOn = wasPassedOn;
-    this.hasHandle = true;
+  recordAdoption(wasPassedOn: boolean): void {
+    (this as Mutable).wasPassedOn = wasPassedOn;
+    (this as Mutable).hasHandle = true;
   }
 
   /** @internal Records that a handle was issued. A lock that is not renewed here then belongs to the adopter. */
-  recordHandle(this: Mutable): void {
-    this.handedOver ||= !this.renews;
-    this.hasHandle = true;
+  recordHandle(): void {
+    (this as Mutable).handedOver ||= !this.renews;
+    (this as Mutable).hasHandle = true;
   }
 
   /** @internal Makes disposal send nothing, so that the key stays busy until the TTL expires. */
-  leaveBehind(this: Mutable): void {
-    this.handedOver = true;
+  leaveBehind(): void {
+    (this as Mutable).handedOver = true;
   }
 
   /** @internal Records what uses it, so that shutdown waits for it. The first request or transaction stays. */
-  assignTo(this: Mutable, unit: WorkUnit | undefined, isGuarded: boolean): void {
-    this.unit ??= unit;
-    this.isGuarded ||= isGuarded;
+  assignTo(unit: WorkUnit | undefined, isGuarded: boolean): void {
+    (this as Mutable).unit ??= unit;
+    (this as Mutable).isGuarded ||= isGuarded;
   }
 
   /** @internal Counts another reentrant lease. */
-  addShare(this: Mutable): void {
-    this.shares++;
+  addShare(): void {
+    (this as Mutable).shares++;
   }
 
   /** @internal Ends one lease. Returns true if it was the last one of a held lock, which is now released locally. */
-  releaseShare(this: Mutable): boolean {
-    if (--this.shares > 0 || this.state !== 'held') return false;
-    this.state = 'released';
+  releaseShare(): boolean {
+    if (--(this as Mutable).shares > 0 || this.state !== 'held') return false;
+    (this as Mutable).state = 'released';
     return true;
   }
 
   /** @internal Releases it locally regardless of its shares. A lost lock stays lost. */
-  markReleased(this: Mutable): void {
-    if (this.state === 'held') this.state = 'released';
+  markReleased(): void {
+    if (this.state === 'held') (this as Mutable).state = 'released';
   }
 
   /** @internal Records what the latest retry of its release has found. */
-  recordReleaseRetry(this: Mutable, wasGone: boolean): void {
-    this.wasGoneOnRetry = wasGone;
+  recordReleaseRetry(wasGone: boolean): void {
+    (this as Mutable).wasGoneOnRetry = wasGone;
   }
 
   /** @internal Lets single attempts for the key wait for a release that is about to begin. */
@@ -248,79 +247,79 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   /** Records that the server confirmed the lease for a request sent at `sentAtMs`. */
-  confirm(this: Mutable, sentAtMs: number): void {
+  confirm(sentAtMs: number): void {
     if (this.handoffWindow) this.handoffWindow.confirmedAtMs = sentAtMs;
-    this.deadlineMs = deadlineOf(sentAtMs, this.reliableTtlMs);
-    this.renewAtMs = this.renews ? sentAtMs + this.renewEveryMs : Infinity;
+    (this as Mutable).deadlineMs = deadlineOf(sentAtMs, this.reliableTtlMs);
+    (this as Mutable).renewAtMs = this.renews ? sentAtMs + this.renewEveryMs : Infinity;
   }
 
   /** @internal Returns the grant to send for a new TTL. A longer TTL counts only once it is confirmed. */
-  beginExtension(this: Mutable, ttlMs: number): Grant {
+  beginExtension(ttlMs: number): Grant {
     const { claim } = this.grant;
     const extended: Grant = { ...this.grant, claim: { ...claim, ttlMs } };
     if (ttlMs < claim.ttlMs) {
       // If the response is lost, the server may apply the shorter TTL now or later.
-      this.grant = extended;
-      this.deadlineMs = Math.min(this.deadlineMs, deadlineOf(this.clock.now(), ttlMs));
+      (this as Mutable).grant = extended;
+      (this as Mutable).deadlineMs = Math.min(this.deadlineMs, deadlineOf(this.clock.now(), ttlMs));
     }
-    this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs);
+    (this as Mutable).longestTtlMs = Math.max(this.longestTtlMs, ttlMs);
     return extended;
   }
 
   /** @internal */
-  beginRenewal(this: Mutable, renewal: Promise<unknown>): void {
-    this.renewal = renewal;
+  beginRenewal(renewal: Promise<unknown>): void {
+    (this as Mutable).renewal = renewal;
   }
 
   /** @internal Follow it with {@link confirmRenewal}, {@link retryRenewal} or {@link lose}, if the lock is still held. */
-  endRenewal(this: Mutable, failure: Failure | undefined): void {
-    this.renewal = undefined;
-    this.renewalFailure = failure;
+  endRenewal(failure: Failure | undefined): void {
+    (this as Mutable).renewal = undefined;
+    (this as Mutable).renewalFailure = failure;
   }
 
   /** @internal Adopts the grant that the server confirmed for a request sent at `sentAtMs`. */
-  confirmRenewal(this: Mutable, grant: Grant, sentAtMs: number): void {
-    this.grant = grant;
+  confirmRenewal(grant: Grant, sentAtMs: number): void {
+    (this as Mutable).grant = grant;
     this.confirm(sentAtMs);
   }
 
   /** @internal Applies a confirmation that arrived after its timeout, unless the grant has changed since it was sent. */
-  confirmLateRenewal(this: Mutable, grant: Grant | undefined, sentAtMs: number): void {
+  confirmLateRenewal(grant: Grant | undefined, sentAtMs: number): void {
     if (this.state !== 'held' || this.grant !== grant) return;
-    this.deadlineMs = Math.max(this.deadlineMs, deadlineOf(sentAtMs, this.reliableTtlMs));
+    (this as Mutable).deadlineMs = Math.max(this.deadlineMs, deadlineOf(sentAtMs, this.reliableTtlMs));
   }
 
   /** @internal Schedules the next attempt after a renewal of `grant` whose outcome is unknown. */
-  retryRenewal(this: Mutable, grant: Grant): void {
+  retryRenewal(grant: Grant): void {
     this.expectStraggler(grant.claim.ttlMs);
-    this.renewAtMs = this.renews ? this.clock.now() + this.retryDelayMs : Infinity;
+    (this as Mutable).renewAtMs = this.renews ? this.clock.now() + this.retryDelayMs : Infinity;
   }
 
   /** @internal Records that a request with this TTL has an unknown outcome, and may still arrive. */
-  expectStraggler(this: Mutable, ttlMs: number): void {
-    this.stragglerTtlMs = Math.min(this.stragglerTtlMs ?? Infinity, ttlMs);
+  expectStraggler(ttlMs: number): void {
+    (this as Mutable).stragglerTtlMs = Math.min(this.stragglerTtlMs ?? Infinity, ttlMs);
   }
 
   /** @internal */
-  beginOwnershipCheck(this: Mutable): void {
-    this.isCheckingOwnership = true;
-    this.renewAtMs = Infinity;
+  beginOwnershipCheck(): void {
+    (this as Mutable).isCheckingOwnership = true;
+    (this as Mutable).renewAtMs = Infinity;
   }
 
   /** @internal */
-  endOwnershipCheck(this: Mutable): void {
-    this.isCheckingOwnership = false;
+  endOwnershipCheck(): void {
+    (this as Mutable).isCheckingOwnership = false;
   }
 
   /** @internal Postpones a revalidation if a request is in flight, because its response may predate the reason. */
-  deferRevalidationIfBusy(this: Mutable): void {
-    this.needsRevalidation = this.renewal !== undefined || this.isCheckingOwnership;
+  deferRevalidationIfBusy(): void {
+    (this as Mutable).needsRevalidation = this.renewal !== undefined || this.isCheckingOwnership;
   }
 
   /** @internal Makes a renewal or ownership check due within `ms`, which also serves a postponed revalidation. */
-  refreshWithin(this: Mutable, ms: number): void {
-    this.needsRevalidation = false;
-    if (this.state === 'held') this.renewAtMs = Math.min(this.renewAtMs, this.clock.now() + ms);
+  refreshWithin(ms: number): void {
+    (this as Mutable).needsRevalidation = false;
+    if (this.state === 'held') (this as Mutable).renewAtMs = Math.min(this.renewAtMs, this.clock.now() + ms);
   }
 
   /** @internal The delay after a failed renewal or ownership check. */
@@ -366,13 +365,13 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   /** @internal Keeps the key busy until `ms` after its acquisition. */
-  lingerFor(this: Mutable, ms: number): void {
-    this.minHoldMs = ms;
+  lingerFor(ms: number): void {
+    (this as Mutable).minHoldMs = ms;
   }
 
   /** Keeps the key busy for at least `ms` from now. */
-  lingerAtLeast(this: Mutable, ms: number): void {
-    this.minHoldMs = Math.max(this.minHoldMs, this.clock.now() - this.sinceMs + ms);
+  lingerAtLeast(ms: number): void {
+    (this as Mutable).minHoldMs = Math.max(this.minHoldMs, this.clock.now() - this.sinceMs + ms);
   }
 
   /** A signal that aborts with a LockLostError when the lock is lost. If it is read after the loss, it has aborted. */
@@ -396,10 +395,10 @@ export class HeldLock implements Link<HeldLock> {
    *
    * @param lagMs the event loop lag
    */
-  lose(this: Mutable, reason: LossReason, lagMs = 0): boolean {
+  lose(reason: LossReason, lagMs = 0): boolean {
     if (this.state !== 'held') return false;
-    this.state = 'lost';
-    this.loss = this.diagnose(reason, lagMs);
+    (this as Mutable).state = 'lost';
+    (this as Mutable).loss = this.diagnose(reason, lagMs);
     detached(() => this.notifyLoss());
     return true;
   }
@@ -409,17 +408,18 @@ export class HeldLock implements Link<HeldLock> {
    *
    * @returns false if a loss is already known, or if the lock belongs to an adopter, which may have released it
    */
-  loseAtRelease(this: Mutable, reason: LossReason, lagMs = 0): boolean {
+  loseAtRelease(reason: LossReason, lagMs = 0): boolean {
     if (this.loss || this.lateLoss || this.handedOver) return false;
-    this.lateLoss = this.diagnose(reason, lagMs);
+    (this as Mutable).lateLoss = this.diagnose(reason, lagMs);
     return true;
   }
 
   /** Returns the error for a loss, and notes in `blockedMs` whether a blocked event loop has caused it. */
-  private diagnose(this: Mutable, reason: LossReason, lagMs: number): LockLostError {
+  private diagnose(reason: LossReason, lagMs: number): LockLostError {
     // A renewal is due with two thirds of the TTL left. A lag of up to one third still leaves time for retries, so only
     // a longer one is named as the cause of the loss.
-    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
+    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION)
+      (this as Mutable).blockedMs = lagMs;
     return this.lossBy(reason);
   }
 
