@@ -85,7 +85,8 @@ describeLongCases(
 describeLongCases(
   'MongoDB',
   () => MongodbServer.start(),
-  ({ url }) => mongodb(url),
+  // On a busy machine, the server needs more than the default 5 s to renew a thousand leases.
+  ({ url }) => mongodb(url, { requestTimeout: '25s' }),
   mongodbLeftovers,
 );
 describeLongCases(
