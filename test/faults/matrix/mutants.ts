@@ -198,7 +198,11 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a lock loss is not reported',
     cells: ['5R'],
     patches: [
-      { file: 'core/lease/held-lock.ts', find: "this.state = 'lost';", replace: 'if (reason) return true;' },
+      {
+        file: 'core/lease/held-lock.ts',
+        find: "(this as Mutable).state = 'lost';",
+        replace: 'if (reason) return true;',
+      },
     ],
   },
   {
