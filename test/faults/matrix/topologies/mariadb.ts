@@ -82,8 +82,10 @@ export class MariadbTopology extends SqlTopology<Connection> {
         return () => admin.query('RENAME TABLE elsewhere TO interlock_lock');
       }),
       this.denial('connection limit', new RegExp(`its connection limit|${DISCONNECTED}`), async (admin) => {
-        await admin.query(`ALTER USER ${FROM_HERE} WITH MAX_USER_CONNECTIONS 1`);
+        // The server counts only connections that open under a limit. Under a limit of one, an actor could be first.
+        await admin.query(`ALTER USER ${FROM_HERE} WITH MAX_USER_CONNECTIONS 100`);
         const only = await this.connect(USER);
+        await admin.query(`ALTER USER ${FROM_HERE} WITH MAX_USER_CONNECTIONS 1`);
         await this.disconnectActors(admin, only);
         return async () => {
           await admin.query(`ALTER USER ${FROM_HERE} WITH MAX_USER_CONNECTIONS 0`);
