@@ -14,8 +14,8 @@ export type {
 } from './module/lock.module.js';
 export { lockServiceToken } from './nest/tokens/lock.tokens.js';
 export { InjectLocks } from './locks/inject-locks.decorator.js';
-export { systemClock, SystemClock, type Clock, type Timer } from './common/clock.js';
-export type { Duration } from './common/duration.js';
+export { systemClock, SystemClock, type Clock, type Timer } from './common/time/clock.js';
+export type { Duration } from './common/input/duration.js';
 export type { LockSettings } from './core/input/settings.js';
 
 // Locks
@@ -34,7 +34,7 @@ export { KeyParam } from './locks/key-param.decorator.js';
 export { currentLease } from './core/context/context.js';
 export { detached } from './core/context/scope-storage.js';
 export type { Lease } from './core/lease/lease.interface.js';
-export type { Keys } from './common/key.js';
+export type { Keys } from './common/input/key.js';
 export type { AdoptOptions, GuardOptions, LockOptions } from './core/input/options.js';
 
 // Once per key
@@ -117,7 +117,7 @@ export {
   NotLeaderError,
   type LeaderInfo,
   type LossReason,
-} from './common/errors.js';
+} from './common/errors/errors.js';
 
 // Holders, health and events
 export type { GuardedMethod } from './module/inventory/guarded-methods.js';

@@ -1,8 +1,8 @@
 /** Terminal output, confirmation prompts and table formatting. */
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { abridge, collapseWhitespace } from '../common/abridge.js';
-import { oneLine, printable } from '../common/errors.js';
+import { abridge, collapseWhitespace } from '../common/errors/abridge.js';
+import { oneLine, printable } from '../common/errors/errors.js';
 
 /** Longer cells do not affect the width of their column. The key of a tick has 26 characters besides its job's name. */
 const MAX_COLUMN_WIDTH = 100;

@@ -1,7 +1,7 @@
 /** Parses and validates the CLI arguments. */
 import { parseArgs } from 'node:util';
-import { durationMs } from '../common/duration.js';
-import { errorMessage, quote, show } from '../common/errors.js';
+import { durationMs } from '../common/input/duration.js';
+import { errorMessage, quote, show } from '../common/errors/errors.js';
 
 /** The positional argument of each command. Only PREFIX is optional. */
 const SUBJECTS = {

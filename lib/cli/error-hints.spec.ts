@@ -4,7 +4,7 @@ import { assertUsable, parseInfo } from '../backends/redis/servers/redis-server-
 import { cannotStart as noDatabase, REFUSALS, type Refusal } from '../backends/shared/sql/sql-error.js';
 import { unreadableUrl } from '../backends/shared/connection/unreadable-url.js';
 import { BackendError } from '../spi/backend-error.js';
-import { errorMessage, LockUnavailableError } from '../common/errors.js';
+import { errorMessage, LockUnavailableError } from '../common/errors/errors.js';
 import { withHints } from './error-hints.js';
 
 /** API calls and options, which a CLI user cannot set. */

@@ -2,7 +2,7 @@
 import { addressOption, REMEDIES, type RemedyCode } from '../backends/shared/connection/remedies.js';
 import { orWithoutCa } from '../backends/shared/connection/tls-error.js';
 import { BackendError } from '../spi/backend-error.js';
-import { errorMessage, LockError } from '../common/errors.js';
+import { errorMessage, LockError } from '../common/errors/errors.js';
 
 type Hint = (message: string) => string;
 

@@ -2,7 +2,7 @@
 import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { isAboutMovedRoutines } from '../spi/moved-routines.js';
-import { show } from '../common/errors.js';
+import { show } from '../common/errors/errors.js';
 import { UsageError, type StorageOptions } from './command-line.js';
 
 type BackendFactory = (url: string, storage: StorageOptions) => Promise<LockBackend>;

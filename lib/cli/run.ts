@@ -1,5 +1,5 @@
-import { LockConfigurationError } from '../common/errors.js';
-import { redact } from '../common/redact.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
+import { redact } from '../common/errors/redact.js';
 import { VERSION } from '../common/version.js';
 import { parseCommandLine, USAGE, UsageError } from './command-line.js';
 import { COMMANDS } from './commands/index.js';

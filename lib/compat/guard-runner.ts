@@ -2,7 +2,7 @@
  * The interface between loaded copies of the releases 0.1b and 0.1c: a `GuardRunner` on each lock service.
  * A dependency of the application may bring such a release, so none of these names may change.
  */
-import type { Clock } from '../common/clock.js';
+import type { Clock } from '../common/time/clock.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import type { Lease } from '../core/lease/lease.interface.js';
 import type { HeldLease } from '../core/lease/lease.js';

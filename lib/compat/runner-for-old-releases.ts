@@ -1,5 +1,5 @@
 /** Presents a lock service of this release to the decorators and features of an older one. */
-import { withJitter } from '../common/backoff.js';
+import { withJitter } from '../common/time/backoff.js';
 import type { ServiceRuntime } from '../locks/service-runtime.js';
 import { skipCall } from '../nest/invocation/job-tracker.js';
 import { refusalOf, type JobHooks } from '../nest/invocation/shared-jobs.js';

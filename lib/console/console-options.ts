@@ -1,7 +1,7 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */
 export interface ConsoleOptions {

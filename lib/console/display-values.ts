@@ -1,5 +1,5 @@
 /** Derives display values: truncated strings and grant times. */
-import { abridge, abridgeToSize, collapseWhitespace } from '../common/abridge.js';
+import { abridge, abridgeToSize, collapseWhitespace } from '../common/errors/abridge.js';
 
 /** Longer than the names that actions refer to, which must stay intact. */
 const MAX_LENGTH = 500;

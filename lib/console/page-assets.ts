@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 
 /**
  * Returns a built file of the page when the library runs from source. In the package, scripts/build/console-page.mjs replaces

@@ -1,8 +1,8 @@
 /** `@JobHandler`: marks a method as the handler of stored jobs. */
 import { applyDecorators } from '@nestjs/common';
-import { LockConfigurationError, quote, show } from '../common/errors.js';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { LockConfigurationError, quote, show } from '../common/errors/errors.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { markedMethods, markMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { JobHandler as RegisteredHandler } from './definitions/registered-job.js';

@@ -49,7 +49,7 @@ import { CronTicks } from './schedule/cron-ticks.js';
 import { JobScheduler } from './schedule/job-scheduler.js';
 import { PatternWarnings } from './schedule/pattern-review.js';
 import { jobHandlersIn, type HandlerMethod } from './job-handler.decorator.js';
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 import type { RunSink, StartedRun } from './records/run-journal.js';
 
 const CLOSE_LIMIT_MS = 2_000;

@@ -4,9 +4,9 @@ import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ANY_CRON } from '../nest/internals/schedule.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
-import { LockConfigurationError } from '../common/errors.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { JobChangeOptions } from './changes/change-options.js';
 import { JobChanges, type ChangeCall } from './changes/job-changes.js';
 import type { JoinedTransaction } from './changes/job-transactions.js';
@@ -24,7 +24,7 @@ import type { JobAdmin } from './stored/index.js';
 import { definitionAsWritten, type ScheduleOptions } from './stored/schedule-options.js';
 import type { StoredJobFilter, StoredJobPage } from './stored/stored-jobs.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
-import { coerceOptions } from '../common/option-values.js';
+import { coerceOptions } from '../common/input/option-values.js';
 
 const CHANGE_OPTIONS = optionNames<JobChangeOptions>({ by: true, transaction: true });
 

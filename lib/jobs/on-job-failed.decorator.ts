@@ -1,8 +1,8 @@
 /** `@OnJobFailed`: marks a method as a listener for final job failures. */
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 
 export const JOB_FAILED: unique symbol = Symbol.for('nestjs-interlock.on-job-failed');
 const OPTIONS = optionNames<JobListenerOptions>({ locks: true });

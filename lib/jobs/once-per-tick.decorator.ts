@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 import { isNamed } from '../nest/discovery/class-name.js';
 import {
   guardsOf,

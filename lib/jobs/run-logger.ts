@@ -1,5 +1,5 @@
-import { describeError } from '../common/describe-error.js';
-import { quote } from '../common/errors.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { quote } from '../common/errors/errors.js';
 import { BurstLogger } from '../nest/logging/burst-logger.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';

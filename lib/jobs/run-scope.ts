@@ -1,9 +1,9 @@
 /** The async context of a job run, exposed as `JobService.current`. */
 import type { StopListener } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
-import { isAbortOf } from '../common/abort.js';
-import { LockError, show } from '../common/errors.js';
-import { truncate } from '../common/describe-error.js';
+import { isAbortOf } from '../common/async/abort.js';
+import { LockError, show } from '../common/errors/errors.js';
+import { truncate } from '../common/errors/describe-error.js';
 import type { JobCause, RunRequest } from './definitions/run-request.js';
 import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
 import { wallNowMs } from './wall-clock.js';

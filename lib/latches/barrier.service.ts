@@ -5,13 +5,13 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, LockTimeoutError, quote } from '../common/errors.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, LockTimeoutError, quote } from '../common/errors/errors.js';
 import { latchRuntimeOf, type LatchRuntime } from './latch-runtime.js';
 import { BarrierBrokenError } from './latch-errors.js';
 import { barrierServiceToken } from './latch.tokens.js';

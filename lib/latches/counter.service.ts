@@ -1,13 +1,13 @@
 /** The public API of counters and unique ids. */
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
-import { pause } from '../common/timeouts.js';
+import { pause } from '../common/time/timeouts.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
+import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors/errors.js';
 import { latchRuntimeOf, type LatchRuntime } from './latch-runtime.js';
 import { counterServiceToken } from './latch.tokens.js';
 import { checkInteger } from './options.js';

@@ -1,4 +1,4 @@
-import { LockError, quote } from '../common/errors.js';
+import { LockError, quote } from '../common/errors/errors.js';
 
 /** The latch was never opened or has expired. */
 export class LatchNotOpenError extends LockError {

@@ -1,17 +1,17 @@
 /** Store access, retries and shutdown for the latch, barrier and counter services. */
-import { Lazy } from '../common/lazy.js';
-import { retry } from '../common/retry.js';
-import { checkSignal } from '../common/option-checks.js';
+import { Lazy } from '../common/async/lazy.js';
+import { retry } from '../common/time/retry.js';
+import { checkSignal } from '../common/input/option-checks.js';
 import { OwnerIds } from '../core/lease/owner.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { runtimeOf } from '../locks/runtime-of.js';
-import type { Clock } from '../common/clock.js';
-import { durationMs } from '../common/duration.js';
-import { errorMessage, LockKeyError, LockUnavailableError, show, quote } from '../common/errors.js';
-import { canonicalKey } from '../common/key.js';
+import type { Clock } from '../common/time/clock.js';
+import { durationMs } from '../common/input/duration.js';
+import { errorMessage, LockKeyError, LockUnavailableError, show, quote } from '../common/errors/errors.js';
+import { canonicalKey } from '../common/input/key.js';
 import { TopicEmitter } from './topic-emitter.js';
 import type { LatchStore } from './latch-store.js';
 import type { WaitOptions } from './options.js';

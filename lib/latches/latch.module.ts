@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { featureModuleOf, type FeatureExtras } from '../locks/feature-module.js';
 import { BarrierService } from './barrier.service.js';
 import { CounterService } from './counter.service.js';

@@ -5,14 +5,14 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { assertKnownKeys, readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys, readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { LaneRoute } from '../core/requests/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors.js';
-import { canonicalKey } from '../common/key.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors/errors.js';
+import { canonicalKey } from '../common/input/key.js';
 import { latchRuntimeOf, type LatchRuntime } from './latch-runtime.js';
 import { LatchNotOpenError } from './latch-errors.js';
 import { latchServiceToken } from './latch.tokens.js';

@@ -1,6 +1,6 @@
 /** Options and validation shared by the latch, barrier and counter services. */
-import { LockConfigurationError, show } from '../common/errors.js';
-import type { Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
+import type { Duration } from '../common/input/duration.js';
 
 /** Options for waiting on a latch or barrier. */
 export interface WaitOptions {

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../common/time/clock.js';
 
 /** Schedules the next poll of a wait. */
 export type PollTimer = (callback: () => void, delayMs: number) => Pick<Timer, 'clear'>;

@@ -1,10 +1,10 @@
 /** Waits for a latch or barrier by polling its state. */
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import type { Clock, Timer } from '../common/clock.js';
-import { PollLoop } from '../common/poll-loop.js';
+import { forgetAbort, onceAborted } from '../common/async/abort.js';
+import type { Clock, Timer } from '../common/time/clock.js';
+import { PollLoop } from '../common/time/poll-loop.js';
 import type { PollTimer } from './poll-timer.js';
 import type { TopicEmitter } from './topic-emitter.js';
-import { isRetryable } from '../common/retry.js';
+import { isRetryable } from '../common/time/retry.js';
 
 export type PollResult<S> = { readonly state: S } | { readonly error: unknown };
 

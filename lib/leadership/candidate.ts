@@ -1,8 +1,8 @@
 /** The election loop of one instance in one group. */
-import { Backoff } from '../common/backoff.js';
-import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
+import { Backoff } from '../common/time/backoff.js';
+import { LockConfigurationError, NotLeaderError } from '../common/errors/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
-import { pause } from '../common/timeouts.js';
+import { pause } from '../common/time/timeouts.js';
 import type { AwaitedRuns } from '../runtime/awaited-runs.js';
 import { LeaderLockAcquirer, type AcquirerHost } from './leader-lock-acquirer.js';
 import { leaderKey, type ResolvedElection } from './leadership-settings.js';

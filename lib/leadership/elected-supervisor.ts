@@ -1,9 +1,9 @@
 /** Runs an `@OnElected` method for a term, and keeps its failure from leaving the group without work. */
-import { isAbortOf } from '../common/abort.js';
-import { backoffMs } from '../common/backoff.js';
-import type { Clock, Timer } from '../common/clock.js';
-import { describeError } from '../common/describe-error.js';
-import { pause } from '../common/timeouts.js';
+import { isAbortOf } from '../common/async/abort.js';
+import { backoffMs } from '../common/time/backoff.js';
+import type { Clock, Timer } from '../common/time/clock.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { pause } from '../common/time/timeouts.js';
 import type { HealthProblems } from '../core/health/health-problems.js';
 import type { HandlerFailure } from '../core/telemetry/events.js';
 import type { LogSink } from '../nest/logging/log-sink.js';

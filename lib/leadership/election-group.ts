@@ -1,16 +1,16 @@
 /** One election group as seen by one instance: its candidate, known leader and listeners. */
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import { errorMessage } from '../common/errors.js';
-import type { RootClock } from '../common/root-context.js';
+import { forgetAbort, onceAborted } from '../common/async/abort.js';
+import { errorMessage } from '../common/errors/errors.js';
+import type { RootClock } from '../common/async/root-context.js';
 import { detached } from '../core/context/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
 import { LeaderWatcher, type Leader } from './leader-watcher.js';
 import { leaderKey, parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
-import { serializable } from '../common/serializable.js';
-import { describeError } from '../common/describe-error.js';
-import { finishedWithin } from '../common/timeouts.js';
+import { serializable } from '../common/json/serializable.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { finishedWithin } from '../common/time/timeouts.js';
 import { ElectedSupervisor, type ElectionListener, type SupervisorHost } from './elected-supervisor.js';
 import { FailureResignations } from './failure-resignations.js';
 import { StoppedTimerMonitor } from './stopped-timer-monitor.js';

@@ -1,8 +1,8 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { decoratedValue, refuseClass } from '../nest/invocation/guarded-method.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';

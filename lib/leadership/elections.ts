@@ -1,13 +1,13 @@
 import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
-import { NotLeaderError } from '../common/errors.js';
-import { RootClock, type RootContext } from '../common/root-context.js';
+import { NotLeaderError } from '../common/errors/errors.js';
+import { RootClock, type RootContext } from '../common/async/root-context.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { ElectionGroup, type GroupHost } from './election-group.js';
 import { DEFAULT_GROUP, ElectionConfig, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';
-import { withJitter } from '../common/backoff.js';
+import { withJitter } from '../common/time/backoff.js';
 import { noteStopSeen } from '../core/context/stop-notices.js';
 import { HealthProblems } from '../core/health/health-problems.js';
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../common/clock.js';
-import { pause } from '../common/timeouts.js';
+import type { Clock } from '../common/time/clock.js';
+import { pause } from '../common/time/timeouts.js';
 import type { LeaderWatcher } from './leader-watcher.js';
 
 /** How long a resignation that has not helped prevents another. */

@@ -1,8 +1,8 @@
 /** Acquires a group's leader lock while limiting how many candidates queue on the server. */
-import type { Clock } from '../common/clock.js';
+import type { Clock } from '../common/time/clock.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
-import { CombinedSignal } from '../common/abort.js';
-import { pause } from '../common/timeouts.js';
+import { CombinedSignal } from '../common/async/abort.js';
+import { pause } from '../common/time/timeouts.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/input/options.js';
 import { leaderKey, type ResolvedElection } from './leadership-settings.js';

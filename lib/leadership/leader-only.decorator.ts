@@ -1,7 +1,7 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { from, isObservable, mergeMap, of, type Observable } from 'rxjs';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';

@@ -1,12 +1,12 @@
 /** Tracks the current leader of a group, for `whoLeads` and `leader$`. */
 import { Observable, type Subscriber } from 'rxjs';
 import type { LockSnapshot } from '../spi/lock-backend.js';
-import type { Clock } from '../common/clock.js';
-import type { LeaderInfo } from '../common/errors.js';
-import { PollLoop } from '../common/poll-loop.js';
+import type { Clock } from '../common/time/clock.js';
+import type { LeaderInfo } from '../common/errors/errors.js';
+import { PollLoop } from '../common/time/poll-loop.js';
 import { detached } from '../core/context/scope-storage.js';
 import { leaderKey, parseLeaderOwner } from './leadership-settings.js';
-import { serializable } from '../common/serializable.js';
+import { serializable } from '../common/json/serializable.js';
 
 /** The leader of a group. */
 export interface Leader extends LeaderInfo {

@@ -7,9 +7,9 @@ import {
   type ExecutionContext,
   type Type,
 } from '@nestjs/common';
-import { LockConfigurationError } from '../common/errors.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';

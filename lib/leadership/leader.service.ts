@@ -1,16 +1,16 @@
 /** The public API of leader election. */
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
-import { safeStream } from '../common/safe-stream.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
+import { safeStream } from '../common/async/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { ON_INJECTED } from '../nest/tokens/service-property.js';
-import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors.js';
+import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors/errors.js';
 import { Elections } from './elections.js';
 import type { ElectionListener, ElectionGroup } from './election-group.js';
 import { checkOnFollower, LeaderRunner, notLeader, type OnFollower } from './leader-runner.js';

@@ -1,9 +1,9 @@
 /** Election settings with their defaults and validation, and the format of leader keys and owner ids. */
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { deadlineOf } from '../core/lease/held-lock.js';
-import { assertKnownKeys, readOptions, flag } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys, readOptions, flag } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { outlastingDeadlineMs, type FailoverSettings } from '../spi/failover.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */

@@ -1,5 +1,5 @@
-import type { Clock } from '../common/clock.js';
-import { pause } from '../common/timeouts.js';
+import type { Clock } from '../common/time/clock.js';
+import { pause } from '../common/time/timeouts.js';
 import type { LogSink } from '../nest/logging/log-sink.js';
 import type { GroupWork } from '../runtime/group-work.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';

@@ -1,11 +1,11 @@
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../common/time/clock.js';
 import { isInScopeOf } from '../core/context/context.js';
-import { NotLeaderError, type LockError } from '../common/errors.js';
+import { NotLeaderError, type LockError } from '../common/errors/errors.js';
 import type { Lease } from '../core/lease/lease.interface.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import { detached } from '../core/context/scope-storage.js';
-import { finishedWithin } from '../common/timeouts.js';
+import { finishedWithin } from '../common/time/timeouts.js';
 import type { ResolvedElection } from './leadership-settings.js';
 
 /** One leadership term of this instance. */

@@ -1,6 +1,6 @@
 /** Chooses the form in which a method with `@Locked` or `@OncePerKey` returns its result. */
 import { defer } from 'rxjs';
-import { rejecting } from '../common/rejecting.js';
+import { rejecting } from '../common/async/rejecting.js';
 import { isRequestStream } from '../nest/internals/grpc.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { lateObservable } from '../nest/invocation/late-observable.js';

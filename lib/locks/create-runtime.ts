@@ -1,5 +1,5 @@
 /** Wires the runtime of a lock service: the parts that decorators, jobs and the other features are built on. */
-import type { RootContext } from '../common/root-context.js';
+import type { RootContext } from '../common/async/root-context.js';
 import { exposeToOldReleases } from '../compat/runner-for-old-releases.js';
 import { leaseOf } from '../core/acquire/acquire-failure.js';
 import type { AcquirePipeline } from '../core/acquire/acquire-pipeline.js';

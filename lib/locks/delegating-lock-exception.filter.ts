@@ -9,8 +9,8 @@ import {
 } from '@nestjs/common';
 import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
 import { isObservable, type Observable } from 'rxjs';
-import { LockError } from '../common/errors.js';
-import { setImmediate } from '../common/native-scheduling.js';
+import { LockError } from '../common/errors/errors.js';
+import { setImmediate } from '../common/async/native-scheduling.js';
 import { catches, globalFiltersOf } from '../nest/internals/enhancer-metadata.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';

@@ -1,5 +1,5 @@
-import { quote } from '../common/errors.js';
-import type { Keys } from '../common/key.js';
+import { quote } from '../common/errors/errors.js';
+import type { Keys } from '../common/input/key.js';
 import { identityOf } from '../core/lease/owner.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 

@@ -1,6 +1,6 @@
 import { runInThisContext } from 'node:vm';
 import { expect, it } from '@jest/globals';
-import { LockKeyError } from '../common/errors.js';
+import { LockKeyError } from '../common/errors/errors.js';
 import type { Method } from '../nest/invocation/method-wrapper.js';
 import { KeyParam } from './key-param.decorator.js';
 import { methodKeys } from './method-key.js';

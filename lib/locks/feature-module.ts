@@ -1,8 +1,8 @@
 /** Builds the dynamic module of a feature (queues, signals, latches) on top of a lock service. */
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { flag } from '../common/option-checks.js';
-import { coerceOptions } from '../common/option-values.js';
+import { flag } from '../common/input/option-checks.js';
+import { coerceOptions } from '../common/input/option-values.js';
 import { aliasesOf } from '../nest/tokens/class-tokens.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';

@@ -9,7 +9,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { ApplicationConfig } from '@nestjs/core';
-import { LockError } from '../common/errors.js';
+import { LockError } from '../common/errors/errors.js';
 import { catches, caughtTypesOf, globalFiltersOf } from '../nest/internals/enhancer-metadata.js';
 import { isLockExceptionFilter } from './lock-exception.filter.js';
 

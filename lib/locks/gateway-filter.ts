@@ -1,7 +1,7 @@
 /** Extends a global `LockExceptionFilter` to WebSocket gateways, where Nest applies no global filter. */
 import { Catch, type ArgumentsHost, type OnApplicationShutdown } from '@nestjs/common';
 import type { ApplicationConfig } from '@nestjs/core';
-import { LockError } from '../common/errors.js';
+import { LockError } from '../common/errors/errors.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { addFallbackFilter, isGateway } from '../nest/internals/enhancer-metadata.js';
 import { isLockExceptionFilter, LockExceptionFilter } from './lock-exception.filter.js';

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 
 const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');

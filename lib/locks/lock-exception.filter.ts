@@ -9,7 +9,7 @@ import {
   LockTimeoutError,
   LockUnavailableError,
   NotLeaderError,
-} from '../common/errors.js';
+} from '../common/errors/errors.js';
 import { isObject } from '../common/reflection.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { describeHolder } from '../core/holders/holder-text.js';

@@ -1,7 +1,7 @@
 /** Compiles the key templates of `@Locked` into functions of a call's arguments. */
-import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
+import { LockConfigurationError, LockKeyError, show } from '../common/errors/errors.js';
 import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
-import type { Keys } from '../common/key.js';
+import type { Keys } from '../common/input/key.js';
 import { classNameOf } from '../nest/discovery/class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';

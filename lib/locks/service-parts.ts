@@ -1,5 +1,5 @@
 import type { ResolvedSettings } from '../core/input/settings.js';
-import type { Clock } from '../common/clock.js';
+import type { Clock } from '../common/time/clock.js';
 import type { LogSink } from '../nest/logging/log-sink.js';
 import type { Shutdown } from '../runtime/shutdown.js';
 import type { GuardedCallRunner } from './service-runtime.js';

@@ -1,5 +1,5 @@
 /** Stands in for the runtime of a lock service that a test has replaced with a mock. */
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 import { HealthProblems } from '../core/health/health-problems.js';
 import { ServerAccess } from '../core/server/server-access.js';
 import { resolveSettings } from '../core/input/settings.js';

@@ -11,10 +11,10 @@ import {
   type Type,
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { LockConfigurationError, show } from '../common/errors.js';
-import { coerceOptions } from '../common/option-values.js';
-import { flag, readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { coerceOptions } from '../common/input/option-values.js';
+import { flag, readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
 import type { LockService } from '../locks/lock.service.js';

@@ -1,7 +1,7 @@
 /** The options of `LockModule`, and their validation. */
-import { LockConfigurationError, show } from '../common/errors.js';
-import { flag, assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { flag, assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { SETTING_NAMES, resolveSettings, type LockSettings } from '../core/input/settings.js';
 import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';

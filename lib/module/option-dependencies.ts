@@ -4,7 +4,7 @@
  */
 import type { DynamicModule, Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 import { dependenciesOf, type Wrapper } from '../nest/internals/dependency-graph.js';
 import { isWaitingFor } from '../nest/internals/pending-provider.js';
 import { cycleThrough } from '../nest/internals/provider-cycle.js';

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { memory } from '../backends/memory/index.js';
-import { coerceOptions } from '../common/option-values.js';
-import { systemClock } from '../common/clock.js';
+import { coerceOptions } from '../common/input/option-values.js';
+import { systemClock } from '../common/time/clock.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';

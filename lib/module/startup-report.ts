@@ -1,6 +1,6 @@
 /** Reports a lock service's configuration at startup. */
 import type { OnModuleInit } from '@nestjs/common';
-import { mayContainSecret } from '../common/redact.js';
+import { mayContainSecret } from '../common/errors/redact.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';
@@ -11,7 +11,7 @@ import type { LockModuleOptions } from './module-options.js';
 import type { OptionsSource } from './options-source.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
 import { announceLibraries } from '../integrations/transactions/tracking-log.js';
-import { isBlank } from '../common/option-values.js';
+import { isBlank } from '../common/input/option-values.js';
 import { writtenOptionsOf } from '../spi/written-options.js';
 
 /** A large cluster would otherwise fill the line. */

@@ -1,7 +1,7 @@
 /** Wakes a consumer after a user's transaction has committed its pushes. */
-import { backoffMs } from '../common/backoff.js';
-import { PollLoop } from '../common/poll-loop.js';
-import { settledWithin } from '../common/timeouts.js';
+import { backoffMs } from '../common/time/backoff.js';
+import { PollLoop } from '../common/time/poll-loop.js';
+import { settledWithin } from '../common/time/timeouts.js';
 import type { Outcome } from '../core/requests/outcome.js';
 import type { QueueStore } from './queue-store.js';
 import type { QueueContext } from './request-sender.js';

@@ -1,9 +1,9 @@
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
-import { durationMs, type Duration } from '../common/duration.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
 import { checkQueue } from './queue-name.js';
 import { checkCount, VISIBILITY } from './queue-settings.js';
 import { queueServiceToken } from './queue.tokens.js';

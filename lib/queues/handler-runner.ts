@@ -1,13 +1,13 @@
-import { isAbortOf } from '../common/abort.js';
-import { describeError } from '../common/describe-error.js';
-import { finishedWithin } from '../common/timeouts.js';
+import { isAbortOf } from '../common/async/abort.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { finishedWithin } from '../common/time/timeouts.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { MarkedMethod } from '../nest/discovery/marked-method.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
-import type { Clock } from '../common/clock.js';
-import { errorMessage, LockError, quoteWhole } from '../common/errors.js';
+import type { Clock } from '../common/time/clock.js';
+import { errorMessage, LockError, quoteWhole } from '../common/errors/errors.js';
 import type { Consumer } from './consumes.decorator.js';
 import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
 import type { Message } from './message.js';

@@ -1,5 +1,5 @@
 /** Shares the `timeout` of `@Consumes` handlers with the console, which does not call a handler stuck within it. */
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../common/time/clock.js';
 import { ReportExchange } from '../core/holders/report-exchange.js';
 import { parseTimeouts } from '../core/holders/report-formats.js';
 import type { ServerAccess } from '../core/server/server-access.js';

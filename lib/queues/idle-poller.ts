@@ -1,5 +1,5 @@
 /** Polls the idle queues of a server that sends no notifications. */
-import { PollLoop } from '../common/poll-loop.js';
+import { PollLoop } from '../common/time/poll-loop.js';
 import type { QueueStore } from './queue-store.js';
 import type { QueueContext } from './request-sender.js';
 

@@ -1,8 +1,8 @@
 /** Validates, traces and reports the pushes of a service. */
-import { PayloadChecker } from '../common/payload-checker.js';
+import { PayloadChecker } from '../common/json/payload-checker.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { transactionClientOf } from '../runtime/transaction-option.js';

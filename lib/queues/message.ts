@@ -1,10 +1,10 @@
 /** A received queue message and the methods that settle it. */
-import { abridge } from '../common/abridge.js';
-import { describeForStorage } from '../common/describe-error.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { abridge } from '../common/errors/abridge.js';
+import { describeForStorage } from '../common/errors/describe-error.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, LockUnavailableError, show } from '../common/errors/errors.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';

@@ -1,5 +1,5 @@
 /** Holds the messages that a `@Consumes` method has received ahead of its handlers. */
-import { setImmediate } from '../common/native-scheduling.js';
+import { setImmediate } from '../common/async/native-scheduling.js';
 import type { Message } from './message.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { PrefetchTarget } from './queue-receiver.js';

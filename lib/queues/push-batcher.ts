@@ -1,7 +1,7 @@
 /** Combines the pushes to one queue into ordered requests of bounded size. */
-import { Batcher } from '../common/batcher.js';
+import { Batcher } from '../common/async/batcher.js';
 import type { Failure, Outcome } from '../core/requests/outcome.js';
-import { LockConfigurationError, LockUnavailableError } from '../common/errors.js';
+import { LockConfigurationError, LockUnavailableError } from '../common/errors/errors.js';
 import { CommitWatcher } from './commit-watcher.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { Batch, NewMessage, PushReceipt, PushResult, QueueStore } from './queue-store.js';

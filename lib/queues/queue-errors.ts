@@ -1,4 +1,4 @@
-import { LockError } from '../common/errors.js';
+import { LockError } from '../common/errors/errors.js';
 
 /** The push would exceed the queue's `maxLength`. No message was added. */
 export class QueueFullError extends LockError {

@@ -1,8 +1,8 @@
 /** Opens the queues of a service on first use, and closes them with the locks. */
 import { randomBytes } from 'node:crypto';
-import { LockUnavailableError } from '../common/errors.js';
-import { Lazy } from '../common/lazy.js';
-import { RootClock } from '../common/root-context.js';
+import { LockUnavailableError } from '../common/errors/errors.js';
+import { Lazy } from '../common/async/lazy.js';
+import { RootClock } from '../common/async/root-context.js';
 import { CallRunner } from '../core/requests/outcome.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';

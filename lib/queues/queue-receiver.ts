@@ -1,9 +1,9 @@
 /** Receives and settles the messages of one queue. */
-import { nextTick } from '../common/native-scheduling.js';
-import { LinkedList } from '../common/linked-list.js';
+import { nextTick } from '../common/async/native-scheduling.js';
+import { LinkedList } from '../common/collections/linked-list.js';
 import type { Failure, Outcome } from '../core/requests/outcome.js';
-import type { Timer } from '../common/clock.js';
-import { setResponseTimer } from '../common/timeouts.js';
+import type { Timer } from '../common/time/clock.js';
+import { setResponseTimer } from '../common/time/timeouts.js';
 import type { IdlePoller } from './idle-poller.js';
 import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';
 import { unavailable } from './push-batcher.js';

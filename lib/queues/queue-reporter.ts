@@ -1,6 +1,6 @@
 import type { Failure } from '../core/requests/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { LockUnavailableError } from '../common/errors.js';
+import { LockUnavailableError } from '../common/errors/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { RejectResponse } from './queue-store.js';
 

@@ -1,6 +1,6 @@
 /** Opens the queue store and holds the per-queue state of a running service. */
-import { retry } from '../common/retry.js';
-import { settledWithin } from '../common/timeouts.js';
+import { retry } from '../common/time/retry.js';
+import { settledWithin } from '../common/time/timeouts.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { QueueSample } from '../runtime/queue-telemetry.js';
 import { BackendError } from '../spi/backend-error.js';

@@ -1,7 +1,7 @@
-import { flag, assertKnownKeys, readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { flag, assertKnownKeys, readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';
 import type { QueueRules } from './queue-store.js';
 import { checkBackoff, STRICT_BACKOFF_MS } from './redelivery-backoff.js';

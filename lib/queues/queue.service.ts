@@ -6,16 +6,16 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { pause } from '../common/timeouts.js';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { pause } from '../common/time/timeouts.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { runtimeOf } from '../locks/runtime-of.js';
-import type { Duration } from '../common/duration.js';
-import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
+import type { Duration } from '../common/input/duration.js';
+import { LockConfigurationError, LockUnavailableError, show } from '../common/errors/errors.js';
 import { Consumers } from './consumers.js';
 import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
 import { storedReasonOf, type Message } from './message.js';

@@ -1,7 +1,7 @@
 /** Options of `take`, `takeMany` and `pop`, and their validation. */
-import { durationMs, type Duration } from '../common/duration.js';
-import { optionNames } from '../common/option-names.js';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { optionNames } from '../common/input/option-names.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import type { ReceiveOptions } from './pending-receive.js';
 import { VISIBILITY, type ResolvedQueue } from './queue-settings.js';
 

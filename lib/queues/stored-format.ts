@@ -1,5 +1,5 @@
 /** Encodings that all queue stores share. Processes of earlier releases read them too. */
-import { abridgeToSize } from '../common/abridge.js';
+import { abridgeToSize } from '../common/errors/abridge.js';
 import {
   DEAD_LETTER_CURSOR,
   type NewMessage,

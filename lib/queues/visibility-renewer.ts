@@ -4,7 +4,7 @@ import { deadlineOf, HeldLock } from '../core/lease/held-lock.js';
 import { LeaseRenewer } from '../core/lease/lease-renewer.js';
 import type { RuntimeEvents } from '../runtime/runtime-context.js';
 import { BackendError } from '../spi/backend-error.js';
-import { LockLostError, type LossReason } from '../common/errors.js';
+import { LockLostError, type LossReason } from '../common/errors/errors.js';
 import type { Grant, RenewOutcome } from '../spi/lock-backend.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueStore } from './queue-store.js';

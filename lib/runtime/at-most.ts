@@ -1,6 +1,6 @@
 /** Implements `atMost`, the time limit of a guarded run. */
-import { onceAborted } from '../common/abort.js';
-import { LockError, quote } from '../common/errors.js';
+import { onceAborted } from '../common/async/abort.js';
+import { LockError, quote } from '../common/errors/errors.js';
 import { TimeLimit, timeLimits } from '../core/holders/time-limit.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from './runtime-context.js';

@@ -1,4 +1,4 @@
-import { WarnOnce } from '../common/warn-once.js';
+import { WarnOnce } from '../common/errors/warn-once.js';
 
 /** The timer of a scheduled method. */
 export interface MethodTimer {

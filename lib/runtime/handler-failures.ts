@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../common/errors.js';
+import { LockUnavailableError } from '../common/errors/errors.js';
 import { isLeaseAbort } from '../core/lease/lease-aborts.js';
 import type { HandlerFailure } from '../core/telemetry/events.js';
 import type { RuntimeContext } from './runtime-context.js';

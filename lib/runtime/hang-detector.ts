@@ -1,5 +1,5 @@
 /** Reports user code that seems to hang where no lock is held, whose renewal would notice. */
-import { forgetAbort, onceAborted } from '../common/abort.js';
+import { forgetAbort, onceAborted } from '../common/async/abort.js';
 import type { RuntimeContext } from './runtime-context.js';
 
 /** The time after which a lock with the default TTL is reported. */

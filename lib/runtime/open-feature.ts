@@ -1,8 +1,8 @@
 /** Opens a feature's store at startup, by the same rules as the connection to the lock server. */
-import { backoffMs } from '../common/backoff.js';
-import { errorMessage, LockUnavailableError } from '../common/errors.js';
-import { retry } from '../common/retry.js';
-import { pause } from '../common/timeouts.js';
+import { backoffMs } from '../common/time/backoff.js';
+import { errorMessage, LockUnavailableError } from '../common/errors/errors.js';
+import { retry } from '../common/time/retry.js';
+import { pause } from '../common/time/timeouts.js';
 import { BackendError } from '../spi/backend-error.js';
 import { serverMessageIn } from '../spi/renamed-members.js';
 import type { RuntimeContext } from './runtime-context.js';

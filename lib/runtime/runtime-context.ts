@@ -1,6 +1,6 @@
 /** The facilities of a lock service that every feature needs. */
-import type { Clock } from '../common/clock.js';
-import { RootContext } from '../common/root-context.js';
+import type { Clock } from '../common/time/clock.js';
+import { RootContext } from '../common/async/root-context.js';
 import type { LockEvent } from '../core/telemetry/events.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { BackendTraits } from '../spi/lock-backend.js';

@@ -1,7 +1,7 @@
 /** Tracks running jobs and open features, so that graceful shutdown can end them in order. */
-import { finishedWithin } from '../common/timeouts.js';
-import type { Clock } from '../common/clock.js';
-import { LockError } from '../common/errors.js';
+import { finishedWithin } from '../common/time/timeouts.js';
+import type { Clock } from '../common/time/clock.js';
+import { LockError } from '../common/errors/errors.js';
 
 /** States: open → draining (`closing` has aborted, nothing new starts) → drained (`drained` has aborted). */
 export interface Shutdown {

@@ -1,5 +1,5 @@
 /** Explains a slow startup, during which Nest itself logs nothing. */
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../common/time/clock.js';
 
 /** Below the default `wait` and `startTimeout`, so that the cause precedes the error. */
 const FIRST_REPORT_MS = 3_000;

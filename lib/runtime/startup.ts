@@ -1,5 +1,5 @@
 /** Starts handlers after the application. Their own Nest hooks cannot, because global modules bootstrap first. */
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../common/time/clock.js';
 
 /** A bootstrap hook may itself wait for a handler, so handlers cannot wait for it indefinitely. */
 const MAX_BOOTSTRAP_MS = 30_000;

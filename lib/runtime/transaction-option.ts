@@ -1,5 +1,5 @@
 /** Resolves the `transaction` option of a push, or of a change to a job. */
-import { LockConfigurationError } from '../common/errors.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
 import { callerContext } from '../core/boundaries/caller-context.js';
 import { activeTransactions } from '../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../core/boundaries/transaction.js';

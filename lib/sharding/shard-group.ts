@@ -1,16 +1,16 @@
 /** Balances the shards of one group across instances, without a coordinator. */
 import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
-import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors.js';
+import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { pause, finishedWithin } from '../common/timeouts.js';
+import { pause, finishedWithin } from '../common/time/timeouts.js';
 import type { GroupWork } from '../runtime/group-work.js';
 import { CrashLoopDetector } from './crash-loop-detector.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
 import { OwnedShard } from './shard.js';
-import { withJitter } from '../common/backoff.js';
+import { withJitter } from '../common/time/backoff.js';
 
 /**
  * Membership is read again after this many acquisitions, so that the first of several starting instances does not take

@@ -1,8 +1,8 @@
 /** Validates shard group options and computes each instance's quota. */
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, show } from '../common/errors.js';
-import { readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
 

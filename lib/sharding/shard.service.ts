@@ -1,8 +1,8 @@
 /** The public API for shard groups, which also runs `@Sharded` methods. */
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
-import { LockConfigurationError } from '../common/errors.js';
-import type { RootContext } from '../common/root-context.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
+import type { RootContext } from '../common/async/root-context.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';

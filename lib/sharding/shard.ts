@@ -1,4 +1,4 @@
-import { LockError } from '../common/errors.js';
+import { LockError } from '../common/errors/errors.js';
 import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { runStorage } from '../nest/invocation/run-storage.js';

@@ -1,6 +1,6 @@
 /** `@Sharded`: calls a method with the shards that this instance owns. */
 import { recordGuard, type GuardRecord } from '../nest/discovery/guard-record.js';
-import { coerceOptions } from '../common/option-values.js';
+import { coerceOptions } from '../common/input/option-values.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';

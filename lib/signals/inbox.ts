@@ -1,5 +1,5 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
-import { evictOldest } from '../common/evict-oldest.js';
+import { evictOldest } from '../common/collections/evict-oldest.js';
 import type { Route } from '../core/requests/request-lane.js';
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';

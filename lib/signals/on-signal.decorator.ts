@@ -1,11 +1,11 @@
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { decoratedValue } from '../nest/invocation/guarded-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
-import { LockConfigurationError, quote } from '../common/errors.js';
+import { LockConfigurationError, quote } from '../common/errors/errors.js';
 import { checkPattern, PLACEHOLDER } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
 import { recordDeclaration } from '../nest/discovery/declared-options.js';

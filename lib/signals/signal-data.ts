@@ -1,6 +1,6 @@
 /** Validates and serializes signal payloads. */
-import { quote } from '../common/errors.js';
-import { losslessJson } from '../common/lossless-json.js';
+import { quote } from '../common/errors/errors.js';
+import { losslessJson } from '../common/json/lossless-json.js';
 
 const MAX_BYTES = 65_536;
 

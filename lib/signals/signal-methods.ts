@@ -1,20 +1,20 @@
 /** Subscribes and invokes `@OnSignal` methods. */
-import { evictOldest } from '../common/evict-oldest.js';
-import type { RootContext } from '../common/root-context.js';
+import { evictOldest } from '../common/collections/evict-oldest.js';
+import type { RootContext } from '../common/async/root-context.js';
 import { emitHandlerFailure } from '../runtime/handler-failures.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
-import { describeError } from '../common/describe-error.js';
-import { quote } from '../common/errors.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { quote } from '../common/errors/errors.js';
 import type { SignalSubscriber } from './subscriber-registry.js';
 import type { SignalRuntime } from './signal-runtime.js';
 import type { SignalEnvelope } from './signal-envelope.js';
 import { ON_SIGNAL, type OnSignalMetadata } from './on-signal.decorator.js';
 import { valuesIn } from './signal-name.js';
 import { signalOf } from './wait.js';
-import { settledWithin } from '../common/timeouts.js';
-import { onceAborted } from '../common/abort.js';
+import { settledWithin } from '../common/time/timeouts.js';
+import { onceAborted } from '../common/async/abort.js';
 import { HangDetector, LONG_CALLBACK_MS } from '../runtime/hang-detector.js';
 
 /** Ids are kept because resubscribing replays retained signals. */

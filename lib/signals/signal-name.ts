@@ -1,5 +1,5 @@
 /** Validates and matches signal names and wildcard patterns. */
-import { LockKeyError, quote, show } from '../common/errors.js';
+import { LockKeyError, quote, show } from '../common/errors/errors.js';
 
 const MAX_LENGTH = 200;
 /** A name with n segments matches 2^n patterns, and publishing looks up all of them. */

@@ -1,11 +1,11 @@
 /** Publishes signals and collects their acknowledgements. */
 import { randomBytes } from 'node:crypto';
-import { backoffMs } from '../common/backoff.js';
-import { realDelay } from '../common/native-scheduling.js';
-import { retry } from '../common/retry.js';
-import { finishedWithin, pause, setResponseTimer } from '../common/timeouts.js';
-import type { Clock, Timer } from '../common/clock.js';
-import { quote } from '../common/errors.js';
+import { backoffMs } from '../common/time/backoff.js';
+import { realDelay } from '../common/async/native-scheduling.js';
+import { retry } from '../common/time/retry.js';
+import { finishedWithin, pause, setResponseTimer } from '../common/time/timeouts.js';
+import type { Clock, Timer } from '../common/time/clock.js';
+import { quote } from '../common/errors/errors.js';
 import type { Route } from '../core/requests/request-lane.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';

@@ -1,10 +1,10 @@
 /** Opens the signal store and connects it to the subscriptions and the publisher of one service. */
 import { randomBytes } from 'node:crypto';
-import { Lazy } from '../common/lazy.js';
-import { RootClock, type RootContext } from '../common/root-context.js';
+import { Lazy } from '../common/async/lazy.js';
+import { RootClock, type RootContext } from '../common/async/root-context.js';
 import type { Route } from '../core/requests/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
-import { LockUnavailableError } from '../common/errors.js';
+import { LockUnavailableError } from '../common/errors/errors.js';
 import type { MessageListener } from '../spi/server-link.js';
 import { SubscriptionManager } from './subscription-manager.js';
 import { SubscriberRegistry, type SignalSubscriber } from './subscriber-registry.js';

@@ -1,7 +1,7 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
-import { assertKnownKeys } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { assertKnownKeys } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { SignalService } from './signal.service.js';
 import { signalServiceToken } from './signal.tokens.js';
 

@@ -6,17 +6,17 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { onceAborted } from '../common/abort.js';
-import { checkSignal, readOptions } from '../common/option-checks.js';
-import { optionNames } from '../common/option-names.js';
+import { onceAborted } from '../common/async/abort.js';
+import { checkSignal, readOptions } from '../common/input/option-checks.js';
+import { optionNames } from '../common/input/option-names.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
-import { PayloadChecker } from '../common/payload-checker.js';
+import { PayloadChecker } from '../common/json/payload-checker.js';
 import { hasRuntime, runtimeOf } from '../locks/runtime-of.js';
-import { durationMs, type Duration, type DurationLimits } from '../common/duration.js';
-import { LockKeyError, LockTimeoutError, show, quote } from '../common/errors.js';
+import { durationMs, type Duration, type DurationLimits } from '../common/input/duration.js';
+import { LockKeyError, LockTimeoutError, show, quote } from '../common/errors/errors.js';
 import { SignalRuntime } from './signal-runtime.js';
 import { serializePayload } from './signal-data.js';
 import { SignalMethods } from './signal-methods.js';

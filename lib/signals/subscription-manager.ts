@@ -1,10 +1,10 @@
 /** Synchronizes this process's signal subscriptions with the server. */
-import { Backoff } from '../common/backoff.js';
-import { isRetryable } from '../common/retry.js';
-import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
-import type { Clock } from '../common/clock.js';
-import { asError, LockUnavailableError, quote } from '../common/errors.js';
-import { PollLoop } from '../common/poll-loop.js';
+import { Backoff } from '../common/time/backoff.js';
+import { isRetryable } from '../common/time/retry.js';
+import { nextTick, queueMicrotask } from '../common/async/native-scheduling.js';
+import type { Clock } from '../common/time/clock.js';
+import { asError, LockUnavailableError, quote } from '../common/errors/errors.js';
+import { PollLoop } from '../common/time/poll-loop.js';
 import type { SubscriberRegistry, SignalSubscriber } from './subscriber-registry.js';
 import { Inbox, type OutgoingAck, type StoreCaller } from './inbox.js';
 import { decodeEnvelope } from './signal-envelope.js';

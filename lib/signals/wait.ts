@@ -1,7 +1,7 @@
 /** Implements one-shot waits for any or all of several signals. */
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import type { Clock, Timer } from '../common/clock.js';
-import { LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
+import { forgetAbort, onceAborted } from '../common/async/abort.js';
+import type { Clock, Timer } from '../common/time/clock.js';
+import { LockTimeoutError, LockUnavailableError, quote } from '../common/errors/errors.js';
 import type { SubscriptionManager } from './subscription-manager.js';
 import type { SignalSubscriber } from './subscriber-registry.js';
 import type { SignalEnvelope } from './signal-envelope.js';

@@ -12,7 +12,7 @@ export interface LockBackend extends AnyLockBackend {
   start(context: BackendContext): Promise<void>;
 }
 
-export type { Clock, Timer } from '../common/clock.js';
+export type { Clock, Timer } from '../common/time/clock.js';
 export { BackendError, type BackendErrorOptions, type Certainty } from './backend-error.js';
 export type { CounterCollection, StoredCounter } from './counter-collection.js';
 export type {

@@ -1,12 +1,12 @@
 /** A lock service for tests, with a controllable clock, server and competing holders. */
 import { isAsyncFunction, isGeneratorFunction } from 'node:util/types';
-import { sleep } from '../common/timeouts.js';
+import { sleep } from '../common/time/timeouts.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { MemoryLink } from '../spi/server-link.js';
 import type { NodeHealth } from '../spi/lock-backend.js';
 import { memory, MemoryServer } from '../backends/memory/index.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockError } from '../common/errors.js';
+import { durationMs, type Duration } from '../common/input/duration.js';
+import { LockError } from '../common/errors/errors.js';
 import type { Lease } from '../core/lease/lease.interface.js';
 import type { LockOptions } from '../core/input/options.js';
 import type { LockSettings } from '../core/input/settings.js';

@@ -1,7 +1,7 @@
 /** The Nest module that replaces `LockModule` in tests. */
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
 import { resolveSettings } from '../core/input/settings.js';
-import { coerceOptions } from '../common/option-values.js';
+import { coerceOptions } from '../common/input/option-values.js';
 import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';

@@ -1,6 +1,6 @@
 /** A clock for tests that moves only when advanced. */
-import type { Clock, Timer } from '../common/clock.js';
-import { nextTurn, setImmediate } from '../common/native-scheduling.js';
+import type { Clock, Timer } from '../common/time/clock.js';
+import { nextTurn, setImmediate } from '../common/async/native-scheduling.js';
 
 /** The number of event-loop ticks that pending callbacks get to run. */
 const SETTLING_TICKS = 3;

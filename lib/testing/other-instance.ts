@@ -1,5 +1,5 @@
 /** The competing instance that a `LockDriver` simulates. */
-import type { KeyNamespace } from '../common/key.js';
+import type { KeyNamespace } from '../common/input/key.js';
 import { leaseOf } from '../core/acquire/acquire-failure.js';
 import { Locks } from '../core/locks.js';
 

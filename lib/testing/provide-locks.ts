@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { implementationFor } from '../runtime/test-doubles.js';

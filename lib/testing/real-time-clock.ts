@@ -1,6 +1,6 @@
 /** A real-time clock that is unaffected by fake timers. */
-import type { Clock } from '../common/clock.js';
-import { realDelay } from '../common/native-scheduling.js';
+import type { Clock } from '../common/time/clock.js';
+import { realDelay } from '../common/async/native-scheduling.js';
 
 /** Node.js fires a longer timer at once. No test runs for this long. */
 const MAX_DELAY_MS = 2 ** 31 - 1;

@@ -1,7 +1,7 @@
 /** Runs the handler of a stored job in a test. */
 import type { INestApplicationContext } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { LockError, quote } from '../common/errors.js';
+import { LockError, quote } from '../common/errors/errors.js';
 import { jobHandlersIn, type JobContext } from '../jobs/job-handler.decorator.js';
 import type { JobService } from '../jobs/job.service.js';
 import { jobServiceToken } from '../jobs/job.tokens.js';

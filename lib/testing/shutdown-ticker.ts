@@ -1,5 +1,5 @@
 /** Advances a manual clock during shutdown, whose timeouts would otherwise never expire. */
-import { realDelay } from '../common/native-scheduling.js';
+import { realDelay } from '../common/async/native-scheduling.js';
 import type { ManualClock } from './manual-clock.js';
 
 /** Ten times real time: timeouts expire quickly, but in-flight work can still finish. */

@@ -13,7 +13,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import picomatch from 'picomatch';
 import ts from 'typescript';
@@ -226,7 +226,9 @@ function followMoves(text, library) {
       String(names).replace(/(type )?(\w+)(?: as \w+)?,?/g, (binding, type, name) => {
         if (type) return '';
         const exported = new RegExp(`^export ([a-z* ]+ |\\{[^}]*\\b)${name}\\b`, 'm');
-        const file = [`lib/${source}.ts`, ...library.keys()].find((path) =>
+        // Several files may export the name, and a moved file usually keeps its own.
+        const namesakes = [...library.keys()].filter((path) => basename(path, '.ts') === basename(source));
+        const file = [`lib/${source}.ts`, ...namesakes, ...library.keys()].find((path) =>
           exported.test(library.get(path) ?? ''),
         );
         return `import { ${binding} } from '${up}${file?.slice(0, -3) ?? `../package/dist/${source}`}.js';`;

@@ -15,7 +15,7 @@ import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { runCommandLine } from '../../lib/cli/run.js';
-import type { Duration } from '../../lib/common/duration.js';
+import type { Duration } from '../../lib/common/input/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { leaveStaleReplicationSlot } from '../support/servers/stale-replication-slot.js';

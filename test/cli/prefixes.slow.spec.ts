@@ -5,7 +5,7 @@ import { describe, expect, test } from '@jest/globals';
 import { LockService, memory, MemoryServer, type LockBackend, type LockSettings } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { runCommandLine } from '../../lib/cli/run.js';
-import { canonicalKey } from '../../lib/common/key.js';
+import { canonicalKey } from '../../lib/common/input/key.js';
 import { BACKENDS } from '../locks/once/backend-targets.js';
 import { SERVERS } from '../locks/once/servers.js';
 import { closeLater } from '../support/apps/http-app.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend, PendingClaim } from '../../lib/spi/lock-backend.js';
-import type { Duration } from '../../lib/common/duration.js';
+import type { Duration } from '../../lib/common/input/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { checkTiming, retryOnOverload, timingFailure } from '../../lib/testing/contract/overload-detector.js';
 import type { BackendFixture } from '../support/backends/backend-fixture.js';

@@ -4,7 +4,7 @@ import type { ConsoleState } from 'nestjs-interlock/console';
 import { redis } from 'nestjs-interlock/redis';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
-import { systemClock, type Clock } from '../../lib/common/clock.js';
+import { systemClock, type Clock } from '../../lib/common/time/clock.js';
 import { consoleApp } from '../support/apps/console-app.js';
 import { closeLater } from '../support/apps/http-app.js';
 import { RedisServer } from '../support/servers/redis-server.js';

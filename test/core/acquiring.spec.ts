@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Claim } from '../../lib/spi/lock-backend.js';
-import { LockTimeoutError } from '../../lib/common/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 describe('acquiring', () => {

@@ -1,6 +1,6 @@
 /** The order and concurrency of readers and permit holders of one process, on a link that reorders requests. */
 import { describe, expect, it } from '@jest/globals';
-import { LockTimeoutError } from '../../lib/common/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import type { LockOptions } from '../../lib/core/input/options.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { isGrant, type Claim, type Grant, type PendingClaim } from '../../lib/spi/lock-backend.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockError } from '../../lib/common/errors.js';
+import { LockConfigurationError, LockError } from '../../lib/common/errors/errors.js';
 import { FenceGuard, StaleFenceError } from '../../lib/core/lease/fence-guard.js';
 import { setUp } from '../support/apps/rig.js';
 

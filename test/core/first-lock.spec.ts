@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockTimeoutError } from '../../lib/common/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import {
   beginTransaction,
   enableManualTransactions,

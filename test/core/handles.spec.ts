@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockLostError } from '../../lib/common/errors.js';
+import { LockConfigurationError, LockLostError } from '../../lib/common/errors/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
 

@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { describe, expect, it, jest, afterEach, beforeEach } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { LockConfigurationError, LockTimeoutError } from '../../lib/common/errors.js';
+import { LockConfigurationError, LockTimeoutError } from '../../lib/common/errors/errors.js';
 import type { ForceReleaseOptions } from '../../lib/core/holders/lock-info.js';
 import type { LockSettings } from '../../lib/core/input/settings.js';
 import { LockService } from '../../lib/locks/lock.service.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { BackendContext, LockBackend, LockSnapshot } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { canonicalKey } from '../../lib/common/key.js';
+import { canonicalKey } from '../../lib/common/input/key.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import type { BackendContext, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
-import { LockError, LockLostError } from '../../lib/common/errors.js';
+import { LockError, LockLostError } from '../../lib/common/errors/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';

@@ -7,7 +7,7 @@ import { BackendError } from '../../lib/spi/backend-error.js';
 import type { BackendContext, Claim } from '../../lib/spi/lock-backend.js';
 import { MemoryServer, memory } from '../../lib/backends/memory/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';
-import { LockConfigurationError } from '../../lib/common/errors.js';
+import { LockConfigurationError } from '../../lib/common/errors/errors.js';
 import type { LockSettings } from '../../lib/core/input/settings.js';
 import type { LockMessage } from '../../lib/core/telemetry/events.js';
 import { Locks } from '../../lib/core/locks.js';

@@ -6,7 +6,7 @@ import {
   type LockSnapshot,
   type PendingClaim,
 } from '../../lib/spi/lock-backend.js';
-import { LockError } from '../../lib/common/errors.js';
+import { LockError } from '../../lib/common/errors/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/checkers/share.js';

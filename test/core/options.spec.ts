@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { memory } from '../../lib/backends/memory/index.js';
-import { LockConfigurationError } from '../../lib/common/errors.js';
+import { LockConfigurationError } from '../../lib/common/errors/errors.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/input/options.js';
 import type { LockSettings } from '../../lib/core/input/settings.js';

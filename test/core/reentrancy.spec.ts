@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { currentLease } from '../../lib/core/context/context.js';
-import { LockError, LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
+import { LockError, LockLostError, LockTimeoutError } from '../../lib/common/errors/errors.js';
 import type { LockOptions } from '../../lib/core/input/options.js';
 import { count, got, setUp } from '../support/apps/rig.js';
 

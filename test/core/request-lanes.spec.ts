@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { BackendError, memory } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { CallRunner, type Outcome } from '../../lib/core/requests/outcome.js';
 import type { LaneRoute } from '../../lib/core/requests/request-lane.js';
 import { RequestLimiters } from '../../lib/core/requests/request-limiters.js';

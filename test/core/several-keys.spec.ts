@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockTimeoutError, LockUnavailableError } from '../../lib/common/errors.js';
+import { LockTimeoutError, LockUnavailableError } from '../../lib/common/errors/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, DEADLINE_GRACE_MS, setUp } from '../support/apps/rig.js';
 

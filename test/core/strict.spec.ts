@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockLostError } from '../../lib/common/errors.js';
+import { LockLostError } from '../../lib/common/errors/errors.js';
 import { dispatchDetached } from '../../lib/core/context/event-dispatch.js';
 import { detached } from '../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../lib/core/context/transaction.js';

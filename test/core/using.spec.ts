@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
+import { LockLostError, LockTimeoutError } from '../../lib/common/errors/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, setUp } from '../support/apps/rig.js';

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import { isGrant, type Grant, type LockBackend, type PendingClaim } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { LockTimeoutError } from '../../lib/common/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Type } from '@nestjs/common';
 import { afterAll, expect, test } from '@jest/globals';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture, hang } from '../jobs/support/cluster-fixture.js';
 import { root, sectionOf } from './pages.js';

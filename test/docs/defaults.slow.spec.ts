@@ -7,7 +7,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { durationMs } from '../../lib/common/duration.js';
+import { durationMs } from '../../lib/common/input/duration.js';
 import { LOCK_OPTION_NAMES, resolveLockOptions } from '../../lib/core/input/options.js';
 import { resolveSettings } from '../../lib/core/input/settings.js';
 import { POLICY_OPTIONS, tickSettings } from '../../lib/jobs/definitions/tick-settings.js';

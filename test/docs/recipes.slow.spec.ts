@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { JobService, LockModule, LockService, trackTransaction } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { LockDriver, provideLocks } from 'nestjs-interlock/testing';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';

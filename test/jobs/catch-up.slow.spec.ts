@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { JobHandler, Locked, OncePerTick, type OncePerTickOptions } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { currentRunScope } from '../../lib/jobs/run-scope.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Inject, type Provider } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, LeaderService, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';

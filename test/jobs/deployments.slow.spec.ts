@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { JobService, OnJobFailed, type JobHandler, type JobRecord } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { MemoryJobLogStore } from '../../lib/jobs/records/stores/memory/memory-job-log-store.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf, runHistory } from './support/job-apps.js';

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import type { Provider } from '@nestjs/common';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';

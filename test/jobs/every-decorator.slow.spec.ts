@@ -11,7 +11,7 @@ import {
   Sharded,
   type JobRecord,
 } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { MemoryJobLogStore } from '../../lib/jobs/records/stores/memory/memory-job-log-store.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';

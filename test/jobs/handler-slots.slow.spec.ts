@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { JobHandler, LeaderOnly, type JobContext } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { Gate } from '../support/gate.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, hang } from './support/cluster-fixture.js';

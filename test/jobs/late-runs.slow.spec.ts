@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { JobHandler, LeaderOnly, LeaderService, OncePerTick, type JobContext } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';

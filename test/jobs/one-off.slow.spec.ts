@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { JobHandler, Locked, OncePerTick, type JobContext, type ScheduleOptions } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { MemoryScheduleStore } from '../../lib/jobs/stored/stores/memory/memory-schedule-store.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import type { Instance } from '../models/jobs/cluster.js';

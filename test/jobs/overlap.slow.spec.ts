@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { Interval, SchedulerRegistry } from '@nestjs/schedule';
 import { JobService, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { Gate } from '../support/gate.js';
 import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { BackendError, LeaderOnly, LeaderService } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import type { Conditions } from '../models/jobs/network.js';
 import { ClusterFixture } from './support/cluster-fixture.js';

@@ -4,7 +4,7 @@ import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { migrationOf } from '../../lib/cli/lock-url.js';
-import { systemClock } from '../../lib/common/clock.js';
+import { systemClock } from '../../lib/common/time/clock.js';
 import type { ScheduleStore } from '../../lib/jobs/stored/schedule-store.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';

@@ -25,7 +25,7 @@ import {
   Sharded,
   type OncePerTickOptions,
 } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { wrapTransparently } from '../../lib/nest/invocation/method-wrapper.js';
 import { until } from '../support/until.js';
 import type { Instance } from '../models/jobs/cluster.js';

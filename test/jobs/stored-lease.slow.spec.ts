@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
 import { JobHandler, type JobContext } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture } from './support/cluster-fixture.js';

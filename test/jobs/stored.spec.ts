@@ -12,7 +12,7 @@ import {
   type JobRecord,
   type ScheduleOptions,
 } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { MemoryScheduleStore } from '../../lib/jobs/stored/stores/memory/memory-schedule-store.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { LockService } from 'nestjs-interlock';
-import { systemClock } from '../../lib/common/clock.js';
+import { systemClock } from '../../lib/common/time/clock.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { createJobLogStore } from '../../lib/jobs/records/stores/create-store.js';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { JobFixture } from './support/job-fixture.js';
 

@@ -13,7 +13,7 @@ import {
   type JobRun,
 } from 'nestjs-interlock';
 import { once } from 'node:events';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { Gate } from '../support/gate.js';
 import { IS_SAMPLED, variants } from '../support/variants.js';
 import type { Instance } from '../models/jobs/cluster.js';

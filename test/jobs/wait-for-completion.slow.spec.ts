@@ -14,7 +14,7 @@ import {
   Sharded,
   ShardService,
 } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { isOrchestrator } from '../../lib/nest/internals/cron-time-class.js';
 import { Gate } from '../support/gate.js';
 import type { Instance } from '../models/jobs/cluster.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick, type JobRecord } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture, timeOf } from './support/cluster-fixture.js';
 import { providerWith } from './support/provider-with.js';

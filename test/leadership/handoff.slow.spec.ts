@@ -10,7 +10,7 @@ import {
   Sharded,
   ShardService,
 } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { variants } from '../support/variants.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { at, ClusterFixture, timeOf } from '../jobs/support/cluster-fixture.js';

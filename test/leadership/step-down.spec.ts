@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { ElectionFixture } from '../support/apps/election-fixture.js';
 
 /** Without renewals, the term ends after 2 s and the lease after 6 s. */

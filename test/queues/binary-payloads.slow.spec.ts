@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { losslessJson } from '../../lib/common/lossless-json.js';
+import { losslessJson } from '../../lib/common/json/lossless-json.js';
 import { createMessage } from '../../lib/queues/push-options.js';
 import type { ResolvedQueue } from '../../lib/queues/queue-settings.js';
 

@@ -8,7 +8,7 @@ import {
   type PushOptions,
   type QueueSettings,
 } from 'nestjs-interlock/queues';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { guardedApp } from '../support/apps/guarded-app.js';
 import { Gate } from '../support/gate.js';

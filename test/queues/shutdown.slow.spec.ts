@@ -6,7 +6,7 @@ import { LockModule, LockService, LockUnavailableError } from 'nestjs-interlock'
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { pause } from '../../lib/common/timeouts.js';
+import { pause } from '../../lib/common/time/timeouts.js';
 import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { until } from '../support/until.js';
 

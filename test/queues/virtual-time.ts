@@ -9,7 +9,7 @@ import type { QueueStore } from '../../lib/queues/queue-store.js';
 import type { QueueTransaction } from '../../lib/queues/queue-transaction.js';
 import { DIALECTS } from '../../lib/storage/sql/dialect.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
-import { systemClock } from '../../lib/common/clock.js';
+import { systemClock } from '../../lib/common/time/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { RedisLink, ServerLink, SqlLink } from '../../lib/spi/server-link.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';

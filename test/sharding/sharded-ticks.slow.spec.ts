@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { OnJobFailed, Sharded, type JobRecord, type Shard } from 'nestjs-interlock';
-import { sleep } from '../../lib/common/timeouts.js';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { jobsOf } from '../jobs/support/job-apps.js';
 import { JobFixture } from '../jobs/support/job-fixture.js';

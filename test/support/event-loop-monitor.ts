@@ -1,4 +1,4 @@
-import type { Clock } from '../../lib/common/clock.js';
+import type { Clock } from '../../lib/common/time/clock.js';
 
 const SAMPLE_MS = 5;
 

@@ -6,7 +6,7 @@ import { appendFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { expect } from '@jest/globals';
 import { addEventHandler } from 'jest-circus';
-import type { LockLostError } from '../../lib/common/errors.js';
+import type { LockLostError } from '../../lib/common/errors/errors.js';
 import { isTimingFailure, retryListeners } from '../../lib/testing/contract/overload-detector.js';
 import { reportRetry } from './report-retry.js';
 import { isServerRunning } from './servers/running-servers.js';

@@ -5,7 +5,7 @@ import {
   type Grant,
   type PendingClaim,
 } from '../../lib/spi/lock-backend.js';
-import type { Clock } from '../../lib/common/clock.js';
+import type { Clock } from '../../lib/common/time/clock.js';
 
 let owners = 0;
 

@@ -1,6 +1,6 @@
 /** The state machine of one claim on etcd. */
 import { MAX_READS, WAITER_TIMEOUT_MS, TrackedClaim } from '../shared/tracked-claim.js';
-import { asError } from '../../common/errors.js';
+import { asError } from '../../common/errors/errors.js';
 import type { Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
 import { holdersOf } from '../shared/queue-order.js';

@@ -1,5 +1,5 @@
 import type { Claim, LockMode } from '../../spi/lock-backend.js';
-import { Memo } from '../../common/memo.js';
+import { Memo } from '../../common/collections/memo.js';
 import type { Share } from '../shared/holder-group.js';
 import type { Compare, KeyValue } from './client/messages.js';
 

@@ -2,8 +2,8 @@
 import { ConnectedBackend, type AdminOperations } from '../shared/connected-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { withLegacyTraits } from '../../spi/renamed-members.js';
-import { systemClock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
+import { systemClock } from '../../common/time/clock.js';
+import { quote } from '../../common/errors/errors.js';
 import type { DocumentLink } from '../../spi/document-link.js';
 import {
   MAX_LINGER_MS,

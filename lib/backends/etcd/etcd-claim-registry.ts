@@ -2,7 +2,7 @@ import { ClaimRegistry, SHUTDOWN_TIMEOUT_MS } from '../shared/claim-registry.js'
 import type { BackendContext, Busy, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import { REMOVAL_RETRY_MS } from '../shared/expiry-scheduler.js';
 import { holdersOf } from '../shared/queue-order.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import { unchanged, type Entry } from './entry.js';
 import type { ProcessEpochKey } from './process-epoch-key.js';
 import type { Lease } from './lease.js';

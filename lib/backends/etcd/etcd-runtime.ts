@@ -1,5 +1,5 @@
 /** Assembles and shuts down the components of a running etcd backend. */
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { BackendContext, Claim, Grant, NodeHealth, PendingClaim } from '../../spi/lock-backend.js';
 import { EtcdClient, type ClusterListener } from './client/etcd-client.js';
 import { readHttpDate } from './client/http-date.js';

@@ -1,8 +1,8 @@
 /** Parses and validates the address and options of `etcd()`. */
 import { assertUsableCredentials } from '../shared/connection/credential-options.js';
 import { credentialsOf } from '../shared/lock-settings.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';

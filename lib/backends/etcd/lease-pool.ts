@@ -2,7 +2,7 @@
  * Grants, shares, keeps alive and revokes the etcd leases of a process. An empty lease stays until its TTL if the
  * response to its grant was lost, or after a forced release.
  */
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { isRejection, ServerError } from './client/etcd-failure.js';
 import { Lease } from './lease.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 

@@ -1,7 +1,7 @@
 /** Reports the role, version and alarms of an etcd member. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { within } from '../../common/timeouts.js';
+import { within } from '../../common/time/timeouts.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
 import type { Member } from './client/member.js';

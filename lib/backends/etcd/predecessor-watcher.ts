@@ -1,5 +1,5 @@
 /** Watches the etcd entries that block a waiter. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { blockerOf, type PredecessorListener } from '../shared/queue-order.js';
 import type { Watcher } from './client/watcher.js';

@@ -1,4 +1,4 @@
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';

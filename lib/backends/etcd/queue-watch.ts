@@ -1,5 +1,5 @@
 /** Shares one etcd watch among the local waiters for a key. */
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { Event } from './client/messages.js';
 import type { WatchListener, WatchTarget, Watcher } from './client/watcher.js';
 

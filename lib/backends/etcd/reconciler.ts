@@ -1,4 +1,4 @@
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { entryOf, type Entry } from './entry.js';

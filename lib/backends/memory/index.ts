@@ -1,10 +1,10 @@
 /** Creates the in-process backend. */
-import type { Clock } from '../../common/clock.js';
-import { optionNames } from '../../common/option-names.js';
+import type { Clock } from '../../common/time/clock.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { moduleRemedyFor } from '../shared/connection/option-spellings.js';
 import { ignoredOptions } from '../shared/connection/ignored-options.js';
-import { coerceOptions } from '../../common/option-values.js';
-import type { Duration } from '../../common/duration.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import type { Duration } from '../../common/input/duration.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { lockDelayMsOf } from '../shared/lock-settings.js';
 import { MemoryBackend } from './memory-backend.js';

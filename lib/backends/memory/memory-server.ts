@@ -1,12 +1,12 @@
 /** The in-process server that holds the state of memory backends. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import type { Busy, Claim, Grant, LockSnapshot, RenewOutcome, HolderId } from '../../spi/lock-backend.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { Waker } from '../shared/waker.js';
 import { Lock, type Holder, type Waiter } from './lock.js';
-import { queueMicrotask } from '../../common/native-scheduling.js';
+import { queueMicrotask } from '../../common/async/native-scheduling.js';
 import type { MemoryLink } from '../../spi/server-link.js';
 
 /** Each claim also checks other keys, so that expired locks do not accumulate. */

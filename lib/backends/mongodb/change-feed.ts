@@ -1,6 +1,6 @@
 /** The one change stream of a process, which wakes its waiters and document watchers. */
 import { randomBytes } from 'node:crypto';
-import { pause, settledWithin, within } from '../../common/timeouts.js';
+import { pause, settledWithin, within } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { COUNTER_COLLECTION } from '../../spi/counter-collection.js';
 import type { BackendContext } from '../../spi/lock-backend.js';

@@ -1,5 +1,5 @@
 /** Acquires and releases many uncontended keys together, for `LockBackend.tryBatch`. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { afterPartialWrite } from '../../storage/documents/partial-write.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { failedResult } from '../../spi/contended-batch.js';

@@ -1,11 +1,11 @@
 /** Sends the lock updates and reads to MongoDB, and interprets the responses. */
 import { randomUUID } from 'node:crypto';
-import { Batcher } from '../../common/batcher.js';
-import { chunksOf } from '../../common/chunks.js';
-import type { Clock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
-import { ExpiringSet } from '../../common/expiring-set.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { Batcher } from '../../common/async/batcher.js';
+import { chunksOf } from '../../common/collections/chunks.js';
+import type { Clock } from '../../common/time/clock.js';
+import { quote } from '../../common/errors/errors.js';
+import { ExpiringSet } from '../../common/collections/expiring-set.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { BackendError } from '../../spi/backend-error.js';
 import type {
   BatchEntry,

@@ -1,6 +1,6 @@
 /** Computes the next text of a counter document on the server, so that concurrent adds need no retries. */
 import { randomUUID } from 'node:crypto';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { wrap } from '../../storage/documents/envelope.js';
 import {
   COUNTER_COLLECTION,

@@ -1,6 +1,6 @@
 /** Stores versioned documents (format 1) in the lock collection, as `{ _id, version, text }`. */
 import { randomUUID } from 'node:crypto';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { DocumentCollection, DocumentRequest, DocumentSnapshot } from '../../spi/document-link.js';
 import { DOCUMENT_MARK, type ChangeFeed } from './change-feed.js';

@@ -1,4 +1,4 @@
-import { Lazy } from '../../common/lazy.js';
+import { Lazy } from '../../common/async/lazy.js';
 import { afterPartialWrite } from '../../storage/documents/partial-write.js';
 import type {
   FieldCondition,

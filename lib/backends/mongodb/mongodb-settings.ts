@@ -1,7 +1,7 @@
 /** Parses and validates the arguments of `mongodb()`. */
-import { durationMs, type Duration } from '../../common/duration.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { checkTarget } from '../shared/connection/check-target.js';
 import { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';

@@ -1,7 +1,7 @@
 /** Turns the arguments of `mysql()` into mysql2 options and creates the backend's own pool. */
 import type { Duplex } from 'node:stream';
-import type { Clock } from '../../common/clock.js';
-import { setResponseTimer } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 import {
   resolveConnection,
   type AddressSyntax,

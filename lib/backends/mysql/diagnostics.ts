@@ -1,5 +1,5 @@
 /** MySQL diagnostics for the CLI: performance warnings and the migration that a database still needs. */
-import { systemClock } from '../../common/clock.js';
+import { systemClock } from '../../common/time/clock.js';
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';

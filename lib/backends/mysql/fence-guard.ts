@@ -1,7 +1,7 @@
 /** Builds the MySQL condition that rejects writes from a stale lock holder. */
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { mysqlNames } from './mysql-names.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 const ALIAS = '`held`';
 

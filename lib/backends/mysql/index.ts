@@ -39,7 +39,7 @@ import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
 import { coreOf, optionsOf } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.

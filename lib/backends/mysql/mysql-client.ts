@@ -1,5 +1,5 @@
 /** Structural types for mysql2, and helpers to load and call it. */
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { Stream } from '../shared/sql/pool.js';
 import { lazyDriver } from '../shared/connection/lazy-driver.js';
 import type { MysqlLockSettings } from './mysql-settings.js';

@@ -1,6 +1,6 @@
 /** Runs one statement on a pooled MySQL connection, with a timeout. */
-import type { Clock, Timer } from '../../common/clock.js';
-import { noResponse, setResponseTimer } from '../../common/timeouts.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { noResponse, setResponseTimer } from '../../common/time/timeouts.js';
 import type { ConnectionGate, Purpose } from '../shared/sql/connection-gate.js';
 import type { DeadConnections } from '../shared/sql/dead-connections.js';
 import { NotSent } from '../shared/sql/sql-error.js';

@@ -1,5 +1,5 @@
 import { lockDelayMsOf } from '../shared/lock-settings.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { mysqlNames, type MysqlNames } from './mysql-names.js';
 

@@ -1,5 +1,5 @@
 /** Runs the single UPDATE statements of fast-path-sql.ts. */
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlValue } from '../shared/sql/sql-request.js';

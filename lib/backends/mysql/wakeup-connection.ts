@@ -1,9 +1,9 @@
 /** Emulates notifications on MySQL: a dedicated connection blocks on the server until a releaser interrupts it. */
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/polling/wakeup-source.js';
-import { setImmediate } from '../../common/native-scheduling.js';
-import { setResponseTimer, within } from '../../common/timeouts.js';
+import { setImmediate } from '../../common/async/native-scheduling.js';
+import { setResponseTimer, within } from '../../common/time/timeouts.js';
 import {
   procedureReply,
   send,

@@ -2,7 +2,7 @@
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { guardTriggerName } from './guards.js';
 import { postgresNames } from './postgres-names.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 /** Location of the lease's lock. */
 export interface PostgresGuardSettings extends GuardSettings {

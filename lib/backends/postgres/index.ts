@@ -31,7 +31,7 @@ import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
 import { isClient } from './driver-internals.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.

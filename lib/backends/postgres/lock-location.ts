@@ -4,9 +4,9 @@
 // give old and new processes different lock tables, so existing tables take precedence.
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
-import { show } from '../../common/errors.js';
-import { within } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { show } from '../../common/errors/errors.js';
+import { within } from '../../common/time/timeouts.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf } from '../shared/connection/connection-string.js';
 import { cannotStart } from '../shared/sql/sql-error.js';

@@ -1,6 +1,6 @@
 /** Tracking and connect timeouts for the pools that this library creates. pg's own timers would also count a stall. */
-import type { Clock } from '../../common/clock.js';
-import { setResponseTimer } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 import { checkOutWithin } from '../shared/sql/pool.js';
 import { loginTimeout } from '../shared/sql/stalled-logins.js';
 import { abortConnect, requestConnection } from './driver-internals.js';

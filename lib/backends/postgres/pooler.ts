@@ -1,6 +1,6 @@
 /** Distinguishes session pooling from transaction pooling. */
-import type { Clock } from '../../common/clock.js';
-import { within } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { within } from '../../common/time/timeouts.js';
 import { type PostgresClient, type PostgresConnection, rowsOf } from './postgres-client.js';
 import { destroyClient } from './driver-internals.js';
 

@@ -1,6 +1,6 @@
 import { lockDelayMsOf } from '../shared/lock-settings.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';

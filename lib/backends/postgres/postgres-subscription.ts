@@ -1,11 +1,11 @@
 /** The LISTEN connection, which receives wake-up, handoff and eviction notifications. */
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { within } from '../../common/timeouts.js';
+import { within } from '../../common/time/timeouts.js';
 import type { PostgresClient } from './postgres-client.js';
 import { selectReadOnly } from './primary-check.js';
 import { presence } from '../../storage/sql/postgres/presence.js';

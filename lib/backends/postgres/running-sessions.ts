@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { AbandonedSession } from '../shared/sql/abandoned-sessions.js';
 import { rowsOf, type PostgresConnection } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';

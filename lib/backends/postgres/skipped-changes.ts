@@ -1,6 +1,6 @@
 /** Reports the table changes that a migration or a startup skipped, and retries those that this role may apply. */
-import { Backoff, withJitter } from '../../common/backoff.js';
-import type { Timer } from '../../common/clock.js';
+import { Backoff, withJitter } from '../../common/time/backoff.js';
+import type { Timer } from '../../common/time/clock.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';

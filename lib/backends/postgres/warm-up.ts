@@ -1,7 +1,7 @@
 /** Opens connections at startup and runs every function once. Otherwise the first callers would pay for that and be overtaken. */
 import { randomBytes } from 'node:crypto';
-import type { Clock } from '../../common/clock.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import { SET_LOCAL_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import type { PostgresConnections } from './connections.js';
 import { noQueryTimeout } from './driver-internals.js';

@@ -43,7 +43,7 @@ import { lockName } from './operations/key-names.js';
 import { scanKeys, scanLocks } from './operations/lock-scan.js';
 import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
 import { ScriptKeys } from './operations/script-keys.js';
-import { rejecting } from '../../common/rejecting.js';
+import { rejecting } from '../../common/async/rejecting.js';
 
 /** How long late claims of an abandoned owner, and resent evictions, are ignored. */
 const TOMBSTONE_TTL_MS = '60000';

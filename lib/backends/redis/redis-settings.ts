@@ -1,6 +1,6 @@
-import { durationMs, type Duration } from '../../common/duration.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { lockDelayMsOf, without } from '../shared/lock-settings.js';
 
 /** Lock settings for Redis. */

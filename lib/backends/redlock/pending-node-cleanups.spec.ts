@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { sleep } from '../../common/timeouts.js';
+import { sleep } from '../../common/time/timeouts.js';
 import { ManualClock } from '../../testing/manual-clock.js';
 import { PendingNodeCleanups } from './pending-node-cleanups.js';
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../../common/clock.js';
-import { evictOldest } from '../../common/evict-oldest.js';
+import type { Clock } from '../../common/time/clock.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 
 const MAX_PENDING = 10_000;
 

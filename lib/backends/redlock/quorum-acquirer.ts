@@ -10,7 +10,7 @@ import { noQuorum } from './no-quorum.js';
 import { QuorumRequest, type QuorumContext } from './quorum-request.js';
 import { QuorumWaiter } from './quorum-waiter.js';
 import type { VoteAttempt, Vote } from './voter.js';
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 
 /** Allowances for clock drift and timer granularity. */
 const DRIFT_RATE = 0.01;

@@ -23,7 +23,7 @@ import { QuorumReleaser } from './quorum-releaser.js';
 import type { QuorumContext } from './quorum-request.js';
 import { QuorumRenewer } from './quorum-renewer.js';
 import { QuorumInspector } from './quorum-inspector.js';
-import { TimeoutQueue } from '../../common/timeout-queue.js';
+import { TimeoutQueue } from '../../common/time/timeout-queue.js';
 import type { Quorum } from './voter.js';
 
 /** Fallback for lost notifications. */

@@ -1,6 +1,6 @@
 import { BackendError } from '../../spi/backend-error.js';
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
-import { within } from '../../common/timeouts.js';
+import { within } from '../../common/time/timeouts.js';
 import { isOwner } from './count-votes.js';
 import { noQuorum } from './no-quorum.js';
 import { QuorumRequest, type QuorumContext } from './quorum-request.js';

@@ -1,6 +1,6 @@
 /** Sends a request to all Redlock nodes concurrently and collects their responses. */
-import type { Clock } from '../../common/clock.js';
-import type { TimeoutQueue } from '../../common/timeout-queue.js';
+import type { Clock } from '../../common/time/clock.js';
+import type { TimeoutQueue } from '../../common/time/timeout-queue.js';
 import type { Quorum, Voter } from './voter.js';
 
 export interface QuorumContext {

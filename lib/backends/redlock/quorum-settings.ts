@@ -1,7 +1,7 @@
 /** Defines and validates the options of `redlock()`. */
-import { durationMs, type Duration } from '../../common/duration.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { redisConfig } from '../redis/client/connection-config.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from '../redis/client/redis-client.js';
 import type { NodeRedisClient } from '../redis/client/node-redis/node-redis-client.js';

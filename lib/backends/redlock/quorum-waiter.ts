@@ -1,11 +1,11 @@
 /** A waiting Redlock claim, with its queue entries on all nodes. */
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import type { Busy, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import { handoffGrant } from '../shared/handoff.js';
 import type { Handoff } from '../shared/notification-router.js';
 import type { QuorumContext } from './quorum-request.js';
 import type { Refusal, Vote } from './voter.js';
-import { backoffMs } from '../../common/backoff.js';
+import { backoffMs } from '../../common/time/backoff.js';
 
 /** How long to wait for a majority of notifications after the first one. */
 const NOTIFICATION_GRACE_MS = 2;

@@ -1,7 +1,7 @@
 /** Connects to the Redis nodes of `redlock()`. */
 import { BackendError } from '../../spi/backend-error.js';
 import { revalidationMethods } from '../../spi/renamed-members.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { canFailOver } from '../redis/client/redis-client.js';
 import { RedisConnection } from '../redis/client/redis-connection.js';

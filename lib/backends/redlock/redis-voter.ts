@@ -2,7 +2,7 @@
 import type { ScriptStep } from '../../spi/server-link.js';
 import { createLink } from '../redis/redis-link.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../spi/lock-backend.js';
 import { acceptsHandoff } from '../shared/handoff.js';
 import type { WakeupListener } from '../shared/notification-router.js';

@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { canFailOver, type RedisNode } from '../redis/client/redis-client.js';
 import type { RedisConnection } from '../redis/client/redis-connection.js';
 import { ServerIdentity } from './server-identity.js';

@@ -1,7 +1,7 @@
 /** Tracks a process's claims on etcd or ZooKeeper, and removes each from the server when its TTL expires. */
 import type { TrackedClaim } from './tracked-claim.js';
-import type { Clock } from '../../common/clock.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { BackendContext, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import { ExpiryScheduler, type Expiring } from './expiry-scheduler.js';
 import { claimId } from './owner-tombstones.js';

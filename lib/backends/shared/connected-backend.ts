@@ -1,6 +1,6 @@
 /** The lifecycle, error handling and admin operations that the etcd, ZooKeeper and MongoDB backends share. */
-import { Lazy } from '../../common/lazy.js';
-import { quote } from '../../common/errors.js';
+import { Lazy } from '../../common/async/lazy.js';
+import { quote } from '../../common/errors/errors.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext, LockSnapshot, HolderId } from '../../spi/lock-backend.js';
 import { BackendUsers } from './backend-users.js';

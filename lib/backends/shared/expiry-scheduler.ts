@@ -1,5 +1,5 @@
 /** Enforces TTLs on the client, for servers that only expire whole sessions or leases. */
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 
 export const REMOVAL_RETRY_MS = 250;
 /** A timer that fires later than this indicates a process pause. */

@@ -1,6 +1,6 @@
 /** Option parsing that several backends share. */
-import { LockConfigurationError } from '../../common/errors.js';
-import { durationMs, type Duration } from '../../common/duration.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
 
 const DELAY = { minMs: 0, maxMs: 3_600_000 };
 

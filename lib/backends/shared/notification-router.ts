@@ -1,8 +1,8 @@
 /** Routes server notifications to local waiters, holders and feature subscriptions. */
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import type { ChannelSubscription, MessageListener } from '../../spi/server-link.js';
-import { queueMicrotask } from '../../common/native-scheduling.js';
+import { queueMicrotask } from '../../common/async/native-scheduling.js';
 
 /** Beyond this limit the oldest is dropped, and polling covers the loss. */
 const MAX_EARLY_WAKEUPS = 1024;

@@ -1,6 +1,6 @@
 /** Remembers recently abandoned and released claims, to recognize late or repeated requests. */
 import type { Claim } from '../../spi/lock-backend.js';
-import { ExpiringSet } from '../../common/expiring-set.js';
+import { ExpiringSet } from '../../common/collections/expiring-set.js';
 
 /** No request stays in flight for longer. */
 export const TOMBSTONE_TTL_MS = 60_000;

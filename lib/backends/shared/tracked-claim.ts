@@ -1,5 +1,5 @@
 /** The lifecycle and local expiry that claims on etcd and ZooKeeper share. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Busy, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import type { Expiring } from './expiry-scheduler.js';
 import { Waker } from './waker.js';

@@ -1,4 +1,4 @@
-import { queueMicrotask } from '../../common/native-scheduling.js';
+import { queueMicrotask } from '../../common/async/native-scheduling.js';
 
 /**
  * Delivers coalesced wake-ups to one waiter. A claim keeps its waker across retries, even if its queue entry is

@@ -1,9 +1,9 @@
 /** The state machine of one claim on ZooKeeper. */
 import { MAX_READS, WAITER_TIMEOUT_MS, type ClaimTracker, TrackedClaim } from '../shared/tracked-claim.js';
-import { asError } from '../../common/errors.js';
+import { asError } from '../../common/errors/errors.js';
 import type { Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
-import { nextTick } from '../../common/native-scheduling.js';
+import { nextTick } from '../../common/async/native-scheduling.js';
 import { ClaimedNode } from './claimed-node.js';
 import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { HolderLookup } from './holder-lookup.js';

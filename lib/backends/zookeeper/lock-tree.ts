@@ -1,7 +1,7 @@
 /** The znode operations of the sequential lock recipe. */
-import type { Clock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
-import { ExpiringSet } from '../../common/expiring-set.js';
+import type { Clock } from '../../common/time/clock.js';
+import { quote } from '../../common/errors/errors.js';
+import { ExpiringSet } from '../../common/collections/expiring-set.js';
 import { createPath } from './client/create-path.js';
 import type { Session, WatchListener } from './client/session.js';
 import {

@@ -1,5 +1,5 @@
-import { Backoff } from '../../common/backoff.js';
-import type { Timer } from '../../common/clock.js';
+import { Backoff } from '../../common/time/backoff.js';
+import type { Timer } from '../../common/time/clock.js';
 import { getEphemerals, isUnimplemented } from './client/requests.js';
 import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { keyOfName, ownerIdOf, parseNode } from './node-name.js';

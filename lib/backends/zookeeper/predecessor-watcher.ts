@@ -1,5 +1,5 @@
 /** Watches the znodes that block a waiter. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { holdersOf, blockerOf, type PredecessorListener } from '../shared/queue-order.js';
 import { removeWatch, getData } from './client/requests.js';

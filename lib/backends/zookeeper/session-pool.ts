@@ -1,5 +1,5 @@
 /** Opens and shares ZooKeeper sessions whose timeouts match the lock TTLs. */
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import type { BackendContext, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
 import type { Host } from './client/connection.js';
 import { OPEN_ACL, CREATOR_ACL, type Acl } from './client/requests.js';

@@ -1,7 +1,7 @@
 /** Checks a ZooKeeper server's health with the `srvr` command. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { within } from '../../common/timeouts.js';
+import { within } from '../../common/time/timeouts.js';
 import { dial, type Host, type TransportOptions } from './client/connection.js';
 import { nameOf } from './client/session.js';
 import { messageOf } from './client/zookeeper-failure.js';

@@ -2,8 +2,8 @@
 import type { ConnectionOptions } from 'node:tls';
 import { credentialProblemsOf } from '../shared/connection/credential-options.js';
 import { credentialsOf } from '../shared/lock-settings.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';

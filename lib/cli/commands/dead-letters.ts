@@ -1,6 +1,6 @@
 /** The commands that list, retry and delete dead letters. */
 import type { QueueService } from '../../queues/queue.service.js';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { errorCell, msText, table, type CommandIo } from '../command-io.js';
 

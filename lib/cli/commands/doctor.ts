@@ -1,5 +1,5 @@
 import type { Locks } from '../../core/locks.js';
-import { systemClock } from '../../common/clock.js';
+import { systemClock } from '../../common/time/clock.js';
 import { msText, type CommandIo } from '../command-io.js';
 import { withHints } from '../error-hints.js';
 

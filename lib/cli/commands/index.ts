@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { LockError } from '../../common/errors.js';
+import { LockError } from '../../common/errors/errors.js';
 import { Locks } from '../../core/locks.js';
 import type { LockSettings } from '../../core/input/settings.js';
 import type { JobRecords } from '../../jobs/records/job-records.js';

@@ -1,7 +1,7 @@
 /** The CLI commands that list and control jobs. */
 import type { JobRecords } from '../../jobs/records/job-records.js';
 import type { JobInfo, JobRecord } from '../../jobs/records/job-views.js';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
 import { keepsHistory, MIN_RECORDED_INTERVAL_MS } from '../../jobs/definitions/job-plan.js';
 import { underPrefix, type CommandCall } from '../command-line.js';

@@ -1,5 +1,5 @@
 /** The commands that show and release locks. */
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
 import {
   countText,

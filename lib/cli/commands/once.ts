@@ -1,5 +1,5 @@
 /** The commands for the markers of once-per-key calls. */
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import type { OnceMarkers, OnceStatus } from '../../core/server/once-markers.js';
 import { msText, type CommandIo } from '../command-io.js';
 import { underPrefix, type CommandCall } from '../command-line.js';

@@ -1,6 +1,6 @@
 /** The commands that list and control queues and their messages. */
-import { chunksOf } from '../../common/chunks.js';
-import { quote, show } from '../../common/errors.js';
+import { chunksOf } from '../../common/collections/chunks.js';
+import { quote, show } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
 import { isListedState, LIST_METHODS, type QueuedMessage } from '../../queues/message-list.js';
 import type { QueueCounts } from '../../queues/queue-store.js';

@@ -1,6 +1,12 @@
 /** Executes and audits the console's admin actions. */
-import { chunksOf } from '../../common/chunks.js';
-import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../../common/errors.js';
+import { chunksOf } from '../../common/collections/chunks.js';
+import {
+  errorMessage,
+  LockConfigurationError,
+  LockError,
+  LockKeyError,
+  quote,
+} from '../../common/errors/errors.js';
 import { sharedJobsOf } from '../../compat/job-desks.js';
 import { leaderKey } from '../../leadership/leadership-settings.js';
 import type { LockService } from '../../locks/lock.service.js';

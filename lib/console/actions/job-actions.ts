@@ -1,5 +1,5 @@
 /** The console's admin actions on jobs and runs. */
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { jobOfRun } from '../../jobs/records/job-records.js';
 import { firstAttemptId } from '../../jobs/records/state/run-id.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';

@@ -1,5 +1,5 @@
 /** The console's admin actions on queues and dead letters. */
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { SnapshotPoller } from '../readers/snapshot-poller.js';
 import type { ConsoleAnswer } from '../state.js';

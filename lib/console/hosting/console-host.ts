@@ -3,13 +3,13 @@ import type { IncomingMessage } from 'node:http';
 import { type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { LockService } from '../../locks/lock.service.js';
 import type { QueueService } from '../../queues/queue.service.js';
-import { printable } from '../../common/errors.js';
+import { printable } from '../../common/errors/errors.js';
 import { ConsoleRouter } from '../http/console-router.js';
 import type { ConsoleOptions } from '../console-options.js';
 import { rawResponse, sendAfterInterceptors, type PlatformResponse } from './platform-response.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
-import type { Clock } from '../../common/clock.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 
 const HOOK_TIMEOUT_MS = 10_000;

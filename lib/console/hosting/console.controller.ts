@@ -11,7 +11,7 @@ import {
   VERSION_NEUTRAL,
   type Type,
 } from '@nestjs/common';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { PlatformRequest, ConsoleHost } from './console-host.js';
 import type { RouteOptions } from '../console-options.js';
 import { mandatoryGuards } from './mandatory-guards.js';

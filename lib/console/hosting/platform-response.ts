@@ -1,6 +1,6 @@
 /** Sends console responses on Express and Fastify. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { setImmediate } from '../../common/native-scheduling.js';
+import { setImmediate } from '../../common/async/native-scheduling.js';
 import type { Reply } from '../http/replies.js';
 
 interface FastifyReply {

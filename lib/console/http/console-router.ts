@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import { QueueService } from '../../queues/queue.service.js';
-import { errorMessage, LockError } from '../../common/errors.js';
+import { errorMessage, LockError } from '../../common/errors/errors.js';
 import { DetailReader } from '../readers/detail-reader.js';
 import { EventStreams } from './event-streams.js';
 import { readViolation, writeViolation } from './csrf.js';

@@ -1,6 +1,6 @@
 /** Pushes console snapshots to open pages as server-sent events. */
 import type { ServerResponse } from 'node:http';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { SnapshotPoller, ConsoleSnapshot } from '../readers/snapshot-poller.js';
 import type { OpenResponses } from './open-responses.js';
 import { reply, type Reply } from './replies.js';

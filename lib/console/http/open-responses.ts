@@ -1,6 +1,6 @@
 /** Disconnects stalled console viewers. */
 import type { ServerResponse } from 'node:http';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 
 /** Further requests are answered with 503. The count includes the event streams. */
 const MAX_RESPONSES = 300;

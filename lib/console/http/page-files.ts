@@ -1,7 +1,7 @@
 /** Loads and caches the static files of the console page. */
 import { createHash } from 'node:crypto';
 import { readAsset } from '../page-assets.js';
-import { Lazy } from '../../common/lazy.js';
+import { Lazy } from '../../common/async/lazy.js';
 
 const TYPES = {
   'index.html': 'text/html; charset=utf-8',

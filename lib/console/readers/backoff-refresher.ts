@@ -1,8 +1,8 @@
 /** Tracks the failures of one periodic console read. */
-import type { Clock } from '../../common/clock.js';
-import { errorMessage } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import { abridgeError } from '../display-values.js';
-import { Backoff } from '../../common/backoff.js';
+import { Backoff } from '../../common/time/backoff.js';
 
 /** Each rejected request adds a line to the server's log, but a view must come back within 15 s after a stall. */
 const BACKOFF = { initialMs: 5_000, maxMs: 10_000 };

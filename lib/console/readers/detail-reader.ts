@@ -1,8 +1,8 @@
 /** Serves the run details and message pages of the console. */
 import { isListedState, LIST_METHODS } from '../../queues/message-list.js';
 import type { QueueService } from '../../queues/queue.service.js';
-import type { Clock } from '../../common/clock.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { SnapshotPoller } from './snapshot-poller.js';
 import { ReadLimiter } from './read-limiter.js';
 import { HttpError } from '../http/request-errors.js';

@@ -4,7 +4,7 @@ import type { ServerLocks } from '../../core/server/server-locks.js';
 import { membersKey } from '../../sharding/shard-group.js';
 import { indexesOf, SHARD_MAP_PREFIX } from '../../sharding/shard-map.js';
 import { leaderKey, parseLeaderOwner } from '../../leadership/leadership-settings.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import type { KeyIndex } from './key-index.js';
 import type { ConsoleState, LeaderRow, ShardRow } from '../state.js';

@@ -1,7 +1,7 @@
 /** Serves the console's job list and the page of one job. */
 import { createHash } from 'node:crypto';
-import type { Clock } from '../../common/clock.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { rulesOf } from '../../jobs/definitions/job-definition.js';
 import { cronOptionsOf, keepsHistory, type PlanSchedule } from '../../jobs/definitions/job-plan.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';

@@ -1,6 +1,6 @@
 /** Reads jobs, runs and instances for the console. */
-import type { Clock } from '../../common/clock.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { isStoppedEverywhere } from '../../jobs/records/announced-stops.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';

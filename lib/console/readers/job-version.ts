@@ -1,6 +1,6 @@
 /** Identifies the state of a job that an operator saw, so that an action can tell what has changed since. */
 import { createHash } from 'node:crypto';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import type { PlanSchedule } from '../../jobs/definitions/job-plan.js';
 import type { JobSource } from './job-health.js';
 

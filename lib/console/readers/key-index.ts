@@ -1,6 +1,6 @@
 /** A cached, sorted index of lock keys for paging and search. */
 import type { ServerLocks } from '../../core/server/server-locks.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { ScanThrottle } from './scan-throttle.js';
 import { lockSearch } from './lock-search.js';
 import type { ConsoleState } from '../state.js';

@@ -1,6 +1,6 @@
 /** Serves the console's paginated lock list. */
 import type { HolderQueries } from '../../runtime/holder-queries.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { ServerLocks } from '../../core/server/server-locks.js';
 import type { LockPage, LockRow } from '../state.js';
 import type { ContentionReader } from './contention-reader.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { canonicalKey } from '../../common/key.js';
+import { canonicalKey } from '../../common/input/key.js';
 import { lockSearch } from './lock-search.js';
 
 const URL_KEY = `page:https://shop.example/${'catalogue/'.repeat(30)}?page=7`;

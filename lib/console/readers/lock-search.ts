@@ -1,5 +1,5 @@
 /** Searches locks by the keys that callers write, although a long or unusual key is stored as a hash. */
-import { candidateKeys, canonicalKey, listedKey } from '../../common/key.js';
+import { candidateKeys, canonicalKey, listedKey } from '../../common/input/key.js';
 import { keyPattern, type KeyPattern } from './key-pattern.js';
 
 /** As in `canonicalKey`: a hashed key starts with this many characters, with `_` for each unusual one. */

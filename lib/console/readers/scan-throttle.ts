@@ -1,6 +1,6 @@
 /** Throttles repeated paginated scans of the lock server. */
-import { pause } from '../../common/timeouts.js';
-import type { Clock } from '../../common/clock.js';
+import { pause } from '../../common/time/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
 
 /** A scan for which a viewer waits reads this many pages without delay. */
 const BURST_PAGES = 30;

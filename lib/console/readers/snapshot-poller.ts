@@ -1,13 +1,13 @@
 /** Polls the lock server for the snapshot that all console viewers share. */
-import { CombinedSignal } from '../../common/abort.js';
-import { pause, settledWithin } from '../../common/timeouts.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import { pause, settledWithin } from '../../common/time/timeouts.js';
 import { rootOf } from '../../runtime/runtime-context.js';
-import { RootClock } from '../../common/root-context.js';
+import { RootClock } from '../../common/async/root-context.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import type { QueueService } from '../../queues/queue.service.js';
-import type { Clock } from '../../common/clock.js';
-import { errorMessage } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import type { LockHealth } from '../../core/health/health-checker.js';
 import { ContentionReader } from './contention-reader.js';
 import { GroupReader } from './group-reader.js';

@@ -1,6 +1,6 @@
 /** Keeps the facts of all stored jobs, for true totals and for search. */
-import { chunksOf } from '../../common/chunks.js';
-import type { Clock } from '../../common/clock.js';
+import { chunksOf } from '../../common/collections/chunks.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { JobLogClient } from '../../jobs/records/job-log-client.js';
 import type { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import type { ScheduleClient } from '../../jobs/stored/schedule-client.js';

@@ -1,10 +1,10 @@
 /** The interfaces between the `Acquirer` and its pending acquisitions. */
 import type { Claim, LockBackend, LockMode } from '../../spi/lock-backend.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { FenceMonitor } from '../health/fence-monitor.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import type { Link, LinkedList } from '../../common/linked-list.js';
+import type { Link, LinkedList } from '../../common/collections/linked-list.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { CallRunner } from '../requests/outcome.js';
 import type { AcquireFailure } from './acquire-failure.js';

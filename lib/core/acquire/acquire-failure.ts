@@ -5,7 +5,7 @@ import type { ResolvedLockOptions } from '../input/options.js';
 import type { HolderDetails } from '../holders/lock-info.js';
 import { identityOf } from '../lease/owner.js';
 import type { Refused } from './verdict.js';
-import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
+import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors/errors.js';
 
 /** The result of an acquisition, at every step. A busy key is no exception, because many callers expect it. */
 export type AcquireResult = HeldLease | AcquireFailure;

@@ -1,8 +1,8 @@
 import { BackendError } from '../../spi/backend-error.js';
 import type { LockBackend, LockMode } from '../../spi/lock-backend.js';
-import { LockConfigurationError, LockError } from '../../common/errors.js';
-import { KeyResolver, type Keys, type KeyList } from '../../common/key.js';
-import { unlessAborted, withAnySignal } from '../../common/abort.js';
+import { LockConfigurationError, LockError } from '../../common/errors/errors.js';
+import { KeyResolver, type Keys, type KeyList } from '../../common/input/key.js';
+import { unlessAborted, withAnySignal } from '../../common/async/abort.js';
 import { limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease, internalSignalOf } from '../lease/lease.js';

@@ -1,4 +1,4 @@
-import type { KeyList } from '../../common/key.js';
+import type { KeyList } from '../../common/input/key.js';
 
 /**
  * The keys whose holder has its result and is about to release them. A caller cannot await that release if it got the

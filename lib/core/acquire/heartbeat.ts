@@ -2,7 +2,7 @@
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import { heartbeatOf } from '../../spi/renamed-members.js';
 import { groupByServer } from '../requests/group-by-server.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { CallRunner } from '../requests/outcome.js';
 
 /** Above this many waiters, the heartbeat interval grows proportionally. */

@@ -8,10 +8,10 @@ import {
   type PendingClaim,
 } from '../../spi/lock-backend.js';
 import type { ContendedResult } from '../../spi/contended-batch.js';
-import { forgetAbort, onceAborted } from '../../common/abort.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import type { QueuedRequest, QueueTicket } from '../requests/request-backlog.js';
 import type { Limiter, RequestLimiter } from '../requests/request-limiter.js';
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import { deadlineOf } from '../lease/held-lock.js';
 import { handoffWindowMs, type HandoffOffer } from '../lease/handoff-window.js';
 import type { AcquireContext, AcquireListener, AcquireRequest } from './acquire-context.js';

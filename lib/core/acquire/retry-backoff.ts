@@ -1,5 +1,5 @@
 /** Chooses the delay before a waiter retries its claim. */
-import { Backoff } from '../../common/backoff.js';
+import { Backoff } from '../../common/time/backoff.js';
 import type { Busy } from '../../spi/lock-backend.js';
 
 /** The delays between retries while requests fail. Retries end when the `wait` of the call expires. */

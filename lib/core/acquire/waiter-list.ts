@@ -1,5 +1,5 @@
 /** The FIFO list of waiters behind the head of a local wait queue. */
-import { LinkedList, type Link } from '../../common/linked-list.js';
+import { LinkedList, type Link } from '../../common/collections/linked-list.js';
 
 /** With this many local waiters, some may never get the lock. */
 const CONTENTION_THRESHOLD = 1_000;

@@ -1,5 +1,5 @@
-import { CombinedSignal } from '../../common/abort.js';
-import type { NamedKey } from '../../common/key.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import type { NamedKey } from '../../common/input/key.js';
 import type { AcquireFailure } from '../acquire/acquire-failure.js';
 import type { Acquirer, SharingPass } from '../acquire/acquirer.js';
 import type { Scope } from '../context/context.js';

@@ -2,9 +2,9 @@
  * Recognizes callers that wait for a holder which may itself be waiting for them. An "emitter" is the code that emitted
  * the event whose listener is the caller. A "boundary" is a request or transaction that keeps locks until it ends.
  */
-import { CombinedSignal } from '../../common/abort.js';
-import type { Clock, Timer } from '../../common/clock.js';
-import type { KeyList, NamedKey } from '../../common/key.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import type { KeyList, NamedKey } from '../../common/input/key.js';
 import type { AcquireFailure, AcquireResult } from '../acquire/acquire-failure.js';
 import { keysHeldByCaller } from '../context/context.js';
 import { HeldLease } from '../lease/lease.js';

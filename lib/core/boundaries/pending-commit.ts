@@ -1,5 +1,5 @@
 /** Follows a manual transaction from the application's call of commit, which it may not await, to the outcome. */
-import { privateSlot } from '../../common/async-storage.js';
+import { privateSlot } from '../../common/async/async-storage.js';
 import { enclosingScopes } from '../context/context.js';
 import type { HeldLease } from '../lease/lease.js';
 import { enclosingRequestScopes } from './request-scope.js';

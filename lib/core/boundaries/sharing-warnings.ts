@@ -1,4 +1,4 @@
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { siteOf, type LockCall } from '../input/lock-call.js';
 import type { UsageWarnings } from '../input/usage-warnings.js';
 import type { CallSite } from './call-site.js';

@@ -6,8 +6,8 @@
  * A "manual" transaction has separate begin and commit calls instead of a callback. A "helper" is an application
  * function that awaits something, begins one and returns it, so the helper's caller lacks it in its async context.
  */
-import { enterStore } from '../../common/enter-store.js';
-import { isThenable, onSettled } from '../../common/on-settled.js';
+import { enterStore } from '../../common/async/enter-store.js';
+import { isThenable, onSettled } from '../../common/async/on-settled.js';
 import {
   callerContext,
   contextInside,

@@ -1,5 +1,5 @@
-import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { Clock } from '../../common/clock.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import type { Clock } from '../../common/time/clock.js';
 
 /** Decides whether a woken waiter keeps waiting (`stay`), stops without the lock (`leave`), or has it (`enter`). */
 export type Poll = () => 'stay' | 'leave' | 'enter';

@@ -1,6 +1,6 @@
 /** Tracks the locks held by the current async context, for reentrancy and `currentLease()`. */
 import type { Observable, Subject } from 'rxjs';
-import type { AsyncSlot } from '../../common/async-storage.js';
+import type { AsyncSlot } from '../../common/async/async-storage.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { Lease } from '../lease/lease.interface.js';
 import type { HeldLease } from '../lease/lease.js';

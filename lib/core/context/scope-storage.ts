@@ -1,5 +1,5 @@
 /** The process-wide async contexts of lock scopes, request scopes, transactions and job runs. */
-import { sharedSlot, sharedStorage } from '../../common/async-storage.js';
+import { sharedSlot, sharedStorage } from '../../common/async/async-storage.js';
 
 /** The members of a `CallerContext` and a `RequestScope` that `detached` reads. */
 interface Caller {

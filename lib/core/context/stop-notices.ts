@@ -2,7 +2,7 @@
  * Tells the job run around the caller how it can have learned of a request to stop. A run that returns after that may
  * have left work undone.
  */
-import { onceAborted } from '../../common/abort.js';
+import { onceAborted } from '../../common/async/abort.js';
 import { jobRunStorage } from './scope-storage.js';
 
 /** Implemented by a job run, except in older releases. */

@@ -1,6 +1,6 @@
 /** Reports fencing tokens that go backwards, a sign of data loss on the server. */
 import { BackendError } from '../../spi/backend-error.js';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import type { Grant } from '../../spi/lock-backend.js';
 
 /** Keys per generation. Two generations are kept, which approximates an LRU cache without reordering. */

@@ -1,11 +1,11 @@
 /** The health check: combines server status, recent request failures and feature problems. */
 import type { LockBackend, NodeHealth } from '../../spi/lock-backend.js';
-import type { Clock } from '../../common/clock.js';
-import { durationMs, type Duration } from '../../common/duration.js';
-import { optionNames } from '../../common/option-names.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { settledWithin } from '../../common/timeouts.js';
-import { readOptions } from '../../common/option-checks.js';
+import type { Clock } from '../../common/time/clock.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { settledWithin } from '../../common/time/timeouts.js';
+import { readOptions } from '../../common/input/option-checks.js';
 import { outcomeOf } from '../requests/outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 

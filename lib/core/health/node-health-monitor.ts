@@ -1,6 +1,6 @@
-import { backoffMs } from '../../common/backoff.js';
+import { backoffMs } from '../../common/time/backoff.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { LockEvent, LockEvents } from '../telemetry/events.js';
 
 const POLL_BACKOFF = { initialMs: 1_000, maxMs: 15_000 };

@@ -1,5 +1,5 @@
 /** Derives health from persistent failures of acquisitions and renewals. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 
 /** A smaller or shorter series of failures is transient and does not affect health. */
 const MIN_FAILURES = 3;

@@ -1,7 +1,7 @@
 import { executionAsyncResource } from 'node:async_hooks';
 import type { Grant } from '../../spi/lock-backend.js';
-import { privateStorage } from '../../common/async-storage.js';
-import { enterStore } from '../../common/enter-store.js';
+import { privateStorage } from '../../common/async/async-storage.js';
+import { enterStore } from '../../common/async/enter-store.js';
 import type { LockSource } from './lock-source.js';
 
 /** The members of a `HeldLock` that a call uses. */

@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { LockSource } from './lock-source.js';
 
 /** Capturing a stack takes about 6 µs, a tenth of an uncontended lock on a local Redis. */

@@ -1,5 +1,5 @@
 /** Combines the activity reports of all instances. */
-import { serializable } from '../../common/serializable.js';
+import { serializable } from '../../common/json/serializable.js';
 import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { Deadlock, HolderDetails, LockInfo } from './lock-info.js';
 import type { Received } from './report-exchange.js';

@@ -1,5 +1,5 @@
 /** Tells an evicted holder, in any process, that an operator has released its lock. */
-import { printable, quote } from '../../common/errors.js';
+import { printable, quote } from '../../common/errors/errors.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import { ReportCache, type ReportExchange } from './report-exchange.js';
 import { clip, parseEvictions, type ReportedEviction } from './report-formats.js';

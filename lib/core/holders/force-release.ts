@@ -1,9 +1,9 @@
 /** Evicts the holders of a key, or one of them. */
-import { LockConfigurationError, quote, show } from '../../common/errors.js';
-import { optionNames } from '../../common/option-names.js';
+import { LockConfigurationError, quote, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { HolderSnapshot, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
-import { assertKnownKeys } from '../../common/option-checks.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
 import type { ForceReleaseOptions } from './lock-info.js';
 
 const OPTIONS = optionNames<ForceReleaseOptions>({ fence: true, by: true });

@@ -1,8 +1,8 @@
 /** Watches this process's holders and waiters in the background. See docs/contributing/architecture.md. */
-import { listedKey, namespacedKey } from '../../common/key.js';
-import { PollLoop } from '../../common/poll-loop.js';
-import type { RootClock } from '../../common/root-context.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { listedKey, namespacedKey } from '../../common/input/key.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import type { RootClock } from '../../common/async/root-context.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { Busy, LockBackend } from '../../spi/lock-backend.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import { eventOf, type AcquireFailure } from '../acquire/acquire-failure.js';

@@ -1,5 +1,5 @@
 /** The wording for holders and deadlocks that errors, the log and the CLI share. */
-import { printable, quote } from '../../common/errors.js';
+import { printable, quote } from '../../common/errors/errors.js';
 import { identityOf } from '../lease/owner.js';
 import type { Deadlock, HolderDetails } from './lock-info.js';
 import { isClipped } from './report-formats.js';

@@ -1,5 +1,5 @@
-import { chunksOf } from '../../common/chunks.js';
-import { serverKey } from '../../common/key.js';
+import { chunksOf } from '../../common/collections/chunks.js';
+import { serverKey } from '../../common/input/key.js';
 import type { LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 
 /** The limit of `LockBackend.inspectAll`. */

@@ -1,5 +1,5 @@
 /** Summarizes the holders and waiters of this process. */
-import { listedKey, listedName } from '../../common/key.js';
+import { listedKey, listedName } from '../../common/input/key.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import { LockOwners } from '../boundaries/lock-owners.js';
 import type { HeldLock } from '../lease/held-lock.js';

@@ -1,5 +1,5 @@
 /** The public descriptions of holders and contention. */
-import type { HolderDetails } from '../../common/holder-details.js';
+import type { HolderDetails } from '../../common/errors/holder-details.js';
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 
 export type { HolderDetails };

@@ -1,5 +1,5 @@
 /** Logs stuck locks and deadlocks, throttled per hold and in total. */
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import type { Blocker } from './blocker.js';
 import { detailsOf, type ClusterView } from './cluster-view.js';
 import { countText, describeDeadlock, describeHolder, durationText, printedKey } from './holder-text.js';

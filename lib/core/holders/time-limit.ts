@@ -1,5 +1,5 @@
 /** Records the `atMost` under which a lock is held, so that a hold within it is not reported as `held-long`. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { jobRunStorage } from '../context/scope-storage.js';
 
 /** The `atMost` of one call or job run. It serves diagnostics only, and aborts nothing. */

@@ -1,6 +1,6 @@
 /** Recognizes durations that were probably meant in another unit, as other libraries read them. */
-import { unitlessMs } from '../../common/duration.js';
-import { isDurationOption, type DurationOption } from '../../common/option-values.js';
+import { unitlessMs } from '../../common/input/duration.js';
+import { isDurationOption, type DurationOption } from '../../common/input/option-values.js';
 
 type Test = (ms: number) => boolean;
 

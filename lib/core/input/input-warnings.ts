@@ -1,9 +1,9 @@
 /** Warns of input that is valid, but probably not what its author meant. Refusing it would break running programs. */
-import { systemClock, type Clock } from '../../common/clock.js';
-import { unquote } from '../../common/option-values.js';
-import { quote } from '../../common/errors.js';
-import { redact } from '../../common/redact.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { systemClock, type Clock } from '../../common/time/clock.js';
+import { unquote } from '../../common/input/option-values.js';
+import { quote } from '../../common/errors/errors.js';
+import { redact } from '../../common/errors/redact.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { probableMonths, probableSeconds } from './duration-units.js';
 import { describeFlaw, flawOf, type KeyFlaw } from './key-flaws.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockKeyError } from '../../common/errors.js';
+import { LockConfigurationError, LockKeyError } from '../../common/errors/errors.js';
 import { KeyTemplate } from './key-template.js';
 import { HOSTILE_KEYS } from '../../../test/support/backends/hostile-keys.js';
 

@@ -1,5 +1,5 @@
 /** Parses and fills key templates such as `seat:<id>`. */
-import { LockConfigurationError, LockKeyError, show } from '../../common/errors.js';
+import { LockConfigurationError, LockKeyError, show } from '../../common/errors/errors.js';
 
 /** One `<head.path>` of a template. */
 export interface Placeholder {

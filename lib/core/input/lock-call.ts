@@ -1,4 +1,4 @@
-import type { KeyNamespace } from '../../common/key.js';
+import type { KeyNamespace } from '../../common/input/key.js';
 import type { CallRecord } from '../holders/call-record.js';
 
 /** The facts about one call that are not options of the user. It is passed beside the options, which many calls share. */

@@ -1,10 +1,10 @@
 /** The options of an acquisition, with their validation and defaults. */
 import type { LockMode } from '../../spi/lock-backend.js';
-import type { Clock } from '../../common/clock.js';
-import { durationMs, type Duration, type DurationLimits } from '../../common/duration.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { checkSignal, count, flag, oneOf, readOptions } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import type { Clock } from '../../common/time/clock.js';
+import { durationMs, type Duration, type DurationLimits } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { checkSignal, count, flag, oneOf, readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 
 const DAY_MS = 86_400_000;
 export const DEFAULT_TTL_MS = 30_000;

@@ -1,11 +1,11 @@
 import { hostname } from 'node:os';
-import { durationMs, type Duration } from '../../common/duration.js';
-import { systemClock, type Clock } from '../../common/clock.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { optionNames } from '../../common/option-names.js';
-import { checkPrefix } from '../../common/key.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { systemClock, type Clock } from '../../common/time/clock.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { checkPrefix } from '../../common/input/key.js';
 import { outlastingDeadlineMs, outlastingLeaseMs } from '../../spi/failover.js';
-import { flag, readOptions } from '../../common/option-checks.js';
+import { flag, readOptions } from '../../common/input/option-checks.js';
 import { checkReentrant, DEFAULT_TTL_MS, resolveLockDefaults } from './options.js';
 
 /** Lock service settings. All have defaults. */

@@ -1,5 +1,5 @@
 import type { LockEvents } from '../telemetry/events.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 
 /** Logs unsafe usage once per call site. */
 export class UsageWarnings {

@@ -5,8 +5,8 @@ import {
   LockTimeoutError,
   LockUnavailableError,
   quote,
-} from '../../common/errors.js';
-import { canonicalKey } from '../../common/key.js';
+} from '../../common/errors/errors.js';
+import { canonicalKey } from '../../common/input/key.js';
 import type { BackendLifecycle } from '../server/backend-lifecycle.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
@@ -15,7 +15,7 @@ import { unpackHandle, type HandlePart } from './handle.js';
 import { renewOutcomesOf } from './lease-renewer.js';
 import { HeldLease } from './lease.js';
 import { createHash } from 'node:crypto';
-import { onceAborted } from '../../common/abort.js';
+import { onceAborted } from '../../common/async/abort.js';
 import { errorOf } from '../acquire/acquire-failure.js';
 import type { LockCall } from '../input/lock-call.js';
 

@@ -1,7 +1,7 @@
 /** Removes, in the background, the server state that failed or cancelled requests may have left. */
-import { Backoff } from '../../common/backoff.js';
-import type { Clock, Timer } from '../../common/clock.js';
-import { setResponseTimer } from '../../common/timeouts.js';
+import { Backoff } from '../../common/time/backoff.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import { OverdueCleanups } from './overdue-cleanups.js';

@@ -1,5 +1,5 @@
 /** Resource-side fencing: rejects writes that carry a stale token. */
-import { LockConfigurationError, LockError, show, quote } from '../../common/errors.js';
+import { LockConfigurationError, LockError, show, quote } from '../../common/errors/errors.js';
 
 /** A write carried a fencing token older than one already seen: its holder has lost the lock. */
 export class StaleFenceError extends LockError {

@@ -1,6 +1,6 @@
 /** Serializes lease handles. The format is exchanged between processes and releases. */
 import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 
 /** One lock of a handle: its grant and the caller's key. */
 export interface HandlePart {

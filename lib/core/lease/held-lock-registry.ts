@@ -1,13 +1,19 @@
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
-import type { Duration } from '../../common/duration.js';
-import { asError, LockError, LockUnavailableError, quote, type LossReason } from '../../common/errors.js';
+import type { Duration } from '../../common/input/duration.js';
+import {
+  asError,
+  LockError,
+  LockUnavailableError,
+  quote,
+  type LossReason,
+} from '../../common/errors/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { EvictionNotices } from '../holders/eviction-notices.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import { ttlMsOf, type ResolvedLockOptions } from '../input/options.js';
 import { outcomeOf, type CallRunner } from '../requests/outcome.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
-import type { RootClock } from '../../common/root-context.js';
+import type { RootClock } from '../../common/async/root-context.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { AcquireRequest } from '../acquire/acquire-context.js';
 import type { Granted } from '../acquire/verdict.js';

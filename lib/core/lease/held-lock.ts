@@ -1,8 +1,8 @@
 /** The local state of one held lock. */
 import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
-import type { Link } from '../../common/linked-list.js';
-import type { Clock } from '../../common/clock.js';
-import { LockLostError, type LossReason, quote } from '../../common/errors.js';
+import type { Link } from '../../common/collections/linked-list.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockLostError, type LossReason, quote } from '../../common/errors/errors.js';
 import type { LockSubject } from '../telemetry/events.js';
 import type { LockSource } from '../holders/lock-source.js';
 import type { Failure } from '../requests/outcome.js';

@@ -1,4 +1,4 @@
-import { forgetAbort, onceAborted } from '../../common/abort.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import type { HeldLock } from './held-lock.js';
 
 /**

@@ -7,9 +7,9 @@ import type {
   RenewOutcome,
 } from '../../spi/lock-backend.js';
 import { groupByServer } from '../requests/group-by-server.js';
-import { LinkedList } from '../../common/linked-list.js';
-import type { Clock, Timer } from '../../common/clock.js';
-import type { LossReason } from '../../common/errors.js';
+import { LinkedList } from '../../common/collections/linked-list.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import type { LossReason } from '../../common/errors/errors.js';
 import type { LockEvent } from '../telemetry/events.js';
 import { MIN_DELAY_MS, subjectOf, type HeldLock } from './held-lock.js';
 import type { CallRunner } from '../requests/outcome.js';

@@ -1,4 +1,4 @@
-import type { Duration } from '../../common/duration.js';
+import type { Duration } from '../../common/input/duration.js';
 
 /**
  * One or more locks acquired together. A lease ends on `release()`, when its `using` or `@Locked` call ends,

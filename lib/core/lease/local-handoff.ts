@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { CallRunner } from '../requests/outcome.js';
 import type { HeldLock } from './held-lock.js';

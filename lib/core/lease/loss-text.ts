@@ -1,4 +1,4 @@
-import type { LossReason } from '../../common/errors.js';
+import type { LossReason } from '../../common/errors/errors.js';
 
 const CAUSES: Readonly<Record<LossReason, string>> = {
   gone: 'it has expired on the server, or was removed there',

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 
 /** The oldest are kept: a stalled server receives only the first requests, and the later ones wait in this process. */
 const CAPACITY = 256;

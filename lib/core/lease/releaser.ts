@@ -1,13 +1,13 @@
 /** Releases held locks, with retries and a background cleanup as the fallback. */
 import { firstValueFrom, skip, Subject } from 'rxjs';
-import { backoffMs } from '../../common/backoff.js';
-import { sleep } from '../../common/timeouts.js';
+import { backoffMs } from '../../common/time/backoff.js';
+import { sleep } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { ContendedResult } from '../../spi/contended-batch.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
-import { LockUnavailableError, quote, type LossReason } from '../../common/errors.js';
+import { LockUnavailableError, quote, type LossReason } from '../../common/errors/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { QueuedRequest } from '../requests/request-backlog.js';
 import type { Limiter } from '../requests/request-limiter.js';

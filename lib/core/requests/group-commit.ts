@@ -1,6 +1,6 @@
 /** Combines the acquires and releases of a busy process into shared requests. */
-import { Batcher } from '../../common/batcher.js';
-import { nextTick, setImmediate } from '../../common/native-scheduling.js';
+import { Batcher } from '../../common/async/batcher.js';
+import { nextTick, setImmediate } from '../../common/async/native-scheduling.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type {
   ContendedBatching,

@@ -1,7 +1,7 @@
 /** Limits and combines the concurrent requests for one key. */
-import { Batcher } from '../../common/batcher.js';
-import type { Clock } from '../../common/clock.js';
-import { setImmediate } from '../../common/native-scheduling.js';
+import { Batcher } from '../../common/async/batcher.js';
+import type { Clock } from '../../common/time/clock.js';
+import { setImmediate } from '../../common/async/native-scheduling.js';
 import type { ContendedEntry, ContendedResult, KeyBatching } from '../../spi/contended-batch.js';
 import { resultsOf } from './group-commit.js';
 import type { CallRunner, Failure, Outcome } from './outcome.js';

@@ -1,9 +1,9 @@
 /** Runs backend calls with a timeout and classifies each outcome as success, denial or unknown. */
 import { BackendError, type Certainty } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
-import { show } from '../../common/errors.js';
-import { TimeoutQueue } from '../../common/timeout-queue.js';
-import { setResponseTimer } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { show } from '../../common/errors/errors.js';
+import { TimeoutQueue } from '../../common/time/timeout-queue.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 
 /** A failed call. With `unknown` certainty, it may still have been executed. */
 export interface Failure {

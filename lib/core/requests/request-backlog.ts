@@ -1,10 +1,10 @@
 /** The unsent requests of a limiter. */
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, Timer } from '../../common/clock.js';
-import { LinkedList, type Link } from '../../common/linked-list.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { LinkedList, type Link } from '../../common/collections/linked-list.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Batch, GroupCommit } from './group-commit.js';
-import { TIMEOUT_DEFERRAL_MS } from '../../common/timeouts.js';
+import { TIMEOUT_DEFERRAL_MS } from '../../common/time/timeouts.js';
 import type { Failure } from './outcome.js';
 
 /** Congestion is reported at this queue length and at each doubling. */

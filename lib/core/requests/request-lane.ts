@@ -1,6 +1,6 @@
 /** Queues the requests that neither acquire nor release a lock. */
-import { errorMessage, LockUnavailableError } from '../../common/errors.js';
-import { isSlowFailure } from '../../common/timeouts.js';
+import { errorMessage, LockUnavailableError } from '../../common/errors/errors.js';
+import { isSlowFailure } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { KeyLimiter, type KeyLimiterContext } from './key-limiter.js';
 import type { Failure, Outcome } from './outcome.js';

@@ -1,5 +1,5 @@
 /** Limits the concurrent requests to one lock server. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Failure, Outcome } from './outcome.js';
 import type { GroupCommit } from './group-commit.js';
 import {

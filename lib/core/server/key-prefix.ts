@@ -1,4 +1,4 @@
-import { canonicalKey, listedKey, readablePart } from '../../common/key.js';
+import { canonicalKey, listedKey, readablePart } from '../../common/input/key.js';
 import { isClipped } from '../holders/report-formats.js';
 
 const NAMESPACE = /^~(?:once|flight):/;

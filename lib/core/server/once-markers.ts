@@ -1,6 +1,6 @@
 /** Reads and clears the markers of once-per-key calls. */
-import { quote } from '../../common/errors.js';
-import { namespacedKey } from '../../common/key.js';
+import { quote } from '../../common/errors/errors.js';
+import { namespacedKey } from '../../common/input/key.js';
 import type { LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HeldLock } from '../lease/held-lock.js';

@@ -1,5 +1,5 @@
 import type { LockBackend, ServerDescription } from '../../spi/lock-backend.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { ServerLink } from '../../spi/server-link.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HealthProblems } from '../health/health-problems.js';

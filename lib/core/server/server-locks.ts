@@ -1,6 +1,6 @@
 import type { HolderSnapshot, KeySummary, LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
-import { quote } from '../../common/errors.js';
-import { candidateKeys, isOnceKey, listedKey, listedName, serverKey } from '../../common/key.js';
+import { quote } from '../../common/errors/errors.js';
+import { candidateKeys, isOnceKey, listedKey, listedName, serverKey } from '../../common/input/key.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import { deadlockOf, type ClusterView, type Snapshots } from '../holders/cluster-view.js';
 import { evictHolder, resolveForceReleaseOptions } from '../holders/force-release.js';

@@ -4,8 +4,8 @@ import { Subject, type Observable } from 'rxjs';
 import type { Certainty } from '../../spi/backend-error.js';
 import type { LockMode } from '../../spi/lock-backend.js';
 import { isAboutMovedRoutines } from '../../spi/moved-routines.js';
-import type { LossReason } from '../../common/errors.js';
-import { safeStream } from '../../common/safe-stream.js';
+import type { LossReason } from '../../common/errors/errors.js';
+import { safeStream } from '../../common/async/safe-stream.js';
 import { detached } from '../context/scope-storage.js';
 
 /** The lock that an event refers to. */

@@ -1,4 +1,4 @@
-import type { NamedKey } from '../../common/key.js';
+import type { NamedKey } from '../../common/input/key.js';
 import type { Lease } from '../lease/lease.interface.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { AcquireResult } from '../acquire/acquire-failure.js';

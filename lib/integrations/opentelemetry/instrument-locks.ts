@@ -1,9 +1,9 @@
 /** Attaches OpenTelemetry metrics and spans to a lock service. */
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { VERSION } from '../../common/version.js';
-import { readOptions } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
 import { labelsOf } from './lock-metrics.js';
@@ -11,7 +11,7 @@ import { LockSpans } from './lock-spans.js';
 import { createServiceMetrics } from './service-metrics.js';
 import { QueueSpans } from './queue-spans.js';
 import { JobSpans } from './job-spans.js';
-import { describeError } from '../../common/describe-error.js';
+import { describeError } from '../../common/errors/describe-error.js';
 import { safeTracer } from './safe-tracer.js';
 
 /** Options for lock metrics and traces. */

@@ -8,10 +8,10 @@ import {
   type Context,
   type Span,
 } from '@opentelemetry/api';
-import { errorMessage, quote } from '../../common/errors.js';
+import { errorMessage, quote } from '../../common/errors/errors.js';
 import type { LockEvent } from '../../core/telemetry/events.js';
 import type { BackendError } from '../../spi/backend-error.js';
-import type { NamedKey } from '../../common/key.js';
+import type { NamedKey } from '../../common/input/key.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { AcquireFailure, AcquireResult } from '../../core/acquire/acquire-failure.js';

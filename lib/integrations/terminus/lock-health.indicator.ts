@@ -4,7 +4,7 @@ import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
 import type { HealthIndicatorResult } from '@nestjs/terminus';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { errorMessage, LockConfigurationError } from '../../common/errors.js';
+import { errorMessage, LockConfigurationError } from '../../common/errors/errors.js';
 import type { HealthOptions, LockHealth } from '../../core/health/health-checker.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';

@@ -2,7 +2,7 @@
 import { callerContext } from '../../core/boundaries/caller-context.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { onDriverBegin } from './drivers.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 
 /** The libraries, their folders in a stack trace, and the usual name of their client. */
 const LIBRARY_FRAMES = [

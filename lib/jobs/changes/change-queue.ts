@@ -1,9 +1,9 @@
 /** Keeps the changes to each job in order, and retries those whose transaction has already committed. */
-import { Backoff } from '../../common/backoff.js';
-import { errorMessage, quote } from '../../common/errors.js';
-import { PollLoop } from '../../common/poll-loop.js';
-import { isRetryable } from '../../common/retry.js';
-import { isSlowFailure } from '../../common/timeouts.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { errorMessage, quote } from '../../common/errors/errors.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import { isRetryable } from '../../common/time/retry.js';
+import { isSlowFailure } from '../../common/time/timeouts.js';
 import { notSentAfter } from '../../core/requests/request-lane.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { outsideOfRuns } from '../run-scope.js';

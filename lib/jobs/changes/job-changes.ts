@@ -1,5 +1,5 @@
 /** Carries out the calls of `JobService` that change a job: at once, or with the commit of the caller's transaction. */
-import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
+import { LockConfigurationError, LockError, quote } from '../../common/errors/errors.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';

@@ -4,9 +4,9 @@
  * - A stored job in the transaction's own SQL database: the change is inserted into the outbox, and commits with it.
  * - Any other: the change is kept in memory and written after the commit, which needs a tracked transaction.
  */
-import { LockConfigurationError, quote, show } from '../../common/errors.js';
-import { evictOldest } from '../../common/evict-oldest.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { LockConfigurationError, quote, show } from '../../common/errors/errors.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { activeTransactions } from '../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';

@@ -1,7 +1,7 @@
 /** Writes changes to the outbox in users' transactions, and has them applied soon after the commit. */
-import { errorMessage, LockError } from '../../common/errors.js';
-import { PollLoop } from '../../common/poll-loop.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { errorMessage, LockError } from '../../common/errors/errors.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { SqlStep } from '../../spi/server-link.js';
 import { isOnDatabaseOf } from '../../storage/sql/transactions/database-probe.js';

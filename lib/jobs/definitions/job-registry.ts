@@ -1,4 +1,4 @@
-import { LockConfigurationError, quote } from '../../common/errors.js';
+import { LockConfigurationError, quote } from '../../common/errors/errors.js';
 import { providerIdentity, targetOf } from '../../nest/internals/instrumented-providers.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import type { JobDefinition } from './job-definition.js';

@@ -1,5 +1,5 @@
 /** Validates the schedules passed to `register` and `reschedule`. */
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 
 const MAX_PATTERN_LENGTH = 500;
 

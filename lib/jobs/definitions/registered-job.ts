@@ -1,9 +1,9 @@
 /** Builds a job definition from the arguments of `JobService.register`. */
-import { assertKnownKeys } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import type { Method } from '../../nest/invocation/method-wrapper.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { planOf } from './job-plan.js';
 import { checkSchedule, type JobSchedule } from './job-schedule.js';
 import type { JobDefinition } from './job-definition.js';

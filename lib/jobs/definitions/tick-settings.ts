@@ -1,8 +1,8 @@
 /** The options of `@OncePerTick` and their validation. */
-import { durationMs, type Duration } from '../../common/duration.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { assertKnownKeys, readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { AT_MOST } from '../../runtime/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './job-definition.js';
 import { wallNowMs } from '../wall-clock.js';

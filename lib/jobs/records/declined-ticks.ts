@@ -1,4 +1,4 @@
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobReason } from './state/run-reasons.js';
 

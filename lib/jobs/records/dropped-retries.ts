@@ -3,7 +3,7 @@
  * change that drops the retry, such as removing the job, must report it. The process that makes the change may have no
  * listeners, as with the CLI. It therefore writes the failure to a log, from which an instance claims it.
  */
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobLogClient } from './job-log-client.js';

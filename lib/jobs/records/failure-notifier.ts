@@ -1,4 +1,4 @@
-import { describeError } from '../../common/describe-error.js';
+import { describeError } from '../../common/errors/describe-error.js';
 import { markedMethods, type MarkedMethod } from '../../nest/discovery/marked-method.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { BurstLogger } from '../../nest/logging/burst-logger.js';
@@ -11,7 +11,7 @@ import { JOB_FAILED, type JobListenerMetadata } from '../on-job-failed.decorator
 import type { JobRecord } from './job-views.js';
 import type { NamedListener } from './listener-name-checker.js';
 import { outsideOfRuns } from '../run-scope.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 
 /** Delivers the final failures of jobs to `events$` and to `@OnJobFailed` methods. */
 export class FailureNotifier {

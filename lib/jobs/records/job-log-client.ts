@@ -2,8 +2,8 @@
 import type { Route } from '../../core/requests/request-lane.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
-import { LockError, quote } from '../../common/errors.js';
-import { canonicalKey } from '../../common/key.js';
+import { LockError, quote } from '../../common/errors/errors.js';
+import { canonicalKey } from '../../common/input/key.js';
 import { ControlState, type ControlEntry } from './state/control-state.js';
 import type { JobEntry } from './state/job-entry.js';
 import { JobState } from './state/job-state.js';
@@ -26,7 +26,7 @@ import { OutputState, type OutputEntry } from './state/output-state.js';
 import { ReplicaState, type ReplicaEntry } from './state/replica-state.js';
 import { applyLines, reducerOf, type LogEntry, type LogState, type StateClass } from './state/log-reducer.js';
 import { wallNowMs } from '../wall-clock.js';
-import { Lazy } from '../../common/lazy.js';
+import { Lazy } from '../../common/async/lazy.js';
 import { ChangeState, type ChangeEntry } from './state/change-state.js';
 import { UnreportedState, type UnreportedEntry } from './state/unreported-state.js';
 

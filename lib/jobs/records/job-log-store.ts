@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 
 /**
  * Stores job records as append-only logs, for each job and for instance heartbeats.

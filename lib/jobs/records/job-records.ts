@@ -1,8 +1,8 @@
 /** Job history queries and admin actions. */
-import { assertKnownKeys, readOptions } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { assertKnownKeys, readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
-import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
+import { LockConfigurationError, LockError, quote, show } from '../../common/errors/errors.js';
 import { checkSchedule, type JobSchedule } from '../definitions/job-schedule.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';

@@ -1,6 +1,6 @@
 /** Warns about an `@OnJobFailed(name)` that nothing would ever call, such as one with a misspelled name. */
-import { quote } from '../../common/errors.js';
-import { PollLoop } from '../../common/poll-loop.js';
+import { quote } from '../../common/errors/errors.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 
 /** Lets the code that follows the bootstrap register and schedule its jobs. */

@@ -1,5 +1,5 @@
 /** Heartbeats and failure detection for the instances that run jobs. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import { DEFAULT_TTL_MS } from '../../core/input/options.js';
 import { deadlineOf } from '../../core/lease/held-lock.js';
 import { outlastingLeaseMs, type FailoverSettings } from '../../spi/failover.js';

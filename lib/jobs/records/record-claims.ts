@@ -2,9 +2,9 @@
  * Under `@Locked`, `@LeaderOnly` and `@Sharded`, a tick has no lock of its own. Only the record of its start keeps
  * another instance from repeating it, so the tick waits here until the server has confirmed that record.
  */
-import { CombinedSignal } from '../../common/abort.js';
-import { backoffMs, withJitter } from '../../common/backoff.js';
-import { pause } from '../../common/timeouts.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import { backoffMs, withJitter } from '../../common/time/backoff.js';
+import { pause } from '../../common/time/timeouts.js';
 import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { MAX_LATENESS_MS } from '../rules/misfire-rule.js';

@@ -1,4 +1,4 @@
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { RunScope } from '../run-scope.js';

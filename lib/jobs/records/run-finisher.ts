@@ -1,4 +1,4 @@
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { isOneOff } from '../definitions/job-plan.js';
 import type { LogLine } from '../run-log.js';

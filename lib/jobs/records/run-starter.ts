@@ -1,4 +1,4 @@
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { RunRequest } from '../definitions/run-request.js';

@@ -1,5 +1,5 @@
-import { unlessAborted } from '../../common/abort.js';
-import { pause, settledWithin } from '../../common/timeouts.js';
+import { unlessAborted } from '../../common/async/abort.js';
+import { pause, settledWithin } from '../../common/time/timeouts.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { internalSignalOf } from '../../core/lease/lease.js';
 import type { Refusal } from '../../nest/invocation/job-tracker.js';

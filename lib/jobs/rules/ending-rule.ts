@@ -1,5 +1,5 @@
 /** Decides how a run has ended: its outcome, whether it is retried or reported, and whether its claim stays. */
-import { abridgeForStorage } from '../../common/describe-error.js';
+import { abridgeForStorage } from '../../common/errors/describe-error.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';

@@ -1,5 +1,5 @@
 /** Decides whether a run is repeated. Each function returns the delay before the next attempt, if there is one. */
-import { backoffMs, withJitter } from '../../common/backoff.js';
+import { backoffMs, withJitter } from '../../common/time/backoff.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 
 /** Bounds `onCrash: 'retry'`, because the job itself may be what crashes its instances. */

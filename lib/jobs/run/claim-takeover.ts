@@ -1,7 +1,7 @@
-import { withJitter } from '../../common/backoff.js';
-import { describeError } from '../../common/describe-error.js';
-import { quote } from '../../common/errors.js';
-import { pause } from '../../common/timeouts.js';
+import { withJitter } from '../../common/time/backoff.js';
+import { describeError } from '../../common/errors/describe-error.js';
+import { quote } from '../../common/errors/errors.js';
+import { pause } from '../../common/time/timeouts.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { Refusal } from '../../nest/invocation/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';

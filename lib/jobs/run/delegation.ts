@@ -1,4 +1,4 @@
-import { nextTick } from '../../common/native-scheduling.js';
+import { nextTick } from '../../common/async/native-scheduling.js';
 import type { ResultListener } from '../../nest/invocation/run-storage.js';
 import type { Explanation } from '../records/state/run-reasons.js';
 

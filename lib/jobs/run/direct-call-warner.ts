@@ -1,5 +1,5 @@
-import { quote } from '../../common/errors.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { quote } from '../../common/errors/errors.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { guardsOf } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';

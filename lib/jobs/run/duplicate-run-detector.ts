@@ -1,5 +1,5 @@
 /** Suppresses the duplicate calls of a job that is scheduled more than once in this process. */
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Schedule, ScheduledCall } from '../../nest/internals/schedule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 

@@ -1,6 +1,6 @@
 /** A job's method can also be a handler. A request to it is no tick and has no record, but it must learn when to stop. */
 import { randomBytes } from 'node:crypto';
-import { forgetAbort, onceAborted } from '../../common/abort.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import type { CallGrant } from '../../nest/invocation/job-tracker.js';
 import { runStorage } from '../../nest/invocation/run-storage.js';
 import { HangDetector, LONG_WORK_MS } from '../../runtime/hang-detector.js';

@@ -6,9 +6,9 @@
  * timer cannot repeat it. A leader that crashes or loses its lock hands nothing off, because it may have run ticks without
  * recording them.
  */
-import { CombinedSignal, onceAborted } from '../../common/abort.js';
-import { PollLoop } from '../../common/poll-loop.js';
-import { settledWithin } from '../../common/timeouts.js';
+import { CombinedSignal, onceAborted } from '../../common/async/abort.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { JobTerm, TermTicks } from '../../nest/invocation/job-tracker.js';
 import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobDefinition } from '../definitions/job-definition.js';

@@ -1,6 +1,6 @@
-import { CombinedSignal } from '../../common/abort.js';
-import { LockTimeoutError } from '../../common/errors.js';
-import { retry } from '../../common/retry.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import { LockTimeoutError } from '../../common/errors/errors.js';
+import { retry } from '../../common/time/retry.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/invocation/job-tracker.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';

@@ -1,7 +1,7 @@
 /** The last step of the pipeline: calls a job's body, and determines how its run has ended. */
-import { forgetAbort, onceAborted } from '../../common/abort.js';
-import { describeForStorage } from '../../common/describe-error.js';
-import { LockError } from '../../common/errors.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import { describeForStorage } from '../../common/errors/describe-error.js';
+import { LockError } from '../../common/errors/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { skipCall, type CallGrant, type RefusalCode } from '../../nest/invocation/job-tracker.js';

@@ -22,7 +22,7 @@
  * A stored job is admitted by a free slot of its handler, and claimed and recorded in one write. It joins at step 4.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refusedRequest } from '../../nest/invocation/handler-requests.js';
 import { CLOSING, skipCall, UNTRACKED } from '../../nest/invocation/job-tracker.js';

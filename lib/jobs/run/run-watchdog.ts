@@ -1,7 +1,7 @@
 /** The rules for runs that last too long, whatever kind of job they belong to. */
-import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { Clock, Timer } from '../../common/clock.js';
-import { LockError } from '../../common/errors.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { LockError } from '../../common/errors/errors.js';
 import { isTimeLimit } from '../../runtime/at-most.js';
 import { LONG_WORK_MS } from '../../runtime/hang-detector.js';
 import type { RunAlert } from '../records/run-journal.js';

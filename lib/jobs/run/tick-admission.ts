@@ -1,4 +1,4 @@
-import { pause } from '../../common/timeouts.js';
+import { pause } from '../../common/time/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';

@@ -1,8 +1,8 @@
 /** The claim step of once-per-tick jobs. */
-import { backoffMs, withJitter } from '../../common/backoff.js';
-import { LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
-import { evictOldest } from '../../common/evict-oldest.js';
-import { pause } from '../../common/timeouts.js';
+import { backoffMs, withJitter } from '../../common/time/backoff.js';
+import { LockTimeoutError, LockUnavailableError } from '../../common/errors/errors.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
+import { pause } from '../../common/time/timeouts.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import { identityOf } from '../../core/lease/owner.js';

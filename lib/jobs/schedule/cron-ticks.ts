@@ -1,6 +1,6 @@
 /** Computes the ticks of declared and stored schedules. */
-import { errorMessage, LockConfigurationError, show } from '../../common/errors.js';
-import { evictOldest } from '../../common/evict-oldest.js';
+import { errorMessage, LockConfigurationError, show } from '../../common/errors/errors.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 import type { CronOptions, Schedule, ScheduledCall } from '../../nest/internals/schedule.js';
 import { cronOptionsOf, intervalOf, systemZone, type PlanSchedule } from '../definitions/job-plan.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';

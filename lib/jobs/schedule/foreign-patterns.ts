@@ -10,7 +10,7 @@
  * Both require a `?` for either the day or the weekday, so its position tells them apart. Spring accepts the six fields
  * of Quartz with our weekdays, which leaves those ambiguous.
  */
-import { show } from '../../common/errors.js';
+import { show } from '../../common/errors/errors.js';
 
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const WEEKDAY_ITEM = /^([1-7]|[A-Z]{3})(?:-([1-7]|[A-Z]{3}))?(?:\/([1-7]))?(L|#[1-5])?$/;

@@ -7,8 +7,8 @@
  * own timer fires what the scheduler cannot: registered and rescheduled jobs, shared intervals, and the ticks around a
  * daylight saving change.
  */
-import { LockError } from '../../common/errors.js';
-import type { RootContext } from '../../common/root-context.js';
+import { LockError } from '../../common/errors/errors.js';
+import type { RootContext } from '../../common/async/root-context.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { emitHandlerFailure } from '../../runtime/handler-failures.js';
 import { rootOf, type RuntimeContext } from '../../runtime/runtime-context.js';

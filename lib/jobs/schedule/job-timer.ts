@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import { isSameSchedule, type JobPlan } from '../definitions/job-plan.js';
 import { outsideOfRuns } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';

@@ -1,6 +1,6 @@
 /** Refuses, corrects or warns about valid patterns that may not mean what their author intended. */
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { withDaysOfCron } from './cron-days.js';
 import { foreignReadingOf } from './foreign-patterns.js';
 

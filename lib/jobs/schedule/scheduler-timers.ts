@@ -1,6 +1,6 @@
 /** Reads and observes the timers of `@nestjs/schedule`. */
-import { nextTurn } from '../../common/native-scheduling.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import { nextTurn } from '../../common/async/native-scheduling.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import {
   awaitsRunsAtShutdown,
   cronTimeClassOf,

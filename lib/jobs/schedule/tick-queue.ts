@@ -1,4 +1,4 @@
-import { settledWithin } from '../../common/timeouts.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { FiredTick } from './trigger.js';
 

@@ -1,4 +1,4 @@
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 import { isStillStopped, type TimerStop } from '../definitions/timer-stop.js';
 import { wallNowMs } from '../wall-clock.js';
 

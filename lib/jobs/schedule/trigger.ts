@@ -1,5 +1,5 @@
 /** Carries the cause of a call through the method's decorators, which pass nothing on. */
-import { privateSlot } from '../../common/async-storage.js';
+import { privateSlot } from '../../common/async/async-storage.js';
 import type { CronTimer } from '../../nest/internals/cron-time-class.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 

@@ -1,4 +1,4 @@
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;

@@ -1,6 +1,6 @@
-import { Backoff } from '../../common/backoff.js';
-import { errorMessage } from '../../common/errors.js';
-import { PollLoop } from '../../common/poll-loop.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { errorMessage } from '../../common/errors/errors.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
 import type { HandlerMethod } from '../job-handler.decorator.js';
 import { HEARTBEAT_MS } from '../records/membership.js';
 import type { StoredRun } from '../records/state/job-data.js';

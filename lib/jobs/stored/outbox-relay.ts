@@ -6,9 +6,9 @@
  * committed changes are waiting, and its caller applies them and reads again. A change therefore takes effect with the
  * commit for all readers, also if the committing process has died.
  */
-import { Batcher } from '../../common/batcher.js';
-import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
-import { pause } from '../../common/timeouts.js';
+import { Batcher } from '../../common/async/batcher.js';
+import { errorMessage, LockUnavailableError, quote } from '../../common/errors/errors.js';
+import { pause } from '../../common/time/timeouts.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { rowAfter, type JobChange } from './job-change.js';

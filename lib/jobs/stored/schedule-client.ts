@@ -1,8 +1,8 @@
-import { Batcher } from '../../common/batcher.js';
-import { Lazy } from '../../common/lazy.js';
-import { retry } from '../../common/retry.js';
-import { LockUnavailableError } from '../../common/errors.js';
-import { isSlowFailure } from '../../common/timeouts.js';
+import { Batcher } from '../../common/async/batcher.js';
+import { Lazy } from '../../common/async/lazy.js';
+import { retry } from '../../common/time/retry.js';
+import { LockUnavailableError } from '../../common/errors/errors.js';
+import { isSlowFailure } from '../../common/time/timeouts.js';
 import { notSentAfter } from '../../core/requests/request-lane.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { sendConfiningDenial } from '../../storage/documents/confine-denial.js';

@@ -1,10 +1,10 @@
 /** The options of `JobService.schedule` and their validation. */
 import { types } from 'node:util';
-import { durationMs, type Duration } from '../../common/duration.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { losslessJson } from '../../common/lossless-json.js';
-import { readOptions } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { losslessJson } from '../../common/json/lossless-json.js';
+import { readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { JobTransactionOption } from '../changes/change-options.js';
 import type { JobPolicy } from '../definitions/job-definition.js';
 import { systemZone, type PlanSchedule } from '../definitions/job-plan.js';

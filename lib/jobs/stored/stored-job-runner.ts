@@ -1,4 +1,4 @@
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import { ADDRESS_LABEL, CURRENT_RELEASE, HANDLER_LABEL } from '../records/membership.js';
 import { UNHANDLED } from '../records/state/run-id.js';
 import { explain } from '../records/state/run-reasons.js';

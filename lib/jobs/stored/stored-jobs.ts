@@ -7,10 +7,10 @@
  *
  * This class defines, finds and lists them; `HandlerWorker` runs them.
  */
-import { Batcher } from '../../common/batcher.js';
-import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
-import { assertKnownKeys } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import { Batcher } from '../../common/async/batcher.js';
+import { LockConfigurationError, LockError, quote, show } from '../../common/errors/errors.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import type { JobSchedule } from '../definitions/job-schedule.js';
 import type { JobHandle } from '../records/job-handle.js';
@@ -26,7 +26,7 @@ import { ScheduleClient } from './schedule-client.js';
 import { checkHandlerName, isHandlerName, isStoredName, type StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
 import { STORED_JOB_STATES, StoredJob, type StoredJobState } from './stored-job.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 const FILTERS = optionNames<StoredJobFilter>({
   prefix: true,

@@ -1,6 +1,6 @@
-import type { Timer } from '../../common/clock.js';
-import { errorMessage, LockError } from '../../common/errors.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Timer } from '../../common/time/clock.js';
+import { errorMessage, LockError } from '../../common/errors/errors.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import type { HandlerMethod, JobContext } from '../job-handler.decorator.js';
 import { hasNextAttempt } from '../records/dropped-retries.js';

@@ -1,6 +1,6 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
 import { finalize, identity, map, Observable, Subject, takeUntil } from 'rxjs';
-import type { Timer } from '../../common/clock.js';
+import type { Timer } from '../../common/time/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import { afterPendingCalls } from '../../nest/internals/pending-calls.js';

@@ -1,5 +1,5 @@
 /** The options that replace the result of a call that did not run: `onBusy`, `onUnavailable` and `onDuplicate`. */
-import { LockConfigurationError, show, type LockUnavailableError } from '../../common/errors.js';
+import { LockConfigurationError, show, type LockUnavailableError } from '../../common/errors/errors.js';
 import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { BackendError } from '../../spi/backend-error.js';
 

@@ -1,18 +1,18 @@
 /** The options and call description shared by `@Locked` and `LockInterceptor`. */
-import { durationMs, type Duration } from '../../common/duration.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 import {
   LockConfigurationError,
   show,
   type LockDuplicateError,
   type LockTimeoutError,
   type LockUnavailableError,
-} from '../../common/errors.js';
+} from '../../common/errors/errors.js';
 import type { CallRecord } from '../../core/holders/call-record.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
-import type { Keys } from '../../common/key.js';
-import { assertKnownKeys } from '../../common/option-checks.js';
-import { optionNames } from '../../common/option-names.js';
+import type { Keys } from '../../common/input/key.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import {
   LOCK_OPTION_NAMES,
   MAX_PATTERN_LENGTH,

@@ -10,9 +10,9 @@ import {
   type Type,
 } from '@nestjs/common';
 import { defer, finalize, mergeMap, Observable, of } from 'rxjs';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import type { GuardOptions } from '../../core/input/options.js';
 import type { GuardedCall } from './guarded-call.js';
 import type { GuardedCallRunner, RuntimeOwner } from '../service-runtime.js';

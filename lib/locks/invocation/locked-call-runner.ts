@@ -1,7 +1,7 @@
 /** Executes the calls of `@Locked` and `LockInterceptor`. */
 import type { Observable } from 'rxjs';
-import { withAnySignal } from '../../common/abort.js';
-import type { LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
+import { withAnySignal } from '../../common/async/abort.js';
+import type { LockTimeoutError, LockUnavailableError } from '../../common/errors/errors.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
@@ -13,7 +13,7 @@ import { runStorage } from '../../nest/invocation/run-storage.js';
 import { withTimeLimit } from '../../runtime/at-most.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { GuardedCall } from './guarded-call.js';
-import { rejecting } from '../../common/rejecting.js';
+import { rejecting } from '../../common/async/rejecting.js';
 import { CallRecord } from '../../core/holders/call-record.js';
 import { LockSource } from '../../core/holders/lock-source.js';
 import type { LockCall } from '../../core/input/lock-call.js';

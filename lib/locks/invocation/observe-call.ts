@@ -1,5 +1,5 @@
 import { from, isObservable, Observable, Subject } from 'rxjs';
-import { LockError } from '../../common/errors.js';
+import { LockError } from '../../common/errors/errors.js';
 import { currentScope } from '../../core/context/context.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { HeldLease } from '../../core/lease/lease.js';

@@ -3,8 +3,8 @@ import {
   LockDuplicateError,
   LockTimeoutError,
   LockUnavailableError,
-} from '../../common/errors.js';
-import { WarnOnce } from '../../common/warn-once.js';
+} from '../../common/errors/errors.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { identityOf } from '../../core/lease/owner.js';
 import { markDeclined, skipCall, type JobTracker, type Refusal } from '../../nest/invocation/job-tracker.js';

@@ -1,7 +1,7 @@
 /** Computes the keys of an interceptor from a request. */
 import type { ExecutionContext } from '@nestjs/common';
-import { LockConfigurationError, LockKeyError, show } from '../../common/errors.js';
-import type { Keys } from '../../common/key.js';
+import { LockConfigurationError, LockKeyError, show } from '../../common/errors/errors.js';
+import type { Keys } from '../../common/input/key.js';
 import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
 import { propertyOf } from '../../nest/discovery/method-property.js';
 import { markInvalidInput } from '../../nest/requests/invalid-input.js';

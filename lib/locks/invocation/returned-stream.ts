@@ -2,9 +2,9 @@
 import { AsyncResource } from 'node:async_hooks';
 import { finished, type Readable, type Duplex } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
-import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { Timer } from '../../common/clock.js';
-import { LockError, quote } from '../../common/errors.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import type { Timer } from '../../common/time/clock.js';
+import { LockError, quote } from '../../common/errors/errors.js';
 import { detached } from '../../core/context/scope-storage.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { HeldLease, internalSignalOf } from '../../core/lease/lease.js';

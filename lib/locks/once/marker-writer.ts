@@ -1,7 +1,7 @@
 /** Writes the marker of one successful call. */
-import { Backoff } from '../../common/backoff.js';
-import { errorMessage } from '../../common/errors.js';
-import { pause } from '../../common/timeouts.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { errorMessage } from '../../common/errors/errors.js';
+import { pause } from '../../common/time/timeouts.js';
 import { detached } from '../../core/context/scope-storage.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { HeldLock } from '../../core/lease/held-lock.js';

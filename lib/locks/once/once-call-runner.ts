@@ -1,5 +1,11 @@
 /** Executes the calls of `@OncePerKey`, its interceptor and `LockService.once`. */
-import { LockDuplicateError, LockKeyError, LockTimeoutError, quote, show } from '../../common/errors.js';
+import {
+  LockDuplicateError,
+  LockKeyError,
+  LockTimeoutError,
+  quote,
+  show,
+} from '../../common/errors/errors.js';
 import type { AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';

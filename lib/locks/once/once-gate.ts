@@ -1,10 +1,10 @@
 /** Decides whether a once-per-key call runs or is a duplicate. */
 import { AsyncResource } from 'node:async_hooks';
-import { forgetAbort, onceAborted, withAnySignal } from '../../common/abort.js';
-import { Backoff } from '../../common/backoff.js';
-import type { Clock } from '../../common/clock.js';
-import { LockTimeoutError, quote } from '../../common/errors.js';
-import { pause, setResponseTimer } from '../../common/timeouts.js';
+import { forgetAbort, onceAborted, withAnySignal } from '../../common/async/abort.js';
+import { Backoff } from '../../common/time/backoff.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockTimeoutError, quote } from '../../common/errors/errors.js';
+import { pause, setResponseTimer } from '../../common/time/timeouts.js';
 import type { AcquireResult } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import { HeldLease } from '../../core/lease/lease.js';

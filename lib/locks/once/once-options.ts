@@ -1,8 +1,8 @@
 /** The options of `@OncePerKey`, its interceptor and `LockService.once`. */
-import { durationMs, type Duration } from '../../common/duration.js';
-import { LockConfigurationError, show, type LockDuplicateError } from '../../common/errors.js';
-import { optionNames } from '../../common/option-names.js';
-import { readOptions } from '../../common/option-checks.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show, type LockDuplicateError } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { readOptions } from '../../common/input/option-checks.js';
 import type { GuardOptions } from '../../core/input/options.js';
 import { MAX_LINGER_MS, type BackendTraits } from '../../spi/lock-backend.js';
 import { applyFallback, checkFallback, type Fallback, type OnUnavailable } from '../invocation/fallback.js';

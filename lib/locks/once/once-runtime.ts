@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { ServiceRuntime } from '../service-runtime.js';
 import type { OncePolicy } from './once-options.js';
 

@@ -1,7 +1,7 @@
 /** Calls the `cached` option of single flights. */
-import type { Clock } from '../../common/clock.js';
-import { LockUnavailableError, quote } from '../../common/errors.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { LockUnavailableError, quote } from '../../common/errors/errors.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 
 /** The result of a read that has outlasted its caller's wait. */
 export const NO_RESPONSE = Symbol('no response');

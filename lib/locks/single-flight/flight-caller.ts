@@ -1,7 +1,7 @@
 /** One call of `singleFlight` that has missed the cache. */
 import { AsyncResource } from 'node:async_hooks';
-import { forgetAbort, onceAborted } from '../../common/abort.js';
-import type { Clock, Timer } from '../../common/clock.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import type { CallRecord } from '../../core/holders/call-record.js';
 import type { ResolvedLockOptions } from '../../core/input/options.js';
 import type { Load, OnFlightUnavailable, SingleFlightOptions } from './flight-options.js';

@@ -1,8 +1,8 @@
 /** The options of `LockService.singleFlight`. */
-import type { Duration } from '../../common/duration.js';
-import { LockConfigurationError, show } from '../../common/errors.js';
-import { optionNames } from '../../common/option-names.js';
-import { assertKnownKeys } from '../../common/option-checks.js';
+import type { Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
 import type { GuardOptions, LockDefaults } from '../../core/input/options.js';
 import { checkFallback, type OnUnavailable } from '../invocation/fallback.js';
 

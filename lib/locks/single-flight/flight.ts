@@ -1,14 +1,14 @@
 /** One load of a key, which all callers in this process share. */
-import { CombinedSignal } from '../../common/abort.js';
-import { Backoff } from '../../common/backoff.js';
+import { CombinedSignal } from '../../common/async/abort.js';
+import { Backoff } from '../../common/time/backoff.js';
 import {
   errorMessage,
   LockError,
   LockTimeoutError,
   quote,
   LockUnavailableError,
-} from '../../common/errors.js';
-import { pause } from '../../common/timeouts.js';
+} from '../../common/errors/errors.js';
+import { pause } from '../../common/time/timeouts.js';
 import { errorOf, type AcquireFailure } from '../../core/acquire/acquire-failure.js';
 import { isInScopeOf } from '../../core/context/context.js';
 import type { HolderMonitor } from '../../core/holders/holder-monitor.js';

@@ -1,8 +1,8 @@
 /** Executes the calls of `LockService.singleFlight`. */
-import { CombinedSignal, unlessAborted } from '../../common/abort.js';
-import { coerceOptions } from '../../common/option-values.js';
-import { LockError, quote } from '../../common/errors.js';
-import { checkKey } from '../../common/key.js';
+import { CombinedSignal, unlessAborted } from '../../common/async/abort.js';
+import { coerceOptions } from '../../common/input/option-values.js';
+import { LockError, quote } from '../../common/errors/errors.js';
+import { checkKey } from '../../common/input/key.js';
 import { limitedLeases } from '../../core/context/context.js';
 import { internalSignalOf } from '../../core/lease/lease.js';
 import type { HolderMonitor } from '../../core/holders/holder-monitor.js';

@@ -10,7 +10,7 @@ import {
 } from '../../jobs/definitions/registered-job.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';
 import type { JobSchedule } from '../../jobs/definitions/job-schedule.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 /**
  * The test double of `JobService` beside mocked locks, and the base of the one for pass-through locks. It runs

@@ -1,5 +1,5 @@
-import { errorMessage, LockError, quote } from '../../common/errors.js';
-import { Lazy } from '../../common/lazy.js';
+import { errorMessage, LockError, quote } from '../../common/errors/errors.js';
+import { Lazy } from '../../common/async/lazy.js';
 import type { JobChangeOptions } from '../../jobs/changes/change-options.js';
 import type { JobDefinition } from '../../jobs/definitions/job-definition.js';
 import {
@@ -12,7 +12,7 @@ import type { JobRecord, JobRunDetails } from '../../jobs/records/job-views.js';
 import { currentRunScope, type RunScope } from '../../jobs/run-scope.js';
 import { InertJobService } from './inert-job.service.js';
 import type { TriggeredJob, TriggeredRuns } from './triggered-runs.js';
-import { coerceOptions } from '../../common/option-values.js';
+import { coerceOptions } from '../../common/input/option-values.js';
 
 const DEFAULT_RUNS = 20;
 

@@ -1,6 +1,6 @@
 /** Reports at startup the mistakes in decorators and interceptors that would otherwise show only at a call, or never. */
 import type { OnModuleInit } from '@nestjs/common';
-import { errorMessage } from '../../common/errors.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import { inputWarningsOf } from '../../core/input/input-warnings.js';
 import type { GuardOptions, ResolvedLockOptions } from '../../core/input/options.js';
 import { LockService } from '../../locks/lock.service.js';

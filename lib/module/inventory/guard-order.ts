@@ -1,5 +1,5 @@
 /** Rejects combinations and orders of decorators that would lose ticks. */
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { resolveLockOptions } from '../../core/input/options.js';
 import { guardsIn, type Guard } from './guard.js';
 import { scheduleOf } from '../../nest/internals/schedule.js';

@@ -2,7 +2,7 @@
 import { nonSubscribingCallerOf } from '../../nest/internals/direct-callers.js';
 import { isHandlerMethod } from '../../nest/internals/handler-metadata.js';
 import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { GuardKind } from '../../nest/discovery/guard-record.js';
 import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import { admitsRuns, type Guard } from './guard.js';

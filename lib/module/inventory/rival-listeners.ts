@@ -1,6 +1,6 @@
 /** Finds listeners of one event that share a once-per-key key, so that only one of them runs. */
 import { MetadataScanner } from '@nestjs/core';
-import { quote } from '../../common/errors.js';
+import { quote } from '../../common/errors/errors.js';
 import { keyedParametersOf, keyOfClass } from '../../locks/method-key.js';
 import { declarationsOf } from '../../nest/discovery/declared-options.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';

@@ -1,6 +1,6 @@
 /** Marks, discovers and calls feature handlers, such as `@Consumes` and `@OnSignal` methods. */
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { providerIdentity } from '../internals/instrumented-providers.js';
 import { decoratedValue, refuseClass } from '../invocation/guarded-method.js';
 import { guardsOf, type Eligibility } from './guard-record.js';

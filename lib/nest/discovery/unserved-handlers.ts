@@ -1,5 +1,5 @@
 /** Detects decorated handlers whose feature module is not imported. */
-import { show } from '../../common/errors.js';
+import { show } from '../../common/errors/errors.js';
 import { markedMethods, markMethod } from './marked-method.js';
 import type { NestProviders } from './nest-providers.js';
 

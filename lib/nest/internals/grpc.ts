@@ -1,5 +1,5 @@
 /** The private members of a call of `@grpc/grpc-js`, and of the request stream that Nest makes of it. */
-import { setImmediate } from '../../common/native-scheduling.js';
+import { setImmediate } from '../../common/async/native-scheduling.js';
 import { fieldOf } from '../../common/reflection.js';
 
 /** A link in the chain from a call, through the server's interceptors, to the method's definition. */

@@ -1,6 +1,6 @@
 /** Finds the moment at which an Observable can be unsubscribed without hiding the end of its work. */
 import { Subscriber, Subscription } from 'rxjs';
-import { queueMicrotask } from '../../common/native-scheduling.js';
+import { queueMicrotask } from '../../common/async/native-scheduling.js';
 
 /**
  * Calls `unsubscribe` when the last pending call of a subscription ends, before its result starts the next step. A call

@@ -1,5 +1,5 @@
 /** Reads the progress of a provider's creation from Nest's private InstanceWrapper. */
-import { nextTurn } from '../../common/native-scheduling.js';
+import { nextTurn } from '../../common/async/native-scheduling.js';
 import type { Wrapper } from './dependency-graph.js';
 
 /** Resolves with true if Nest is still creating a provider, and waits only for the properties with these keys. */

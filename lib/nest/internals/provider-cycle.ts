@@ -1,5 +1,5 @@
 /** Finds providers that wait for each other, from Nest's private InstanceWrapper. */
-import { nextTurn } from '../../common/native-scheduling.js';
+import { nextTurn } from '../../common/async/native-scheduling.js';
 import { dependenciesOf, type Wrapper } from './dependency-graph.js';
 
 /**

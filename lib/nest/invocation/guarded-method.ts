@@ -1,6 +1,6 @@
 /** Rejects methods and results that a decorator cannot guard. */
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { isObject } from '../../common/reflection.js';
 import type { Method } from './method-wrapper.js';
 

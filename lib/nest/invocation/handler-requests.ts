@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../common/errors.js';
+import { LockUnavailableError } from '../../common/errors/errors.js';
 import { currentHandlerCall } from '../requests/handler-call.js';
 import { isTickOf } from './handler-ticks.js';
 

@@ -1,5 +1,5 @@
 /** Tells the ticks of a scheduled method from its requests, if it is also a handler. */
-import { sharedStorage } from '../../common/async-storage.js';
+import { sharedStorage } from '../../common/async/async-storage.js';
 import { propertyOf } from '../discovery/method-property.js';
 import { isHandlerMethod } from '../internals/handler-metadata.js';
 import { wrapTransparently, type Method } from './method-wrapper.js';

@@ -8,7 +8,7 @@ import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
 import { warnOfReturnedFunction } from './returned-function.js';
 import { nestLogSink } from '../logging/log-sink.js';
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 
 /** Describes how a decorator treats a result whose work starts only when it is consumed. */
 export interface Invocation {

@@ -1,5 +1,5 @@
 /** Warns of guarded code that returns its work as a function. Nothing can hold a lock for that without calling it. */
-import { WarnOnce } from '../../common/warn-once.js';
+import { WarnOnce } from '../../common/errors/warn-once.js';
 import { needsCaller } from '../../core/lease/lazy-result.js';
 import { nestLogSink } from '../logging/log-sink.js';
 

@@ -1,4 +1,4 @@
-import type { AsyncSlot } from '../../common/async-storage.js';
+import type { AsyncSlot } from '../../common/async/async-storage.js';
 import { jobRunStorage } from '../../core/context/scope-storage.js';
 
 /** Receives the return value of a guarded call. */

@@ -3,7 +3,7 @@
  * at whichever code has ended it. Nest's own subscriptions survive that. Ours must too, and must still release their locks.
  */
 import { Subscriber, UnsubscriptionError, type Observer } from 'rxjs';
-import { describeError } from '../../common/describe-error.js';
+import { describeError } from '../../common/errors/describe-error.js';
 import { nestLogSink } from '../logging/log-sink.js';
 
 const log = nestLogSink('LockService');

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 
 const MAX_LINES = 10;
 const FIRST_WINDOW_MS = 10_000;

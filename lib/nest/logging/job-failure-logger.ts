@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { LockEvent } from '../../core/telemetry/events.js';
 import { BurstLogger } from './burst-logger.js';
 import type { LogSink } from './log-sink.js';

@@ -1,8 +1,8 @@
 /** Writes lock events to the application log. */
-import { evictOldest } from '../../common/evict-oldest.js';
+import { evictOldest } from '../../common/collections/evict-oldest.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
-import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { errorMessage, LockUnavailableError, quote } from '../../common/errors/errors.js';
 import type { EventLog, LockEvent } from '../../core/telemetry/events.js';
 import { BurstLogger } from './burst-logger.js';
 import { ContentionLogger } from './contention-logger.js';

@@ -1,7 +1,7 @@
 /** Logs lost locks in batches. */
 import type { LockEvent } from '../../core/telemetry/events.js';
-import type { Clock } from '../../common/clock.js';
-import { quote } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { quote } from '../../common/errors/errors.js';
 import { describeLoss, goneHint } from '../../core/lease/loss-text.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';

@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
-import { describeError } from '../../common/describe-error.js';
-import { oneLine, printable } from '../../common/errors.js';
+import { describeError } from '../../common/errors/describe-error.js';
+import { oneLine, printable } from '../../common/errors/errors.js';
 
 /** The output of the loggers in this folder. No method throws. */
 export interface LogSink {

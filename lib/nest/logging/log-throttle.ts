@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 
 /** Throttles log output: writes `delayMs` after the first pending entry, and at most once per `intervalMs`. */
 export class LogThrottle {

@@ -1,6 +1,6 @@
 import type { LockEvent } from '../../core/telemetry/events.js';
-import type { Clock } from '../../common/clock.js';
-import { quote, quoteWhole } from '../../common/errors.js';
+import type { Clock } from '../../common/time/clock.js';
+import { quote, quoteWhole } from '../../common/errors/errors.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';
 

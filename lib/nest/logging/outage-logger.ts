@@ -1,6 +1,6 @@
 /** Logs the start and end of lock server outages. */
 import type { BackendError } from '../../spi/backend-error.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { LockEvent } from '../../core/telemetry/events.js';
 import type { LogSink } from './log-sink.js';
 import { LogThrottle } from './log-throttle.js';

@@ -1,6 +1,6 @@
 /** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
 import type { ExecutionContext } from '@nestjs/common';
-import { sharedSlot } from '../../common/async-storage.js';
+import { sharedSlot } from '../../common/async/async-storage.js';
 import { inheritedLabels } from '../discovery/method-label.js';
 import { propertyOf } from '../discovery/method-property.js';
 import { hasResponseStream } from '../internals/grpc.js';

@@ -1,7 +1,7 @@
 import { finalize, isObservable, Observable, takeWhile } from 'rxjs';
 import type { WorkObserver } from '../../core/lease/work-observer.js';
 import { enclosingScopes } from '../../core/context/context.js';
-import { LockError, quote } from '../../common/errors.js';
+import { LockError, quote } from '../../common/errors/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { FollowedSource } from '../invocation/followed-source.js';
 import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';

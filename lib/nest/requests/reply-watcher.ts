@@ -1,4 +1,4 @@
-import { nextTick } from '../../common/native-scheduling.js';
+import { nextTick } from '../../common/async/native-scheduling.js';
 
 /** `unanswered`: a broker got no acknowledgement within the time limit, and will deliver the message again. */
 export type ReplyFailure = 'failed' | 'unanswered';

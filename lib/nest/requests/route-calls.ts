@@ -1,5 +1,5 @@
 /** Marks the work of a route or resolver. Unlike a timer, a hook or a broadcast, a request reaches only one instance. */
-import { privateSlot } from '../../common/async-storage.js';
+import { privateSlot } from '../../common/async/async-storage.js';
 
 const storage = privateSlot<boolean>('route');
 

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 
 const DEFAULT = 'nestjs-interlock.locks';
 

@@ -1,6 +1,6 @@
 /** Gives decorated instances their services through hidden property injection. */
 import { Inject, Optional } from '@nestjs/common';
-import { LockConfigurationError } from '../../common/errors.js';
+import { LockConfigurationError } from '../../common/errors/errors.js';
 import { isAutomaticMock } from '../../runtime/test-doubles.js';
 import { jobRuntimeToken, lockServiceToken } from './lock.tokens.js';
 

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../common/errors.js';
+import { LockUnavailableError } from '../../common/errors/errors.js';
 import { BackendError } from '../../spi/backend-error.js';
 
 /**

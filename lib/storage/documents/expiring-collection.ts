@@ -1,5 +1,5 @@
-import type { Clock } from '../../common/clock.js';
-import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { settledWithin } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type {
   DocumentCollection,

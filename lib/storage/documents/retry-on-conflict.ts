@@ -1,5 +1,5 @@
-import type { Clock } from '../../common/clock.js';
-import { pause } from '../../common/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
+import { pause } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 
 /** Returned by an attempt whose conditional write found another version. */

@@ -1,4 +1,4 @@
-import { Lazy } from '../../common/lazy.js';
+import { Lazy } from '../../common/async/lazy.js';
 import type { ReportStore, StoredReport } from '../../spi/report-store.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { DIALECTS, type SqlDialect } from '../sql/dialect.js';

@@ -12,8 +12,8 @@ import {
 } from '../../spi/lock-backend.js';
 import { revalidationMethods } from '../../spi/renamed-members.js';
 import type { BackendError } from '../../spi/backend-error.js';
-import { sleep } from '../../common/timeouts.js';
-import { SystemClock, type Clock } from '../../common/clock.js';
+import { sleep } from '../../common/time/timeouts.js';
+import { SystemClock, type Clock } from '../../common/time/clock.js';
 import { concurrencyOf, type ClaimedTraits, type ContractOptions } from './contract-options.js';
 import { expectGrant, expectPlace } from './expectations.js';
 import { LeaseLedger } from './lease-ledger.js';

@@ -1,5 +1,5 @@
 import type { BackendTraits, LockBackend } from '../../spi/lock-backend.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { TestRunner } from './runner.js';
 
 /** The traits that decide which cases a backend has to pass. */

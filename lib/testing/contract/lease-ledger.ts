@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { Claim, Grant } from '../../spi/lock-backend.js';
 
 /** Allows for rounding and clock drift on the server. */

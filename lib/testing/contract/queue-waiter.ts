@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Clock, Timer } from '../../common/clock.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
 import { isGrant, type Grant, type PendingClaim } from '../../spi/lock-backend.js';
 import type { TrackedPlace } from './tracked-backend.js';
 

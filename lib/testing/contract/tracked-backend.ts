@@ -12,7 +12,7 @@ import {
   type RenewOutcome,
 } from '../../spi/lock-backend.js';
 import { heartbeatOf } from '../../spi/renamed-members.js';
-import type { Clock } from '../../common/clock.js';
+import type { Clock } from '../../common/time/clock.js';
 import type { LeaseLedger } from './lease-ledger.js';
 import type { OverloadDetector } from './overload-detector.js';
 

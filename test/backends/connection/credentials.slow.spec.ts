@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { etcd } from '../../../lib/backends/etcd/index.js';
 import { mongodb } from '../../../lib/backends/mongodb/index.js';
 import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { freePort } from '../../support/network/ports.js';
 
 const login = { username: 'ann', password: (() => 'secret') as never };

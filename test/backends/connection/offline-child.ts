@@ -19,7 +19,7 @@ import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
 import { runCommandLine } from '../../../lib/cli/run.js';
 import { LockModule, LockService, type LockBackend } from '../../../lib/index.js';
 import { instrumentLocks } from '../../../lib/integrations/opentelemetry/index.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 
 const FACTORIES = { etcd, mongodb, mysql, postgres, redis, redlock, zookeeper };
 

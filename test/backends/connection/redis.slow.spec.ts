@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis, redlock } from '../../../lib/backends/redis/index.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { startError, useLock } from './start-backend.js';
 

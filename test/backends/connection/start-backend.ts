@@ -1,6 +1,6 @@
 import { Locks } from '../../../lib/core/locks.js';
 import type { BackendError } from '../../../lib/spi/backend-error.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { failure } from '../../support/failure.js';
 

@@ -8,7 +8,7 @@ import type { TxnResponse } from '../../../lib/backends/etcd/client/messages.js'
 import { CompactionCheck } from '../../../lib/backends/etcd/documents/compaction-check.js';
 import { QuotaGuard } from '../../../lib/backends/etcd/documents/quota-guard.js';
 import { etcd, type EtcdOptions } from '../../../lib/backends/etcd/index.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { DocumentCollection, DocumentRequest } from '../../../lib/spi/document-link.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';

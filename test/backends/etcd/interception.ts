@@ -2,7 +2,7 @@ import { jest } from '@jest/globals';
 import { EtcdFailure } from '../../../lib/backends/etcd/client/etcd-failure.js';
 import type { Method } from '../../../lib/backends/etcd/client/grpc.js';
 import { Member } from '../../../lib/backends/etcd/client/member.js';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 
 const { send: original } = Member.prototype;
 

@@ -7,7 +7,7 @@ import { mysql } from '../../../lib/backends/mysql/index.js';
 import type { CoreConnection, MysqlQuery } from '../../../lib/backends/mysql/mysql-client.js';
 import { ConnectionGate } from '../../../lib/backends/shared/sql/connection-gate.js';
 import { MysqlRequest } from '../../../lib/backends/mysql/mysql-request.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { createPool, type PoolConnection } from 'mysql2/promise';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { migration, migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
-import { LockConfigurationError } from '../../../lib/common/errors.js';
+import { LockConfigurationError } from '../../../lib/common/errors/errors.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { blocksOf, textOf } from '../../docs/pages.js';
 import { freePort } from '../../support/network/ports.js';

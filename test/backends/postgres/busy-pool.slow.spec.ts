@@ -4,7 +4,7 @@ import pg from 'pg';
 import { PostgresConnections } from '../../../lib/backends/postgres/connections.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { refusalOf } from '../../../lib/backends/postgres/postgres-error.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import type { LockEvent } from '../../../lib/core/telemetry/events.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';

@@ -17,7 +17,7 @@ import {
 } from '../../../lib/backends/postgres/driver-internals.js';
 import type { PostgresClient } from '../../../lib/backends/postgres/postgres-client.js';
 import { trackedClientClass } from '../../../lib/backends/postgres/own-pool.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 

@@ -4,7 +4,7 @@ import { checkTiming } from '../../../lib/testing/contract/overload-detector.js'
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { keepsSession } from '../../../lib/backends/postgres/pooler.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';

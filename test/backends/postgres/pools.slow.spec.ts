@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { checkTiming } from '../../../lib/testing/contract/overload-detector.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';

@@ -2,7 +2,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import pg from 'pg';
 import type { PostgresClient } from '../../../lib/backends/postgres/postgres-client.js';
 import { findRunning } from '../../../lib/backends/postgres/running-sessions.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';

@@ -7,7 +7,7 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { LockConfigurationError } from '../../../lib/common/errors.js';
+import { LockConfigurationError } from '../../../lib/common/errors/errors.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, failureOf, granted, until } from '../../support/backends/redis-fixture.js';
 import { freePort } from '../../support/network/ports.js';

@@ -7,7 +7,7 @@ import { LockService, type LockBackend } from 'nestjs-interlock';
 import { redis, redlock } from 'nestjs-interlock/redis';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { createClient } from 'redis';
-import { SystemClock } from '../../../lib/common/clock.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/until.js';

@@ -1,5 +1,5 @@
 import { expect, it, jest } from '@jest/globals';
-import { SystemClock } from '../../../lib/common/clock.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
 
 jest.unstable_mockModule('ioredis', () => {
   throw new Error("Cannot find package 'ioredis'");

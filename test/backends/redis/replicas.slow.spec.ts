@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
-import { LockUnavailableError } from '../../../lib/common/errors.js';
+import { LockUnavailableError } from '../../../lib/common/errors/errors.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { contendedOutcomes, times } from '../../support/backends/batches.js';
 import { loopMsOf } from '../../support/event-loop-monitor.js';

@@ -6,7 +6,7 @@ import { RedisQueueStore } from '../../../lib/queues/stores/redis/redis-queue-st
 import { RedisJobLogStore } from '../../../lib/jobs/records/stores/redis/redis-job-log-store.js';
 import { RedisScheduleStore } from '../../../lib/jobs/stored/stores/redis/redis-schedule-store.js';
 import { RedisSignalStore } from '../../../lib/signals/stores/redis/redis-signal-store.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import type { RedisLink } from '../../../lib/spi/server-link.js';
 import { Peer } from '../../queues/store-suite.js';
 import { BackendFixture } from '../../support/backends/backend-fixture.js';

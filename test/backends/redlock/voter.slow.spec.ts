@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Handoff } from '../../../lib/backends/shared/notification-router.js';
-import { SystemClock } from '../../../lib/common/clock.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
 import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
 import { resolveRedlock } from '../../../lib/backends/redlock/quorum-settings.js';
 import { RedisNodes } from '../../../lib/backends/redlock/redis-nodes.js';

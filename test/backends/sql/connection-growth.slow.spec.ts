@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { ConnectionGate, type Purpose } from '../../../lib/backends/shared/sql/connection-gate.js';
-import { sleep } from '../../../lib/common/timeouts.js';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { checkTiming } from '../../../lib/testing/contract/overload-detector.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';

@@ -13,7 +13,7 @@ import { migrationStatements, mysql } from '../../../lib/backends/mysql/index.js
 import { FastPath } from '../../../lib/backends/shared/sql/fast-path.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import { IS_RELEASED } from '../../../lib/backends/postgres/tables.js';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { granted } from '../../support/backends/redis-fixture.js';

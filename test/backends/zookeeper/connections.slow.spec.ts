@@ -8,7 +8,7 @@ import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { JuteWriter } from '../../../lib/backends/zookeeper/client/jute.js';
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
 import { isGrant, type Grant, type LockSnapshot, type PendingClaim } from '../../../lib/spi/lock-backend.js';
-import { systemClock, type Clock } from '../../../lib/common/clock.js';
+import { systemClock, type Clock } from '../../../lib/common/time/clock.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { freePort } from '../../support/network/ports.js';

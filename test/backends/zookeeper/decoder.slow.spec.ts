@@ -20,7 +20,7 @@ import {
   ZookeeperConnectionLoss,
 } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import { healthOf } from '../../../lib/backends/zookeeper/srvr-health.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { IS_SAMPLED } from '../../support/variants.js';
 
 const RUNS = { seed: 2181, numRuns: IS_SAMPLED ? 100 : 1_000, endOnFailure: true };

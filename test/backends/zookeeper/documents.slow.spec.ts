@@ -11,7 +11,7 @@ import { bucketPath, documentPath } from '../../../lib/backends/zookeeper/docume
 import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
 import { LockAdmin } from '../../../lib/backends/zookeeper/lock-admin.js';
 import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import { granted } from '../../support/backends/claim-results.js';
 import { endSession, Permissions, setAcl, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';

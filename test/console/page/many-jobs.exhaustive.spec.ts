@@ -5,7 +5,7 @@ import { JobHandler, JobService, LockModule, type JobContext } from 'nestjs-inte
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import type { Page } from 'playwright-core';
-import { chunksOf } from '../../../lib/common/chunks.js';
+import { chunksOf } from '../../../lib/common/collections/chunks.js';
 import { root, run } from '../../../scripts/run.mjs';
 import { consoleApp, isAdmin, StaffGuard } from '../../support/apps/console-app.js';
 import { RedisServer } from '../../support/servers/redis-server.js';

@@ -124,7 +124,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['21R'],
     patches: [
       {
-        file: 'common/clock.ts',
+        file: 'common/time/clock.ts',
         find: 'const monotonicMs = performance.now();\n    const leadMs',
         replace: 'if (this) return Date.now();\n    const monotonicMs = performance.now();\n    const leadMs',
       },
@@ -317,13 +317,17 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['41P', '41Y', '41E', '41Z'],
     patches: [
       {
-        file: 'common/timeouts.ts',
+        file: 'common/time/timeouts.ts',
         find: 'after(limitMs / 2, () => after(TIMEOUT_DEFERRAL_MS, onTimeout))',
         replace: 'onTimeout()',
       },
-      { file: 'common/timeouts.ts', find: 'limitMs / 2,\n    background,', replace: 'limitMs, background,' },
       {
-        file: 'common/timeout-queue.ts',
+        file: 'common/time/timeouts.ts',
+        find: 'limitMs / 2,\n    background,',
+        replace: 'limitMs, background,',
+      },
+      {
+        file: 'common/time/timeout-queue.ts',
         find: 'timeout.dueAtMs = nowMs + this.halfMs;',
         replace: 'timeout.dueAtMs += this.halfMs;',
       },

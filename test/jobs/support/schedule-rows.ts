@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { LockBackend } from 'nestjs-interlock';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 import type {
   ScheduleChange,
   ScheduleFilter,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { trackTransaction } from 'nestjs-interlock';
-import { sleep } from '../../../lib/common/timeouts.js';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import { guardedApp } from '../../support/apps/guarded-app.js';
 
 async function start() {

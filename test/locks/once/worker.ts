@@ -9,7 +9,7 @@
 import { appendFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
-import { LockTimeoutError, LockUnavailableError } from '../../../lib/common/errors.js';
+import { LockTimeoutError, LockUnavailableError } from '../../../lib/common/errors/errors.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import { BACKENDS, type BackendName } from './backend-targets.js';
 

@@ -20,7 +20,7 @@ import { LeaderOnly, Locked, LockModule, LockService, memory, OncePerKey } from 
 import { closeLater } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { changed } from '../../support/apps/rig.js';
-import { nextTurn } from '../../../lib/common/native-scheduling.js';
+import { nextTurn } from '../../../lib/common/async/native-scheduling.js';
 
 const log = recordLog();
 const hour = { within: '1h' } as const;

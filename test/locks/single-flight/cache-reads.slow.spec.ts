@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { LockTimeoutError, LockUnavailableError } from 'nestjs-interlock';
-import { sleep } from '../../../lib/common/timeouts.js';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import { Instances } from '../../support/apps/instances.js';
 import { Gate } from '../../support/gate.js';
 

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { JobService, LockModule, LockService } from 'nestjs-interlock';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import type { Clock, Timer } from '../../../lib/common/clock.js';
+import type { Clock, Timer } from '../../../lib/common/time/clock.js';
 import type { MemoryLink } from '../../../lib/spi/server-link.js';
 import { Random } from '../simulator/random.js';
 import { WallClock } from '../../support/wall-clock.js';

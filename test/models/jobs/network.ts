@@ -1,7 +1,7 @@
 /** The network between one instance and its server. */
 import { BackendError } from 'nestjs-interlock';
-import type { Clock } from '../../../lib/common/clock.js';
-import { sleep } from '../../../lib/common/timeouts.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import { MemoryJobLogStore } from '../../../lib/jobs/records/stores/memory/memory-job-log-store.js';
 import { MemoryScheduleStore } from '../../../lib/jobs/stored/stores/memory/memory-schedule-store.js';
 import { isGrant, type Grant, type LockBackend, type PendingClaim } from '../../../lib/spi/lock-backend.js';

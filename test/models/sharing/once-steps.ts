@@ -1,5 +1,5 @@
 /** The steps for once-per-key calls and single flights. */
-import { LockError } from '../../../lib/common/errors.js';
+import { LockError } from '../../../lib/common/errors/errors.js';
 import { currentLease } from '../../../lib/core/context/context.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { LockService } from '../../../lib/locks/lock.service.js';

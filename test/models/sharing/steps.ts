@@ -1,5 +1,5 @@
 /** The steps of which programs are made. To extend the model, add a generator to `STEPS` and its rule to the oracle. */
-import { LockConfigurationError } from '../../../lib/common/errors.js';
+import { LockConfigurationError } from '../../../lib/common/errors/errors.js';
 import { runAsHandler } from '../../../lib/core/boundaries/handler-scope.js';
 import {
   beginLibraryTransaction,

@@ -3,7 +3,7 @@ import {
   LockLostError,
   LockTimeoutError,
   LockUnavailableError,
-} from '../../../lib/common/errors.js';
+} from '../../../lib/common/errors/errors.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import type { GuardOptions } from '../../../lib/core/input/options.js';
 import { EXCLUSIVE, type Share } from '../../faults/checkers/share.js';

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../lib/common/clock.js';
+import type { Clock, Timer } from '../../../lib/common/time/clock.js';
 import type { Random } from './random.js';
 import type { ScheduledEvent, VirtualTime } from './virtual-time.js';
 

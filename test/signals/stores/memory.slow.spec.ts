@@ -1,5 +1,5 @@
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import { SystemClock } from '../../../lib/common/clock.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
 import { entriesOf } from '../../../lib/signals/stores/memory/memory-signal-store.js';
 import { describeSignals } from './signals-suite.js';
 

@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { LeaderService, LockService, type LeadershipSettings, type LockEvent } from 'nestjs-interlock';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import type { Duration } from '../../../lib/common/duration.js';
+import type { Duration } from '../../../lib/common/input/duration.js';
 import type { BackendTraits } from '../../../lib/spi/lock-backend.js';
 
 /** One instance with its locks, elections and fault-injecting backend. */

@@ -9,7 +9,7 @@ import {
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
 import type { ContendedBatching, ContendedEntry, ContendedResult } from '../../../lib/spi/contended-batch.js';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 import type { SendTimeRecorder } from '../backends/send-time-recorder.js';
 
 /** A grant or renewal confirmed by the server. */

@@ -2,7 +2,7 @@
 import { afterEach, expect } from '@jest/globals';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import type { Duration } from '../../../lib/common/duration.js';
+import type { Duration } from '../../../lib/common/input/duration.js';
 import type { LockEvent } from '../../../lib/core/telemetry/events.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { Locks } from '../../../lib/core/locks.js';

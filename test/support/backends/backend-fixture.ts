@@ -1,5 +1,5 @@
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
-import { SystemClock } from '../../../lib/common/clock.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
 
 /** A started backend and its recorded calls to the backend context. */
 export interface Client {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import { SystemClock } from '../../../lib/common/clock.js';
-import { LockLostError } from '../../../lib/common/errors.js';
+import { SystemClock } from '../../../lib/common/time/clock.js';
+import { LockLostError } from '../../../lib/common/errors/errors.js';
 import type { Lease } from '../../../lib/core/lease/lease.interface.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import { fenceRegressions, overlapsOf, type PerceivedHold } from '../../faults/checkers/overlaps.js';

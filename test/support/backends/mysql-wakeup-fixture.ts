@@ -1,5 +1,5 @@
 import { mysql } from '../../../lib/backends/mysql/index.js';
-import { SystemClock, type Timer } from '../../../lib/common/clock.js';
+import { SystemClock, type Timer } from '../../../lib/common/time/clock.js';
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { MysqlFixture } from './mysql-fixture.js';
 import { until } from '../until.js';

@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 
 /** The unique part of an owner: the nonce of its service and a sequence number. */
 const OWNER = /~[0-9a-f]{24}-[0-9a-z]+/g;

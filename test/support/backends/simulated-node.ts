@@ -1,5 +1,5 @@
 import { BackendError } from '../../../lib/spi/backend-error.js';
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
 import { acceptsHandoff } from '../../../lib/backends/shared/handoff.js';
 import type { Handoff, WakeupListener } from '../../../lib/backends/shared/notification-router.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../lib/common/clock.js';
+import type { Clock } from '../../../lib/common/time/clock.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { QuorumBackend } from '../../../lib/backends/redlock/quorum-backend.js';
 import { Quorum } from '../../../lib/backends/redlock/voter.js';

@@ -7,7 +7,7 @@ import {
   type Request,
 } from '../../../lib/backends/zookeeper/client/requests.js';
 import { Code, isRejection } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
-import { systemClock } from '../../../lib/common/clock.js';
+import { systemClock } from '../../../lib/common/time/clock.js';
 
 const OP_SET_ACL = 7;
 export const Permissions = { read: 1, allButAdmin: 15 } as const;

@@ -1,7 +1,7 @@
 /** The etcd client: authentication, failover between members and rollback detection. */
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
-import { Lazy } from '../../../common/lazy.js';
-import type { Clock } from '../../../common/clock.js';
+import { Lazy } from '../../../common/async/lazy.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { EtcdFailure, isRejection, ServerError } from './etcd-failure.js';
 import { loadGrpc, type Method, type GrpcDriver } from './grpc.js';
 import { Member } from './member.js';

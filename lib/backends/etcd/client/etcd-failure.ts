@@ -1,5 +1,5 @@
 /** Classifies etcd and gRPC errors by whether the request may have been applied and whether failover can help. */
-import { errorMessage } from '../../../common/errors.js';
+import { errorMessage } from '../../../common/errors/errors.js';
 
 /** Substrings of etcd's error messages. */
 export const ServerError = {

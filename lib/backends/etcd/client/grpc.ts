@@ -2,7 +2,7 @@
 import type * as Grpc from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/proto-loader';
 import { BackendError } from '../../../spi/backend-error.js';
-import { Memo } from '../../../common/memo.js';
+import { Memo } from '../../../common/collections/memo.js';
 import { unusableDriver } from '../../shared/connection/driver-version.js';
 import { SCHEMA, type Methods } from './messages.js';
 

@@ -1,8 +1,8 @@
 /** Reads a member's clock from the `Date` header of its HTTP endpoint, because no gRPC response contains a time. */
 import { get as httpGet } from 'node:http';
 import { get as httpsGet } from 'node:https';
-import type { Clock } from '../../../common/clock.js';
-import { within } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { within } from '../../../common/time/timeouts.js';
 import type { EtcdCertificates } from './etcd-client.js';
 
 const TIMEOUT_MS = 2_000;

@@ -1,7 +1,7 @@
 /** The gRPC connection to one etcd member, with stall detection. */
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
-import type { Clock, Timer } from '../../../common/clock.js';
-import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
 import { closingSocketsOn } from './driver-internals.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, GrpcDriver } from './grpc.js';

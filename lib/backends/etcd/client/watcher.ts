@@ -1,6 +1,6 @@
 /** Multiplexes etcd watches over one reconnecting stream. */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { EtcdClient } from './etcd-client.js';
 import type { Member } from './member.js';

@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
 import { deflateRaw, inflateRaw } from 'node:zlib';
-import { errorMessage, quote } from '../../../common/errors.js';
+import { errorMessage, quote } from '../../../common/errors/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Compare, KeyValue } from '../client/messages.js';
 

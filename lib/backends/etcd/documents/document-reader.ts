@@ -1,5 +1,5 @@
 /** Reads documents in batches, without transferring the texts that the caller already has. */
-import { chunksOf } from '../../../common/chunks.js';
+import { chunksOf } from '../../../common/collections/chunks.js';
 import type { DocumentRequest, VersionedDocument } from '../../../spi/document-link.js';
 import type { EtcdClient } from '../client/etcd-client.js';
 import type { KeyValue, Operation, TxnResponse } from '../client/messages.js';

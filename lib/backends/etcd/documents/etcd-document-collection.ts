@@ -1,5 +1,5 @@
 /** The `DocumentCollection` for etcd. */
-import { quote } from '../../../common/errors.js';
+import { quote } from '../../../common/errors/errors.js';
 import type { DocumentCollection, DocumentRequest, DocumentSnapshot } from '../../../spi/document-link.js';
 import type { EtcdClient } from '../client/etcd-client.js';
 import type { Watcher } from '../client/watcher.js';

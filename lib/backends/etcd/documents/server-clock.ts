@@ -1,7 +1,7 @@
 /** Estimates the cluster's time from readings with a resolution of one second. */
-import type { Timer } from '../../../common/clock.js';
-import { errorMessage } from '../../../common/errors.js';
-import { settledWithin } from '../../../common/timeouts.js';
+import type { Timer } from '../../../common/time/clock.js';
+import { errorMessage } from '../../../common/errors/errors.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { sleep } from '../../../common/timeouts.js';
+import { sleep } from '../../../common/time/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterMonitor, type Probe } from './cluster-monitor.js';
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { PollLoop } from '../../../common/poll-loop.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { PollLoop } from '../../../common/time/poll-loop.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { ClusterProbe } from './cluster-probe.js';
 import { failureOf, isRejection, textOf } from './mongodb-error.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { settledWithin, within } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { settledWithin, within } from '../../../common/time/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { closedClient } from '../../shared/connection/closed-client.js';
 import type { MongodbSettings } from '../mongodb-settings.js';

@@ -1,6 +1,6 @@
 /** Reports the health of each member, without the privileges of `clusterMonitor`. */
-import type { Clock } from '../../../common/clock.js';
-import { within } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { within } from '../../../common/time/timeouts.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { CommandRunner } from './command-runner.js';
 import { serversOf } from './driver-internals.js';

@@ -1,6 +1,6 @@
 /** Creates the client for a URL. */
-import { mayContainSecret } from '../../../common/redact.js';
-import { coerceBoolean } from '../../../common/option-values.js';
+import { mayContainSecret } from '../../../common/errors/redact.js';
+import { coerceBoolean } from '../../../common/input/option-values.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { setResponseTimer } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { setResponseTimer } from '../../../common/time/timeouts.js';
 import type { DriverClient } from './driver.js';
 
 const queues = new WeakMap<DriverClient, PoolQueue>();

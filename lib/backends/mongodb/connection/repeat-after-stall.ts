@@ -2,8 +2,8 @@
  * The driver's timeouts for selecting a server and for connecting cannot be replaced: they also detect a failover, and
  * keep a request from being sent late. They count a stall of this process, so an attempt that one has ended is repeated.
  */
-import type { Clock } from '../../../common/clock.js';
-import { setResponseTimer } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { setResponseTimer } from '../../../common/time/timeouts.js';
 
 /** Without a stall, a response timer for this fraction of the driver's timeout fires first. */
 const WITNESS_FRACTION = 0.8;

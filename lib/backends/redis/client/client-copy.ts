@@ -1,5 +1,5 @@
 /** Copies a user-supplied client, so that the locks can finish after the application has closed it. */
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient, DISCONNECT_TIMEOUT_MS } from './create-client.js';
 import { databaseOf } from './driver-internals.js';

@@ -1,4 +1,4 @@
-import { asError } from '../../../common/errors.js';
+import { asError } from '../../../common/errors/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { ClientCopy } from './client-copy.js';
 import type { RedisClient } from './redis-client.js';

@@ -1,7 +1,7 @@
 /** Runs the `connectTimeout` of owned ioredis clients on a response timer. The socket's timer would count a stall. */
 import type { Socket } from 'node:net';
-import type { Clock, Timer } from '../../../common/clock.js';
-import { setResponseTimer } from '../../../common/timeouts.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
+import { setResponseTimer } from '../../../common/time/timeouts.js';
 import { onEachSocket } from './driver-internals.js';
 import { isCluster, type RedisClient, type RedisNode } from './redis-client.js';
 

@@ -1,5 +1,5 @@
 /** Normalizes and validates the URL and options passed to `redis()`. */
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import { ignoredByDriver, ignoredOptions } from '../../shared/connection/ignored-options.js';
 import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {

@@ -3,7 +3,7 @@
  * has read that reason, so a probe asks again with a single write. Waiting for the probe would delay the next attempt to
  * start, so that attempt uses its result instead.
  */
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { isConnectionLimit, messageOf } from '../redis-error.js';
 import { connectErrorOf, PROBE_OPTIONS } from '../servers/node-health.js';
 import { MINIMAL_HANDSHAKE } from './create-client.js';

@@ -1,5 +1,5 @@
 /** Creates and closes the clients that this library owns: of ioredis, or of node-redis if only that is installed. */
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
 import { isMissingPackage, lazyDriver } from '../../shared/connection/lazy-driver.js';

@@ -1,5 +1,5 @@
 /** Normalizes or rejects addresses that ioredis would partly ignore. */
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 import type { RedisAddress, RedisOptions } from './redis-client.js';
 
 /** ioredis ignores these options and silently uses its defaults. */

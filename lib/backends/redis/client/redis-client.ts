@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import type { RedisLockSettings } from '../redis-settings.js';
 import { seedNodesOf } from './driver-internals.js';
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { isCluster, knownOptions, type RedisClient, type RedisCluster } from './redis-client.js';
 
 /** Detects whether the client may have resent a request. Call it when the response arrives. */

@@ -1,5 +1,5 @@
 /** Destroys connections that stop responding; TCP alone would wait for minutes. */
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import { hasPendingCommands } from './driver-internals.js';
 import type { RedisNode } from './redis-client.js';
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { LockConfigurationError } from '../../../common/errors.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import {
   isNodeRedisClient,
   isNodeRedisCluster,

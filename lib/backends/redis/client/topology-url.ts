@@ -1,5 +1,5 @@
 /** Parses `redis+cluster://` and `redis+sentinel://` URLs. */
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import type { DriverOptions } from '../../shared/connection/connection-options.js';
 import { credentialsOf, parametersOf, splitUrl } from '../../shared/connection/connection-string.js';
 import { ESCAPE_PASSWORD } from '../../shared/connection/unreadable-url.js';

@@ -1,4 +1,4 @@
-import { nextTick, setImmediate } from '../../../common/native-scheduling.js';
+import { nextTick, setImmediate } from '../../../common/async/native-scheduling.js';
 
 const BATCH_SIZE = 16;
 

@@ -1,5 +1,5 @@
 /** Receives wake-up notifications from a Redis Cluster. */
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient } from '../client/create-client.js';
 import {
@@ -15,7 +15,7 @@ import {
   type Subscription,
   type Listener,
 } from './subscription.js';
-import { evictOldest } from '../../../common/evict-oldest.js';
+import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import { forgetSubscription, usesResp3 } from '../client/driver-internals.js';
 
 /** Copies of a message arrive within milliseconds of each other. */

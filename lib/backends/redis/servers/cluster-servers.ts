@@ -1,5 +1,5 @@
 /** The Redis Cluster topology: slot routing, failover detection and node health. */
-import type { Timer } from '../../../common/clock.js';
+import type { Timer } from '../../../common/time/clock.js';
 import type { BackendContext, LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterSubscription } from '../notifications/cluster-subscription.js';

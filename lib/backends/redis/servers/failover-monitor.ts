@@ -1,7 +1,7 @@
 import { closeClient } from '../client/create-client.js';
 import { isConnected, knownOptions, type RedisNode } from '../client/redis-client.js';
 import { sentinelConnection, sentinelsOf } from './sentinels.js';
-import { backoffMs } from '../../../common/backoff.js';
+import { backoffMs } from '../../../common/time/backoff.js';
 
 const CHANNEL = '+switch-master';
 const CONNECT_TIMEOUT_MS = 1_000;

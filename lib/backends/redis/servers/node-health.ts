@@ -1,9 +1,9 @@
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import { isConnectionLimit, NotSent, reasonOf } from '../redis-error.js';
 import { evictionWarning, parseInfo } from './redis-server-info.js';
-import { noResponse, setResponseTimer, within } from '../../../common/timeouts.js';
+import { noResponse, setResponseTimer, within } from '../../../common/time/timeouts.js';
 
 export const HEALTH_TIMEOUT_MS = 1000;
 

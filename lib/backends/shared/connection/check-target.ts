@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 
 /**
  * Rejects an undefined or empty address. Defaulting to localhost could give each instance its own server, and no mutual

@@ -1,7 +1,7 @@
 /** Normalizes and validates the URL and options passed to a backend factory. */
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 import { ignoredByDriver, ignoredInUrl, ignoredOptions } from './ignored-options.js';
-import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/option-values.js';
+import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/input/option-values.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
 import { cleanUrl, isUrlObject, splitUrl, type UrlParts } from './connection-string.js';
 import { checkTarget } from './check-target.js';

@@ -1,6 +1,6 @@
-import { quote } from '../../../common/errors.js';
-import { unquote } from '../../../common/option-values.js';
-import { mayContainSecret } from '../../../common/redact.js';
+import { quote } from '../../../common/errors/errors.js';
+import { unquote } from '../../../common/input/option-values.js';
+import { mayContainSecret } from '../../../common/errors/redact.js';
 
 /**
  * The raw parts of a connection string. Drivers do the parsing; these parts only serve to check and adapt the

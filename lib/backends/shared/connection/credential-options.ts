@@ -1,5 +1,5 @@
 /** Finds credentials that were passed as a function or a promise to a driver that reads only strings. */
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import type { ConnectionDiagnostics } from './connection-diagnostics.js';
 
 const CREDENTIAL = /^(?:user|(?:sentinel)?(?:username|password))$/i;

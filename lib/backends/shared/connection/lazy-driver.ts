@@ -1,4 +1,4 @@
-import { Lazy } from '../../../common/lazy.js';
+import { Lazy } from '../../../common/async/lazy.js';
 import { BackendError } from '../../../spi/backend-error.js';
 
 /**

@@ -2,7 +2,7 @@
  * The options that get passed to `redis()`, `postgres()` and `mysql()` although they belong elsewhere. Their drivers
  * skip unknown options. They also gain options in minor releases, so a name that is not listed here is taken for theirs.
  */
-import { namesIn } from '../../../common/option-values.js';
+import { namesIn } from '../../../common/input/option-values.js';
 
 export type DriverFactory = 'redis' | 'postgres' | 'mysql';
 

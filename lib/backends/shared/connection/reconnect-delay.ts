@@ -1,4 +1,4 @@
-import { backoffMs } from '../../../common/backoff.js';
+import { backoffMs } from '../../../common/time/backoff.js';
 
 /** Exponential reconnect backoff, with jitter so that instances do not all reconnect at once. */
 export function reconnectDelayMs(attempt: number): number {

@@ -1,8 +1,8 @@
 /** Polls the database on behalf of waiters that receive no notifications. */
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 import type { Handoff } from '../notification-router.js';
-import { setImmediate } from '../../../common/native-scheduling.js';
+import { setImmediate } from '../../../common/async/native-scheduling.js';
 import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from './wakeup-source.js';
 

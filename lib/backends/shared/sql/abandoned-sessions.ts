@@ -1,5 +1,5 @@
-import { Backoff } from '../../../common/backoff.js';
-import type { Clock, Timer } from '../../../common/clock.js';
+import { Backoff } from '../../../common/time/backoff.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 
 const CHECK_DELAYS = { initialMs: 250, maxMs: 1_000 };
 

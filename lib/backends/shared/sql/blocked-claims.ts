@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../common/clock.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 
 const MIN_DELAY_MS = 2;

@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../../../common/clock.js';
-import { noResponse, setResponseTimer } from '../../../common/timeouts.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
+import { noResponse, setResponseTimer } from '../../../common/time/timeouts.js';
 import { AbandonedSessions, type AbandonedSession, type SessionCheck } from './abandoned-sessions.js';
 import { StalledLogins } from './stalled-logins.js';
 

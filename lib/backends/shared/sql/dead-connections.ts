@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
 import { SUSPECT_AFTER_MS } from '../connection/stall-limit.js';
 
 interface Request {

@@ -1,5 +1,5 @@
 /** Decides when a lock request is worth trying as one conditional UPDATE instead of a stored routine. */
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 import type { LockRequest } from './sql-request.js';
 

@@ -1,5 +1,5 @@
-import { LockConfigurationError, LockKeyError, quote, show } from '../../../common/errors.js';
-import { canonicalKey, checkPrefix } from '../../../common/key.js';
+import { LockConfigurationError, LockKeyError, quote, show } from '../../../common/errors/errors.js';
+import { canonicalKey, checkPrefix } from '../../../common/input/key.js';
 
 /** The lease properties that `fenceGuard` needs. */
 export interface GuardedLease {

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { settledWithin } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 
 /** How long a renewal waits for its row. Less than the response timeout. */

@@ -1,8 +1,8 @@
 /** Driver-independent helpers that size a connection pool, check connections out and close it. */
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 import type { ConnectionConfig } from '../connection/connection-options.js';
-import type { Clock } from '../../../common/clock.js';
-import { within } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { within } from '../../../common/time/timeouts.js';
 
 /** The default of pg and mysql2. */
 const DEFAULT_POOL_SIZE = 10;

@@ -1,5 +1,5 @@
 import { BackendError } from '../../../spi/backend-error.js';
-import type { Timer } from '../../../common/clock.js';
+import type { Timer } from '../../../common/time/clock.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { RecoveringLink, SchemaCheck } from '../../../storage/sql/schema/feature-table.js';

@@ -1,5 +1,5 @@
 /** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
-import { chunksOf } from '../../../common/chunks.js';
+import { chunksOf } from '../../../common/collections/chunks.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type {
   ContendedBatching,

@@ -1,5 +1,5 @@
 /** Validates the schema name and the table name prefix. */
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 
 /** Needs no quoting, and keeps all derived names within 63 characters. */
 const NAME = /^[a-z_][a-z0-9_]{0,39}$/;

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { NotificationRouter } from '../notification-router.js';
 import type { BackendContext, Claim, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';

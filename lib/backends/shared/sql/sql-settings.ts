@@ -1,5 +1,5 @@
-import type { Duration } from '../../../common/duration.js';
-import { LockConfigurationError, show } from '../../../common/errors.js';
+import type { Duration } from '../../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 import { without } from '../lock-settings.js';
 
 /** Lock settings shared by the SQL backends. */

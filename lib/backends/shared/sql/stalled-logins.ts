@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { noResponse } from '../../../common/timeouts.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { noResponse } from '../../../common/time/timeouts.js';
 import { messageOf, NotSent } from './sql-error.js';
 
 /** The time from the start of one attempt to the next. It does not grow, because leases run out during the delay. */

@@ -1,5 +1,5 @@
 /** Incrementally deletes the rows of locks that are no longer used, and of expired markers. */
-import { settledWithin } from '../../../common/timeouts.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import type { ReportStore } from '../../../spi/report-store.js';
 import type { SqlSession } from './sql-session.js';
 

@@ -1,4 +1,4 @@
-import { within } from '../../../common/timeouts.js';
+import { within } from '../../../common/time/timeouts.js';
 import { Connection, type Host, type TransportOptions } from './connection.js';
 import { check, closeSession, multi } from './requests.js';
 

@@ -1,10 +1,10 @@
 /** A socket to one ZooKeeper server: handshake, framing, response matching and pings. */
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
-import type { Clock, Timer } from '../../../common/clock.js';
-import { TimeoutQueue, type QueuedTimeout } from '../../../common/timeout-queue.js';
-import { setResponseTimer } from '../../../common/timeouts.js';
-import { nextTick } from '../../../common/native-scheduling.js';
+import type { Clock, Timer } from '../../../common/time/clock.js';
+import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
+import { setResponseTimer } from '../../../common/time/timeouts.js';
+import { nextTick } from '../../../common/async/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
 import { needsMajority, type Request } from './requests.js';
 import { Code, ZookeeperRejection, ZookeeperConnectionLoss } from './zookeeper-failure.js';

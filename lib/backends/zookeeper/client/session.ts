@@ -1,8 +1,8 @@
 /** A ZooKeeper session that survives reconnections and failovers. */
-import { backoffMs } from '../../../common/backoff.js';
-import type { Timer } from '../../../common/clock.js';
+import { backoffMs } from '../../../common/time/backoff.js';
+import type { Timer } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
-import { setResponseTimer, within } from '../../../common/timeouts.js';
+import { setResponseTimer, within } from '../../../common/time/timeouts.js';
 import { committedZxid } from './committed-zxid.js';
 import {
   Connection,

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { Lazy } from '../../../common/lazy.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { Lazy } from '../../../common/async/lazy.js';
 import { createPath } from '../client/create-path.js';
 import { create, multi, remove, setData, type Acl, type Request } from '../client/requests.js';
 import type { Session } from '../client/session.js';

@@ -1,4 +1,4 @@
-import type { Timer } from '../../../common/clock.js';
+import type { Timer } from '../../../common/time/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { exists, removeWatch } from '../client/requests.js';
 import type { Session } from '../client/session.js';

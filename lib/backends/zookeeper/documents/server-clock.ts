@@ -1,4 +1,4 @@
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 
 /** Bounds the drift of a process that only reads. */
 const MAX_AGE_MS = 3_600_000;

@@ -1,5 +1,5 @@
-import { chunksOf } from '../../../common/chunks.js';
-import { quote } from '../../../common/errors.js';
+import { chunksOf } from '../../../common/collections/chunks.js';
+import { quote } from '../../../common/errors/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type {
   DocumentCollection,

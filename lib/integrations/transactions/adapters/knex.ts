@@ -2,7 +2,7 @@
  * Tracks Knex, and the libraries on it. Both forms reach `client.transaction()` with a callback, and end when the
  * application or Knex calls `commit` or `rollback`, which may be long after that callback has returned.
  */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';

@@ -1,5 +1,5 @@
 /** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { PATCHES } from '../../../nest/patching/patches.js';

@@ -1,5 +1,5 @@
 /** Tracks Kysely. Its classes keep everything in private fields, and are reachable only through their instances. */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';

@@ -2,7 +2,7 @@
  * Tracks MikroORM. It runs on Knex, Kysely or the MongoDB driver, whose adapter shares the transaction and reports the
  * details. This one makes the transaction known to the caller, because MikroORM reaches that library only later.
  */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { endCommit, runCommit, watchForLateCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginThrough,

@@ -2,7 +2,7 @@
  * Detects that the server has ended a forgotten transaction. A MongoDB transaction has no connection of its own: the
  * server aborts it after `transactionLifetimeLimitSeconds` or a failover, and tells nobody.
  */
-import { systemClock, type Clock, type Timer } from '../../../common/clock.js';
+import { systemClock, type Clock, type Timer } from '../../../common/time/clock.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import type { Session } from './mongodb-session.js';
 

@@ -1,5 +1,5 @@
 /** Tracks the MongoDB driver. Every transaction belongs to a session, and `withTransaction` uses the manual methods. */
-import { onSettled, type Failure } from '../../../common/on-settled.js';
+import { onSettled, type Failure } from '../../../common/async/on-settled.js';
 import { callerContext, type Opening } from '../../../core/boundaries/caller-context.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';

@@ -2,7 +2,7 @@
  * Tracks the `TransactionHost` of @nestjs-cls/transactional, with any adapter. A tracked library beneath it shares the
  * transaction, and reports the details.
  */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { activeTransactions, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
 import { PATCHES } from '../../../nest/patching/patches.js';

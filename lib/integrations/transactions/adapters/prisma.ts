@@ -3,7 +3,7 @@
  * proxies that inherit from the generated class. A batch runs no application code, so it needs no tracking.
  */
 import { isProxy } from 'node:util/types';
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';

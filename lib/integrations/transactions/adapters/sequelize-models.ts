@@ -1,5 +1,5 @@
 /** Recognizes the transaction of `findOrCreate`, the only one that Sequelize begins and ends by itself. */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
 import { confine } from '../../../core/context/scope-storage.js';
 import { PATCHES } from '../../../nest/patching/patches.js';

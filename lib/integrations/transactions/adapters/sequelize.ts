@@ -1,6 +1,6 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
-import type { AsyncSlot } from '../../../common/async-storage.js';
-import { onSettled } from '../../../common/on-settled.js';
+import type { AsyncSlot } from '../../../common/async/async-storage.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';

@@ -1,5 +1,5 @@
 /** Recognizes the transactions that one TypeORM method both begins and ends, such as that of `save()`. */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';

@@ -1,5 +1,5 @@
 /** Tracks TypeORM, and with it typeorm-transactional. Every transaction runs on a query runner. */
-import { onSettled } from '../../../common/on-settled.js';
+import { onSettled } from '../../../common/async/on-settled.js';
 import { endCommit, runCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginLibraryTransaction,

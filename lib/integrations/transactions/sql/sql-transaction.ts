@@ -1,4 +1,4 @@
-import { onSettled, type Failure } from '../../../common/on-settled.js';
+import { onSettled, type Failure } from '../../../common/async/on-settled.js';
 import { TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
 import type { Scope } from '../../../core/context/context.js';

@@ -1,5 +1,5 @@
 /** The replicated state machine that derives a job's runs and schedule from its log. */
-import { evictOldest } from '../../../common/evict-oldest.js';
+import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import { isAudited, isOneOff, type JobPlan } from '../../definitions/job-plan.js';
 import type { RunRequest } from '../../definitions/run-request.js';
 import type { JobData, PendingRun, StoredRun } from './job-data.js';

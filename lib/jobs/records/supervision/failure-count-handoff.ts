@@ -1,4 +1,4 @@
-import { settledWithin } from '../../../common/timeouts.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import { UNCOUNTED_LOG } from '../job-log-store.js';
 import type { JobRecord } from '../job-views.js';
 import type { RunRecorder } from '../run-recorder.js';

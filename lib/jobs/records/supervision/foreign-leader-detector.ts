@@ -4,7 +4,7 @@ import type { RunRecorder } from '../run-recorder.js';
 import { replicaName } from '../state/run-id.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { groupMemberOf, type UnrecordedRuns } from './unrecorded-runs.js';
-import { WarnOnce } from '../../../common/warn-once.js';
+import { WarnOnce } from '../../../common/errors/warn-once.js';
 
 /** How long the leader may lack a job before the warning, if it declares jobs that this instance does not have. */
 const OTHER_APPLICATION_MS = 30_000;

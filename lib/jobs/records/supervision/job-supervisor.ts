@@ -1,9 +1,9 @@
 /** The background loop that sends heartbeats, and finds the runs that are due, crashed or missed. */
-import { nextTurn } from '../../../common/native-scheduling.js';
-import { Backoff } from '../../../common/backoff.js';
-import { errorMessage } from '../../../common/errors.js';
-import { PollLoop } from '../../../common/poll-loop.js';
-import { WarnOnce } from '../../../common/warn-once.js';
+import { nextTurn } from '../../../common/async/native-scheduling.js';
+import { Backoff } from '../../../common/time/backoff.js';
+import { errorMessage } from '../../../common/errors/errors.js';
+import { PollLoop } from '../../../common/time/poll-loop.js';
+import { WarnOnce } from '../../../common/errors/warn-once.js';
 import type { JobDefinition } from '../../definitions/job-definition.js';
 import { outsideOfRuns, type RunScope } from '../../run-scope.js';
 import { wallNowMs } from '../../wall-clock.js';

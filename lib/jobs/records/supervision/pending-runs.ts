@@ -1,4 +1,4 @@
-import { WarnOnce } from '../../../common/warn-once.js';
+import { WarnOnce } from '../../../common/errors/warn-once.js';
 import { excludesOwnRuns, hasOverlapLock, type JobDefinition } from '../../definitions/job-definition.js';
 import { overlapKey } from '../../definitions/tick-key.js';
 import type { RunRequest } from '../../definitions/run-request.js';

@@ -1,4 +1,4 @@
-import { Batcher } from '../../../common/batcher.js';
+import { Batcher } from '../../../common/async/batcher.js';
 import { sendConfiningDenial } from '../../../storage/documents/confine-denial.js';
 import type { DocumentCollection, DocumentSnapshot } from '../../../spi/document-link.js';
 

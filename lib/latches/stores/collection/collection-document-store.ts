@@ -1,6 +1,6 @@
 /** Updates latch, barrier and counter documents atomically in MongoDB, ZooKeeper or etcd. */
-import type { CallerTimeout } from '../../../common/batcher.js';
-import { pause, settledWithin } from '../../../common/timeouts.js';
+import type { CallerTimeout } from '../../../common/async/batcher.js';
+import { pause, settledWithin } from '../../../common/time/timeouts.js';
 import { ExpiringCollection } from '../../../storage/documents/expiring-collection.js';
 import { COUNTER_COLLECTION, type CounterCollection } from '../../../spi/counter-collection.js';
 import type { DocumentLink } from '../../../spi/document-link.js';

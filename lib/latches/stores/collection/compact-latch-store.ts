@@ -1,4 +1,4 @@
-import { evictOldest } from '../../../common/evict-oldest.js';
+import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import type { AddResult, Arrival, BarrierStatus } from '../../latch-store.js';
 import { COUNTER_PREFIX, DocumentLatchStore, shortId } from '../documents/document-latch-store.js';
 import type { WatchTopic } from '../../topic-emitter.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { evictOldest } from '../../../common/evict-oldest.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { evictOldest } from '../../../common/collections/evict-oldest.js';
 
 /** A quarter of the default `callTimeout`. */
 const MAX_DELAY_MS = 250;

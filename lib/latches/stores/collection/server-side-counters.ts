@@ -1,4 +1,4 @@
-import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
+import { Batcher, type CallerTimeout } from '../../../common/async/batcher.js';
 import type { CounterCollection, StoredCounter } from '../../../spi/counter-collection.js';
 import type { AddResult } from '../../latch-store.js';
 import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';

@@ -1,4 +1,4 @@
-import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
+import { Batcher, type CallerTimeout } from '../../../common/async/batcher.js';
 import { isDocumentTooLarge } from '../../../storage/documents/expiring-collection.js';
 import { CONFLICT, retryOnConflict } from '../../../storage/documents/retry-on-conflict.js';
 import type { LatchMembers, NewDocument, Rule } from './atomic-document-store.js';

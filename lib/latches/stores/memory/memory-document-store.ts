@@ -1,6 +1,6 @@
 /** The in-memory document store for latches, barriers and counters. */
-import { queueMicrotask } from '../../../common/native-scheduling.js';
-import type { Clock } from '../../../common/clock.js';
+import { queueMicrotask } from '../../../common/async/native-scheduling.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { MemoryLink } from '../../../spi/server-link.js';
 import type { TopicEmitter } from '../../topic-emitter.js';
 import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';

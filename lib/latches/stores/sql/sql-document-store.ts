@@ -1,6 +1,6 @@
 /** Updates latch, barrier and counter documents atomically in PostgreSQL or MySQL. */
 import { randomBytes } from 'node:crypto';
-import type { CallerTimeout } from '../../../common/batcher.js';
+import type { CallerTimeout } from '../../../common/async/batcher.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import { DIALECTS } from '../../../storage/sql/dialect.js';
 import { notificationTo, notifierOf, type Notify } from '../../../storage/sql/notifications.js';

@@ -1,5 +1,5 @@
 /** One in-memory queue, with the same semantics as the Redis scripts. */
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type {
   NewMessage,
   PushReceipt,

@@ -1,5 +1,5 @@
 import { BackendError } from '../../../spi/backend-error.js';
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { RequestId } from '../../queue-store.js';
 
 const RETENTION_MS = 60_000;

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../common/clock.js';
-import { queueMicrotask } from '../../../common/native-scheduling.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { queueMicrotask } from '../../../common/async/native-scheduling.js';
 import type { QueueListener } from '../../queue-store.js';
 
 export type WaitingConsumer = Pick<QueueListener, 'wake'>;

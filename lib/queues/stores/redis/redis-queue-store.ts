@@ -1,5 +1,5 @@
 /** The Redis queue store: one Lua script per operation. `state.lua` documents the keys. */
-import { Memo } from '../../../common/memo.js';
+import { Memo } from '../../../common/collections/memo.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';

@@ -1,6 +1,6 @@
 /** Wakes the consumers of SQL queues: with notifications on PostgreSQL, and otherwise by making them poll. */
 import { randomBytes } from 'node:crypto';
-import { evictOldest } from '../../../common/evict-oldest.js';
+import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import { notificationTo, notifierOf, type Notify } from '../../../storage/sql/notifications.js';
 import type { QueueListener, ReceiveResponse } from '../../queue-store.js';

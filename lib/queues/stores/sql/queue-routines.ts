@@ -5,7 +5,7 @@ import { provide, provideTable, type FallbackLink } from '../../../storage/sql/s
 import { migrationCommand } from '../../../storage/sql/schema/migration-command.js';
 import { mayLackSchema, TRANSIENT_REFUSALS } from '../../../storage/sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import {
   entryRoutines,
   queueRoutineGroups,

@@ -1,6 +1,6 @@
 /** The in-memory signal store, shared by all services on one memory server. */
-import { queueMicrotask } from '../../../common/native-scheduling.js';
-import type { Clock } from '../../../common/clock.js';
+import { queueMicrotask } from '../../../common/async/native-scheduling.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { MessageListener, MemoryLink } from '../../../spi/server-link.js';
 import type { Address } from '../../signal-envelope.js';
 import { matches } from '../../signal-name.js';

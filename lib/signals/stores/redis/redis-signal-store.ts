@@ -1,6 +1,6 @@
 /** The Redis signal store. `sync.lua` documents the keys. */
-import { realDelay } from '../../../common/native-scheduling.js';
-import type { Clock } from '../../../common/clock.js';
+import { realDelay } from '../../../common/async/native-scheduling.js';
+import type { Clock } from '../../../common/time/clock.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { ChannelSubscription, MessageListener, RedisLink } from '../../../spi/server-link.js';
 import { scripts } from './scripts.generated.js';

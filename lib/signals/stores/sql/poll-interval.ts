@@ -1,6 +1,6 @@
 /** Chooses how often a subscriber polls for signals. */
-import { backoffMs } from '../../../common/backoff.js';
-import type { Clock } from '../../../common/clock.js';
+import { backoffMs } from '../../../common/time/backoff.js';
+import type { Clock } from '../../../common/time/clock.js';
 
 const BACKOFF = { initialMs: 25, maxMs: 250 };
 /** With notifications, polling only covers lost ones. */

@@ -1,5 +1,5 @@
 /** Writes signals to the subscribers' inboxes and collects their acknowledgements. */
-import type { CallerTimeout } from '../../../common/batcher.js';
+import type { CallerTimeout } from '../../../common/async/batcher.js';
 import { notificationTo } from '../../../storage/sql/notifications.js';
 import type { Bind } from '../../../storage/sql/statements.js';
 import type { Address } from '../../signal-envelope.js';

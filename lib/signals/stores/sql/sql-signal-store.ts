@@ -1,10 +1,10 @@
 /** The signal store for PostgreSQL and MySQL. */
 import { randomBytes } from 'node:crypto';
 import type { Bind } from '../../../storage/sql/statements.js';
-import { settledWithin } from '../../../common/timeouts.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import type { CallerTimeout } from '../../../common/batcher.js';
-import type { Clock } from '../../../common/clock.js';
+import type { CallerTimeout } from '../../../common/async/batcher.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
 import type { Address } from '../../signal-envelope.js';
 import type { PublishRequest, SyncResponse, SignalStore, SyncRequest } from '../../signal-store.js';

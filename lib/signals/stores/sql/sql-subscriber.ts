@@ -1,5 +1,5 @@
 import type { Bind } from '../../../storage/sql/statements.js';
-import type { Clock } from '../../../common/clock.js';
+import type { Clock } from '../../../common/time/clock.js';
 import type { Address } from '../../signal-envelope.js';
 import type { SyncRequest } from '../../signal-store.js';
 import { listOf, slicesOf, type SignalSqlExecutor } from './signal-sql-executor.js';

@@ -1,4 +1,4 @@
-import { Batcher, type CallerTimeout } from '../../../common/batcher.js';
+import { Batcher, type CallerTimeout } from '../../../common/async/batcher.js';
 import type { Bind } from '../../../storage/sql/statements.js';
 import { listOf, type SignalSqlExecutor } from './signal-sql-executor.js';
 

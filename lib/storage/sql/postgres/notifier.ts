@@ -1,7 +1,7 @@
 /** Sends PostgreSQL notifications apart from the commits that cause them. */
-import { Batcher } from '../../../common/batcher.js';
-import type { Clock } from '../../../common/clock.js';
-import { settledWithin } from '../../../common/timeouts.js';
+import { Batcher } from '../../../common/async/batcher.js';
+import type { Clock } from '../../../common/time/clock.js';
+import { settledWithin } from '../../../common/time/timeouts.js';
 import type { SqlLink, SqlNotification } from '../../../spi/server-link.js';
 
 /** The server rejects the whole statement if a channel or payload has more bytes. */

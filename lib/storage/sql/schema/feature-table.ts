@@ -1,5 +1,5 @@
 /** Creates the missing tables and routines of a feature and verifies access to them. */
-import { joinedLines } from '../../../common/errors.js';
+import { joinedLines } from '../../../common/errors/errors.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { isBlocked, mayLackSchema } from '../rejection-reasons.js';

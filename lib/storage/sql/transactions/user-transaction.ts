@@ -1,5 +1,5 @@
 /** Runs the statements of an outbox in a user-supplied database transaction. */
-import { LockConfigurationError } from '../../../common/errors.js';
+import { LockConfigurationError } from '../../../common/errors/errors.js';
 import { connectionOf } from './transaction-clients.js';
 
 /** Rejects with the driver's error. */

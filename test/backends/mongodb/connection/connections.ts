@@ -1,7 +1,7 @@
 import { timingFailure } from '../../../../lib/testing/contract/overload-detector.js';
 import { MongodbConnection } from '../../../../lib/backends/mongodb/connection/mongodb-connection.js';
 import { settingsOf, type MongodbOptions } from '../../../../lib/backends/mongodb/mongodb-settings.js';
-import { systemClock } from '../../../../lib/common/clock.js';
+import { systemClock } from '../../../../lib/common/time/clock.js';
 import type { BackendError } from '../../../../lib/spi/backend-error.js';
 import { failure } from '../../../support/failure.js';
 

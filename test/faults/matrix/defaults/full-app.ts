@@ -19,8 +19,8 @@ import {
 import { LatchModule } from 'nestjs-interlock/latches';
 import { Consumes, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, type Signal } from 'nestjs-interlock/signals';
-import { systemClock } from '../../../../lib/common/clock.js';
-import { retry } from '../../../../lib/common/retry.js';
+import { systemClock } from '../../../../lib/common/time/clock.js';
+import { retry } from '../../../../lib/common/time/retry.js';
 
 /** The period of every recurring job. */
 export const TICK_MS = 2_000;

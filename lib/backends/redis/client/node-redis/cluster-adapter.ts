@@ -1,8 +1,8 @@
 /** Adapts a user-supplied node-redis cluster client to the ioredis `Cluster` interface. */
 import { EventEmitter } from 'node:events';
-import { realDelay } from '../../../../common/native-scheduling.js';
-import type { Clock } from '../../../../common/clock.js';
-import { setResponseTimer, within } from '../../../../common/timeouts.js';
+import { realDelay } from '../../../../common/async/native-scheduling.js';
+import type { Clock } from '../../../../common/time/clock.js';
+import { setResponseTimer, within } from '../../../../common/time/timeouts.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
 import type { KnownOptions, RedisCluster } from '../redis-client.js';

@@ -1,7 +1,7 @@
 /** Asks Sentinels or cluster nodes about the topology, when any of them may be unresponsive. */
-import { CombinedSignal, onceAborted } from '../../../../common/abort.js';
-import type { Clock } from '../../../../common/clock.js';
-import { settledWithin, within } from '../../../../common/timeouts.js';
+import { CombinedSignal, onceAborted } from '../../../../common/async/abort.js';
+import type { Clock } from '../../../../common/time/clock.js';
+import { settledWithin, within } from '../../../../common/time/timeouts.js';
 import { codeOf, messageOf } from '../../redis-error.js';
 import type { ServerAddress } from '../redis-client.js';
 import type { NodeRedisOptions } from './node-redis-client.js';

@@ -1,5 +1,5 @@
 /** Adapts a user-supplied node-redis connection to the ioredis interface. */
-import type { Clock } from '../../../../common/clock.js';
+import type { Clock } from '../../../../common/time/clock.js';
 import type { KnownOptions, ServerAddress } from '../redis-client.js';
 import { knownOptionsOf, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisSingle } from './node-redis-client.js';

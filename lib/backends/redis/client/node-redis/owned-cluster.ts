@@ -1,6 +1,6 @@
 /** A cluster client made of node-redis connections that this library owns. */
 import { EventEmitter } from 'node:events';
-import { pause, settledWithin } from '../../../../common/timeouts.js';
+import { pause, settledWithin } from '../../../../common/time/timeouts.js';
 import { reconnectDelayMs } from '../../../shared/connection/reconnect-delay.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';

@@ -1,6 +1,6 @@
 /** A node-redis connection that this library opens, reconnects and closes. */
-import type { Clock, Timer } from '../../../../common/clock.js';
-import { noResponse, setResponseTimer } from '../../../../common/timeouts.js';
+import type { Clock, Timer } from '../../../../common/time/clock.js';
+import { noResponse, setResponseTimer } from '../../../../common/time/timeouts.js';
 import type { KnownOptions, ServerAddress } from '../redis-client.js';
 import { duplicateOptions, knownOptionsOf, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisOptions, NodeRedisSingle } from './node-redis-client.js';

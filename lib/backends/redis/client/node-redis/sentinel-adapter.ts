@@ -1,6 +1,6 @@
 /** Adapts a user-supplied node-redis Sentinel client to the ioredis interface. */
-import { realDelay } from '../../../../common/native-scheduling.js';
-import type { Clock } from '../../../../common/clock.js';
+import { realDelay } from '../../../../common/async/native-scheduling.js';
+import type { Clock } from '../../../../common/time/clock.js';
 import { knownOptionsOfSentinels, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisSentinel, NodeRedisSingle } from './node-redis-client.js';
 import { NodeRedisAdapter } from './node-redis-adapter.js';

@@ -1,4 +1,4 @@
-import { evictOldest } from '../../../../common/evict-oldest.js';
+import { evictOldest } from '../../../../common/collections/evict-oldest.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 
 /** Bounds the memory for documents that are no longer read, such as those of removed jobs. */

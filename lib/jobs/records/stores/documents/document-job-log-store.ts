@@ -1,4 +1,4 @@
-import { chunksOf } from '../../../../common/chunks.js';
+import { chunksOf } from '../../../../common/collections/chunks.js';
 import type { DocumentLink } from '../../../../spi/document-link.js';
 import {
   REPLICA_LOG,

@@ -1,6 +1,6 @@
 import { ExpiringCollection } from '../../../../storage/documents/expiring-collection.js';
 import { CONFLICT, retryOnConflict } from '../../../../storage/documents/retry-on-conflict.js';
-import { errorMessage } from '../../../../common/errors.js';
+import { errorMessage } from '../../../../common/errors/errors.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import {
   hasChanged,

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { errorMessage } from '../../../../common/errors.js';
+import { errorMessage } from '../../../../common/errors/errors.js';
 import { CONFLICT, retryOnConflict } from '../../../../storage/documents/retry-on-conflict.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import { REPLICA_LOG, type ExchangeResult, type JobStoreContext } from '../../job-log-store.js';

@@ -1,5 +1,5 @@
 /** Stores job logs in PostgreSQL or MySQL. */
-import { joinedLines } from '../../../../common/errors.js';
+import { joinedLines } from '../../../../common/errors/errors.js';
 import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
 import { mayLackSchema } from '../../../../storage/sql/rejection-reasons.js';
 import { bindNamed, type NamedValues } from '../../../../storage/sql/statements.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../../common/clock.js';
+import type { Clock } from '../../../../common/time/clock.js';
 import type { DocumentLink } from '../../../../spi/document-link.js';
 import type { ScheduleStore } from '../../schedule-store.js';
 import { IndexedScheduleStore, SCHEDULE_INDEXES } from './indexed-schedule-store.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../../common/clock.js';
+import type { Clock } from '../../../../common/time/clock.js';
 import { afterPartialWrite } from '../../../../storage/documents/partial-write.js';
 import { BackendError } from '../../../../spi/backend-error.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';

@@ -1,4 +1,4 @@
-import { chunksOf } from '../../../../common/chunks.js';
+import { chunksOf } from '../../../../common/collections/chunks.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import { DocumentCache, type CachedDocument } from '../../../records/stores/documents/document-cache.js';
 import type { ScheduleRow } from '../../schedule-store.js';

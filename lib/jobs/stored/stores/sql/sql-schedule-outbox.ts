@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { Lazy } from '../../../../common/lazy.js';
+import { Lazy } from '../../../../common/async/lazy.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
 import { DIALECTS, type SqlDialect } from '../../../../storage/sql/dialect.js';
 import { SCHEDULES, scheduleApplyRoutine } from '../../../../storage/sql/schema/schedules.js';

@@ -1,4 +1,4 @@
-import { Lazy } from '../../../../common/lazy.js';
+import { Lazy } from '../../../../common/async/lazy.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
 import { DIALECTS, type ByKind, type SqlDialect } from '../../../../storage/sql/dialect.js';
 import { SCHEDULES, scheduleRoutine } from '../../../../storage/sql/schema/schedules.js';

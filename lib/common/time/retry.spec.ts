@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Clock } from './clock.js';
-import { LockUnavailableError } from './errors.js';
+import { LockUnavailableError } from '../errors/errors.js';
 import { retry, retryOutcome, type RetryPolicy } from './retry.js';
 
 /** Its clock jumps to each timer. */

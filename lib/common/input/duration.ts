@@ -1,6 +1,6 @@
 /** Parses and validates durations. */
-import { LockConfigurationError, show } from './errors.js';
-import { Memo } from './memo.js';
+import { LockConfigurationError, show } from '../errors/errors.js';
+import { Memo } from '../collections/memo.js';
 
 /**
  * Integer milliseconds, or a string: `'30s'`, `'1.5 hours'`, `'1h30m'`, or an ISO 8601 duration without years

@@ -1,6 +1,6 @@
 /** The response timer of `timeouts.ts` for hot paths: many requests with the same limit share one timer. */
 import type { Clock, Timer } from './clock.js';
-import { LinkedList, type Link } from './linked-list.js';
+import { LinkedList, type Link } from '../collections/linked-list.js';
 import { TIMEOUT_DEFERRAL_MS } from './timeouts.js';
 
 /** The entry of one request. */

@@ -1,7 +1,7 @@
 /** Serializes a payload that must survive JSON unchanged. */
 import { types } from 'node:util';
 import { binaryLengthOf } from './binary-length.js';
-import { LockConfigurationError, errorMessage, quote, show } from './errors.js';
+import { LockConfigurationError, errorMessage, quote, show } from '../errors/errors.js';
 
 /**
  * @param refusal the start of the error message

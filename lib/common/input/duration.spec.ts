@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { durationMs, type Duration } from './duration.js';
-import { LockConfigurationError } from './errors.js';
+import { LockConfigurationError } from '../errors/errors.js';
 
 const LIMITS = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 const parse = (value: unknown): number => durationMs('wait', value, LIMITS);

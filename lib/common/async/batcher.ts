@@ -1,6 +1,6 @@
 /** Combines concurrent operations into shared requests, without delaying an operation that is alone. */
-import type { Clock, Timer } from './clock.js';
-import { noResponse, setResponseTimer } from './timeouts.js';
+import type { Clock, Timer } from '../time/clock.js';
+import { noResponse, setResponseTimer } from '../time/timeouts.js';
 import { nextTick } from './native-scheduling.js';
 
 /** The timeout of the callers that add items. */

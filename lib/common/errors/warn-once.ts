@@ -1,4 +1,4 @@
-import { evictOldest } from './evict-oldest.js';
+import { evictOldest } from '../collections/evict-oldest.js';
 
 const MAX_IDS = 1_000;
 

@@ -1,4 +1,4 @@
-import { isObject } from './reflection.js';
+import { isObject } from '../reflection.js';
 
 interface Entry<Resolved> {
   readonly names: readonly string[];

@@ -1,5 +1,5 @@
 /** Validators for the options of any feature. */
-import { LockConfigurationError, show } from './errors.js';
+import { LockConfigurationError, show } from '../errors/errors.js';
 import { coerceOptions } from './option-values.js';
 
 /** These options are accepted, but messages do not offer them. */

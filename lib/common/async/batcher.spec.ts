@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { sleep } from './timeouts.js';
+import { sleep } from '../time/timeouts.js';
 import { Batcher, type BatcherOptions } from './batcher.js';
 
 function doubler(options: Partial<BatcherOptions<number, number>> = {}) {

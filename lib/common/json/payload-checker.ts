@@ -1,7 +1,7 @@
 /** Detects payload content that JSON would drop or change. */
 import { types } from 'node:util';
-import { LockConfigurationError, quote, show } from './errors.js';
-import { WarnOnce } from './warn-once.js';
+import { LockConfigurationError, quote, show } from '../errors/errors.js';
+import { WarnOnce } from '../errors/warn-once.js';
 
 const MAX_DEPTH = 100;
 const MAX_LOSSES = 100;

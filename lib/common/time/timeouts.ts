@@ -1,6 +1,6 @@
 /** Bounded waits on an injected clock. */
 import type { Clock, Timer } from './clock.js';
-import { forgetAbort, onceAborted } from './abort.js';
+import { forgetAbort, onceAborted } from '../async/abort.js';
 
 /**
  * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockKeyError } from './errors.js';
+import { LockConfigurationError, LockKeyError } from '../errors/errors.js';
 import { canonicalKey, checkPrefix, KeyResolver } from './key.js';
-import { HOSTILE_KEYS } from '../../test/support/backends/hostile-keys.js';
-import { setUp } from '../../test/support/apps/rig.js';
+import { HOSTILE_KEYS } from '../../../test/support/backends/hostile-keys.js';
+import { setUp } from '../../../test/support/apps/rig.js';
 
 describe('keys', () => {
   it('distinct keys stay distinct, whatever a server does with case, Unicode forms and length', () => {

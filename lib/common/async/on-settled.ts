@@ -1,4 +1,4 @@
-import { isObject } from './reflection.js';
+import { isObject } from '../reflection.js';
 
 export interface Failure {
   readonly error: unknown;

@@ -1,7 +1,7 @@
 /** Retries idempotent server requests with exponential backoff, within a time budget. */
 import { backoffMs, type BackoffPolicy } from './backoff.js';
 import type { Clock } from './clock.js';
-import { LockUnavailableError } from './errors.js';
+import { LockUnavailableError } from '../errors/errors.js';
 import { pause } from './timeouts.js';
 
 export interface RetryPolicy {

@@ -1,7 +1,7 @@
 /** Validates lock keys and converts them to the canonical form that backends store. */
 import { createHash } from 'node:crypto';
-import { LockConfigurationError, LockKeyError, show } from './errors.js';
-import { Memo } from './memo.js';
+import { LockConfigurationError, LockKeyError, show } from '../errors/errors.js';
+import { Memo } from '../collections/memo.js';
 
 /** Characters that no backend needs to escape. `~` is reserved for shortened keys. */
 const PLAIN = /^[A-Za-z0-9_.:/@-]{1,200}$/;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { ManualClock } from '../testing/manual-clock.js';
+import { ManualClock } from '../../testing/manual-clock.js';
 import { finishedWithin, settledWithin, within } from './timeouts.js';
 
 type Limit = (clock: ManualClock, limitMs: number, response: Promise<unknown>) => Promise<boolean>;
