@@ -4,10 +4,10 @@ import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { durationMs, type Duration } from '../common/input/duration.js';
-import { checkQueue } from './queue-name.js';
-import { checkCount, VISIBILITY } from './queue-settings.js';
+import { checkQueue } from './input/queue-name.js';
+import { checkCount, VISIBILITY } from './input/queue-settings.js';
 import { queueServiceToken } from './queue.tokens.js';
-import { checkBackoff } from './redelivery-backoff.js';
+import { checkBackoff } from './input/redelivery-backoff.js';
 import { recordDeclaration } from '../nest/discovery/declared-options.js';
 
 /** The options of `@Consumes`. */

@@ -7,7 +7,7 @@ import { CallRunner } from '../core/requests/outcome.js';
 import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
 import { rootOf, type RuntimeContext } from '../runtime/runtime-context.js';
 import { QueueRuntime } from './queue-runtime.js';
-import type { QueueSettingsResolver } from './queue-settings.js';
+import type { QueueSettingsResolver } from './input/queue-settings.js';
 import type { QueueContext } from './request-sender.js';
 
 export class QueueLifecycle {

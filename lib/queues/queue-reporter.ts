@@ -1,7 +1,7 @@
 import type { Failure } from '../core/requests/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { LockUnavailableError } from '../common/errors/errors.js';
-import type { ResolvedQueue } from './queue-settings.js';
+import type { ResolvedQueue } from './input/queue-settings.js';
 import type { RejectResponse } from './queue-store.js';
 
 /** Reports what no caller of a queue would see, through the log, events and health. */

@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
-import { QueueSettingsResolver, type QueueSettings } from './queue-settings.js';
+import { QueueSettingsResolver, type QueueSettings } from './input/queue-settings.js';
 import { QueueService } from './queue.service.js';
 import { queueServiceToken } from './queue.tokens.js';
 

@@ -16,23 +16,23 @@ import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import type { Duration } from '../common/input/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors/errors.js';
-import { Consumers } from './consumers.js';
-import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
-import { storedReasonOf, type Message } from './message.js';
-import { listMessages, type ListMessagesOptions, type QueuedMessagePage } from './message-list.js';
-import { MessageProducer } from './message-producer.js';
-import type { PrefetchBuffer } from './prefetch-buffer.js';
-import { unavailable } from './push-batcher.js';
-import type { PushAllOptions, Pushed, PushedMessage, PushOptions } from './push-options.js';
+import { Consumers } from './consume/consumers.js';
+import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './listing/dead-letter-list.js';
+import { storedReasonOf, type Message } from './receive/message.js';
+import { listMessages, type ListMessagesOptions, type QueuedMessagePage } from './listing/message-list.js';
+import { MessageProducer } from './push/message-producer.js';
+import type { PrefetchBuffer } from './consume/prefetch-buffer.js';
+import { unavailable } from './push/push-batcher.js';
+import type { PushAllOptions, Pushed, PushedMessage, PushOptions } from './input/push-options.js';
 import { QueueFullError } from './queue-errors.js';
 import { QueueLifecycle } from './queue-lifecycle.js';
-import { isDeadLetterQueue } from './queue-name.js';
+import { isDeadLetterQueue } from './input/queue-name.js';
 import {
   checkCount,
   QueueSettingsResolver,
   type QueueSettings,
   type ResolvedQueue,
-} from './queue-settings.js';
+} from './input/queue-settings.js';
 import type { QueueCounts } from './queue-store.js';
 import { queueServiceToken } from './queue.tokens.js';
 import {
@@ -43,13 +43,13 @@ import {
   visibilityOf,
   type PopOptions,
   type TakeOptions,
-} from './receive-options.js';
+} from './input/receive-options.js';
 import { unsent } from './request-sender.js';
 import type { QueueRuntime, RejectOutcome } from './queue-runtime.js';
 import { openFeature } from '../runtime/open-feature.js';
 import { inputWarningsOf, type InputWarnings } from '../core/input/input-warnings.js';
 import { watchedAtStartup } from '../runtime/startup-waits.js';
-import { checkQueueSettings } from './input-checks.js';
+import { checkQueueSettings } from './input/input-checks.js';
 
 /** Options of `QueueService.redrive`. */
 export interface RedriveOptions {

@@ -36,7 +36,7 @@ import { checkTelemetryOptions } from '../../lib/integrations/opentelemetry/inst
 import { tickSettings } from '../../lib/jobs/definitions/tick-settings.js';
 import { ElectionConfig } from '../../lib/leadership/leadership-settings.js';
 import { splitOptions } from '../../lib/locks/invocation/guarded-call.js';
-import { QueueSettingsResolver } from '../../lib/queues/queue-settings.js';
+import { QueueSettingsResolver } from '../../lib/queues/input/queue-settings.js';
 import { shardSettings } from '../../lib/sharding/shard-settings.js';
 import { ConcurrencyProbe, guardedApp } from '../support/apps/guarded-app.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { losslessJson } from '../../lib/common/json/lossless-json.js';
-import { createMessage } from '../../lib/queues/push-options.js';
-import type { ResolvedQueue } from '../../lib/queues/queue-settings.js';
+import { createMessage } from '../../lib/queues/input/push-options.js';
+import type { ResolvedQueue } from '../../lib/queues/input/queue-settings.js';
 
 const messageOf = (data: unknown): string => createMessage('id', data, undefined, {} as ResolvedQueue).data;
 

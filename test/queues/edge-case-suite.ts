@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { checkQueue } from '../../lib/queues/queue-name.js';
+import { checkQueue } from '../../lib/queues/input/queue-name.js';
 import type { NewMessage, Delivery, Settlement, QueueRules } from '../../lib/queues/queue-store.js';
 import type { SqlLink } from '../../lib/spi/server-link.js';
 import { until } from '../support/until.js';

@@ -4,7 +4,7 @@ import pg from 'pg';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import type { NewMessage, QueueRules } from '../../lib/queues/queue-store.js';
-import type { QueueTransaction } from '../../lib/queues/queue-transaction.js';
+import type { QueueTransaction } from '../../lib/queues/input/queue-transaction.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';

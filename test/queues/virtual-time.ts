@@ -6,7 +6,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore } from '../../lib/queues/queue-store.js';
-import type { QueueTransaction } from '../../lib/queues/queue-transaction.js';
+import type { QueueTransaction } from '../../lib/queues/input/queue-transaction.js';
 import { DIALECTS } from '../../lib/storage/sql/dialect.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/time/clock.js';

@@ -2,7 +2,7 @@
 import { chunksOf } from '../../common/collections/chunks.js';
 import { quote, show } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
-import { isListedState, LIST_METHODS, type QueuedMessage } from '../../queues/message-list.js';
+import { isListedState, LIST_METHODS, type QueuedMessage } from '../../queues/listing/message-list.js';
 import type { QueueCounts } from '../../queues/queue-store.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { msText, table, type CommandIo } from '../command-io.js';

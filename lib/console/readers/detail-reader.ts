@@ -1,5 +1,5 @@
 /** Serves the run details and message pages of the console. */
-import { isListedState, LIST_METHODS } from '../../queues/message-list.js';
+import { isListedState, LIST_METHODS } from '../../queues/listing/message-list.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { Clock } from '../../common/time/clock.js';
 import { LockConfigurationError } from '../../common/errors/errors.js';

@@ -1,6 +1,6 @@
 /** Reads queue statistics for the console. */
 import type { ServerAccess } from '../../core/server/server-access.js';
-import { HandlerTimeouts } from '../../queues/handler-timeouts.js';
+import { HandlerTimeouts } from '../../queues/consume/handler-timeouts.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { KINDS } from '../../queues/queue-runtime.js';
 import { chunksOf } from '../../common/collections/chunks.js';

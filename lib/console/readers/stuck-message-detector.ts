@@ -1,6 +1,6 @@
 /** Finds the message behind a queue that looks busy but makes no progress. */
-import { STUCK_HANDLER_MS, type HandlerTimeouts } from '../../queues/handler-timeouts.js';
-import type { QueuedMessage, QueuedMessagePage } from '../../queues/message-list.js';
+import { STUCK_HANDLER_MS, type HandlerTimeouts } from '../../queues/consume/handler-timeouts.js';
+import type { QueuedMessage, QueuedMessagePage } from '../../queues/listing/message-list.js';
 import type { QueueCounts } from '../../queues/queue-store.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { ellipsizeBytes } from '../display-values.js';

@@ -1,6 +1,6 @@
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { MemoryLink } from '../../../spi/server-link.js';
-import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
+import { deadLetterQueueOf, isDeadLetterQueue } from '../../input/queue-name.js';
 import type {
   PushResult,
   Batch,

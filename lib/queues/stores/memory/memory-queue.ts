@@ -30,7 +30,7 @@ import {
   encodeCause,
   encodePayload,
   withinBytes,
-} from '../../stored-format.js';
+} from '../stored-format.js';
 import { WaitingConsumers, type WaitingConsumer } from './waiting-consumers.js';
 import { MessageHeap, type StoredMessage } from './message-heap.js';
 import { listHeaps, type ListedHeap } from './message-pages.js';

@@ -1,6 +1,6 @@
 /** Pages through the heaps of an in-memory queue without changing them. */
 import type { ListCursor, ListedPage, MessageQuery } from '../../queue-store.js';
-import { decodePayload, withinBytes } from '../../stored-format.js';
+import { decodePayload, withinBytes } from '../stored-format.js';
 import type { MessageHeap, StoredMessage } from './message-heap.js';
 
 export interface ListedHeap {

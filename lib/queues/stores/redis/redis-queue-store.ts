@@ -4,7 +4,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
-import { isDeadLetterQueue, sourceQueueOf } from '../../queue-name.js';
+import { isDeadLetterQueue, sourceQueueOf } from '../../input/queue-name.js';
 import type {
   NewMessage,
   PushResult,
@@ -36,7 +36,7 @@ import {
   decodePushResults,
   encodeCause,
   encodePayload,
-} from '../../stored-format.js';
+} from '../stored-format.js';
 import { scripts } from './scripts.generated.js';
 
 const compose = (...parts: (keyof typeof scripts)[]): string => parts.map((part) => scripts[part]).join('\n');

@@ -3,7 +3,7 @@ import { queueNames, type QueueNames } from '../../../storage/sql/schema/queues/
 import { FIRST, PRIORITY } from '../../../storage/sql/schema/queues/tables.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { ListCursor, ListedMessage, ListedPage, MessageQuery } from '../../queue-store.js';
-import { decodePayload, withinBytes } from '../../stored-format.js';
+import { decodePayload, withinBytes } from '../stored-format.js';
 import { fromQueueRow, select, type Select } from './select.js';
 
 /** A listed message without its payload. `tieBreaker` is its id. */

@@ -6,7 +6,7 @@ import { preparedName } from '../../../storage/sql/statements.js';
 import { executorOf } from '../../../storage/sql/transactions/user-transaction.js';
 import type { SqlLink, SqlStep } from '../../../spi/server-link.js';
 import type { Batch, QueueRules } from '../../queue-store.js';
-import { withinBytes } from '../../stored-format.js';
+import { withinBytes } from '../stored-format.js';
 import { scripts as mysql } from './mysql/scripts.generated.js';
 import { scripts as postgres } from './postgres/scripts.generated.js';
 import type { QueueRoutines } from './queue-routines.js';

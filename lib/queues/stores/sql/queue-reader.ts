@@ -1,13 +1,7 @@
 import { DIALECTS, type SqlDialect } from '../../../storage/sql/dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../../queue-store.js';
-import {
-  deadLetterPage,
-  decodeCursor,
-  decodeDeath,
-  decodePayload,
-  withinBytes,
-} from '../../stored-format.js';
+import { deadLetterPage, decodeCursor, decodeDeath, decodePayload, withinBytes } from '../stored-format.js';
 import { queueNames, type QueueNames } from '../../../storage/sql/schema/queues/definitions.js';
 import { FIRST, PRIORITY } from '../../../storage/sql/schema/queues/tables.js';
 import { expand } from '../../../storage/sql/schema/queues/template.js';

@@ -18,7 +18,7 @@ import {
   decodePayload,
   encodeCause,
   encodePayload,
-} from '../../stored-format.js';
+} from '../stored-format.js';
 import type { RoutineValue } from './queue-routines.js';
 
 type Row = readonly RoutineValue[];

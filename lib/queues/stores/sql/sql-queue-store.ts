@@ -2,7 +2,7 @@
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { queueNames } from '../../../storage/sql/schema/queues/definitions.js';
-import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
+import { deadLetterQueueOf, isDeadLetterQueue } from '../../input/queue-name.js';
 import type {
   Batch,
   PushResult,
@@ -21,7 +21,7 @@ import type {
   RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
-import { decodePushResults, encodeCause } from '../../stored-format.js';
+import { decodePushResults, encodeCause } from '../stored-format.js';
 import { ConsumerWaker } from './consumer-waker.js';
 import { MessageLister } from './message-lister.js';
 import { MetadataSweeper } from './metadata-sweeper.js';

@@ -1,9 +1,9 @@
 /** Holds the messages that a `@Consumes` method has received ahead of its handlers. */
-import { setImmediate } from '../common/async/native-scheduling.js';
-import type { Message } from './message.js';
-import type { TimedDelivery } from './pending-receive.js';
-import type { PrefetchTarget } from './queue-receiver.js';
-import type { PrefetchedMessage, QueueHandle } from './queue-runtime.js';
+import { setImmediate } from '../../common/async/native-scheduling.js';
+import type { Message } from '../receive/message.js';
+import type { TimedDelivery } from '../receive/pending-receive.js';
+import type { PrefetchTarget } from '../receive/queue-receiver.js';
+import type { PrefetchedMessage, QueueHandle } from '../queue-runtime.js';
 
 /** No further messages are requested while the waiting payloads have this many characters. */
 const MAX_SIZE = 8_000_000;

@@ -1,16 +1,16 @@
 /** Receives and settles the messages of one queue. */
-import { nextTick } from '../common/async/native-scheduling.js';
-import { LinkedList } from '../common/collections/linked-list.js';
-import type { Failure, Outcome } from '../core/requests/outcome.js';
-import type { Timer } from '../common/time/clock.js';
-import { setResponseTimer } from '../common/time/timeouts.js';
+import { nextTick } from '../../common/async/native-scheduling.js';
+import { LinkedList } from '../../common/collections/linked-list.js';
+import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import type { Timer } from '../../common/time/clock.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 import type { IdlePoller } from './idle-poller.js';
 import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';
-import { unavailable } from './push-batcher.js';
-import type { QueueReporter } from './queue-reporter.js';
-import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';
-import type { Delivery, Settlement, QueueStore, ReceiveRequest, ReceiveResponse } from './queue-store.js';
-import { RequestSender, type QueueContext } from './request-sender.js';
+import { unavailable } from '../push/push-batcher.js';
+import type { QueueReporter } from '../queue-reporter.js';
+import { MAX_RESPONSE_BYTES, type ResolvedQueue } from '../input/queue-settings.js';
+import type { Delivery, Settlement, QueueStore, ReceiveRequest, ReceiveResponse } from '../queue-store.js';
+import { RequestSender, type QueueContext } from '../request-sender.js';
 import { MAX_RETRY_MS, SettlementQueue } from './settlement-queue.js';
 import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
 

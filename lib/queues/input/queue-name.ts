@@ -1,5 +1,5 @@
 /** Validates queue names and maps them to and from their dead-letter queues. */
-import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 
 /** The suffix does not count towards the limit, so that every queue has an addressable dead-letter queue. */
 const NAME = /^[A-Za-z0-9_./@:-]{1,100}(?::dead)?$/;

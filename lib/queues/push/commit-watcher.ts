@@ -1,10 +1,10 @@
 /** Wakes a consumer after a user's transaction has committed its pushes. */
-import { backoffMs } from '../common/time/backoff.js';
-import { PollLoop } from '../common/time/poll-loop.js';
-import { settledWithin } from '../common/time/timeouts.js';
-import type { Outcome } from '../core/requests/outcome.js';
-import type { QueueStore } from './queue-store.js';
-import type { QueueContext } from './request-sender.js';
+import { backoffMs } from '../../common/time/backoff.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import { settledWithin } from '../../common/time/timeouts.js';
+import type { Outcome } from '../../core/requests/outcome.js';
+import type { QueueStore } from '../queue-store.js';
+import type { QueueContext } from '../request-sender.js';
 
 const BACKOFF = { initialMs: 4, maxMs: 200 };
 /** How often consumers are asked to keep polling, and how long they are certain to. */

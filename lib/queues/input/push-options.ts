@@ -1,11 +1,11 @@
 /** Options of a push, and their validation. */
-import { assertKnownKeys, readOptions } from '../common/input/option-checks.js';
-import { optionNames } from '../common/input/option-names.js';
-import { binaryLengthOf } from '../common/json/binary-length.js';
-import { durationMs, type Duration } from '../common/input/duration.js';
-import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { assertKnownKeys, readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { binaryLengthOf } from '../../common/json/binary-length.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { NewMessage } from './queue-store.js';
+import type { NewMessage } from '../queue-store.js';
 import type { OrmTransaction, QueueTransaction } from './queue-transaction.js';
 
 /** Options of `QueueService.pushAll`. */

@@ -1,6 +1,6 @@
 /** The delay before a failed message is delivered again. */
-import { backoffMs, withJitter } from '../common/time/backoff.js';
-import { durationMs, type Duration } from '../common/input/duration.js';
+import { backoffMs, withJitter } from '../../common/time/backoff.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
 
 /** For a handler that throws, if no `backoff` is set. */
 export const DEFAULT_BACKOFF_MS = 1_000;

@@ -1,11 +1,11 @@
-import { flag, assertKnownKeys, readOptions } from '../common/input/option-checks.js';
-import { optionNames } from '../common/input/option-names.js';
-import { durationMs, type Duration } from '../common/input/duration.js';
-import { LockConfigurationError, show } from '../common/errors/errors.js';
+import { flag, assertKnownKeys, readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { checkQueue, isDeadLetterQueue } from './queue-name.js';
-import type { QueueRules } from './queue-store.js';
+import type { QueueRules } from '../queue-store.js';
 import { checkBackoff, STRICT_BACKOFF_MS } from './redelivery-backoff.js';
-import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
+import { outlastingLeaseMs, type FailoverSettings } from '../../spi/failover.js';
 
 /** Options of a queue. All processes that use the queue should use the same values. */
 export interface QueueOptions {

@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { RootContext } from '../common/async/root-context.js';
+import { RootContext } from '../../common/async/root-context.js';
 import { IdlePoller } from './idle-poller.js';
-import type { QueueStore } from './queue-store.js';
-import type { QueueContext } from './request-sender.js';
+import type { QueueStore } from '../queue-store.js';
+import type { QueueContext } from '../request-sender.js';
 
 function setUp() {
   const clock = new ManualClock(0);

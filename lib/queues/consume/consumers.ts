@@ -1,19 +1,19 @@
 /** The receive loops of `@Consumes` methods. */
-import { CombinedSignal, onceAborted } from '../common/async/abort.js';
-import { pause } from '../common/time/timeouts.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
-import type { NestProviders } from '../nest/discovery/nest-providers.js';
-import type { Clock } from '../common/time/clock.js';
-import type { Duration } from '../common/input/duration.js';
-import { errorMessage } from '../common/errors/errors.js';
+import { CombinedSignal, onceAborted } from '../../common/async/abort.js';
+import { pause } from '../../common/time/timeouts.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { markedMethods, type MarkedMethod } from '../../nest/discovery/marked-method.js';
+import type { NestProviders } from '../../nest/discovery/nest-providers.js';
+import type { Clock } from '../../common/time/clock.js';
+import type { Duration } from '../../common/input/duration.js';
+import { errorMessage } from '../../common/errors/errors.js';
 import { AttemptIsolation } from './attempt-isolation.js';
-import { CONSUMERS, type Consumer } from './consumes.decorator.js';
+import { CONSUMERS, type Consumer } from '../consumes.decorator.js';
 import { HandlerRunner } from './handler-runner.js';
-import type { Message } from './message.js';
+import type { Message } from '../receive/message.js';
 import { PrefetchBuffer } from './prefetch-buffer.js';
-import { withJitter } from '../common/time/backoff.js';
-import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
+import { withJitter } from '../../common/time/backoff.js';
+import type { QueueTelemetry } from '../../runtime/queue-telemetry.js';
 
 /** The delay after an error or a skipped message. */
 const PAUSE_MS = 1_000;

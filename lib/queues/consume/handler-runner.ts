@@ -1,18 +1,18 @@
-import { isAbortOf } from '../common/async/abort.js';
-import { describeError } from '../common/errors/describe-error.js';
-import { finishedWithin } from '../common/time/timeouts.js';
-import type { LockEvent } from '../core/telemetry/events.js';
-import { emitHandlerFailure } from '../runtime/handler-failures.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
-import type { MarkedMethod } from '../nest/discovery/marked-method.js';
-import { nestLogSink } from '../nest/logging/log-sink.js';
-import type { Clock } from '../common/time/clock.js';
-import { errorMessage, LockError, quoteWhole } from '../common/errors/errors.js';
-import type { Consumer } from './consumes.decorator.js';
+import { isAbortOf } from '../../common/async/abort.js';
+import { describeError } from '../../common/errors/describe-error.js';
+import { finishedWithin } from '../../common/time/timeouts.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
+import { emitHandlerFailure } from '../../runtime/handler-failures.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import type { MarkedMethod } from '../../nest/discovery/marked-method.js';
+import { nestLogSink } from '../../nest/logging/log-sink.js';
+import type { Clock } from '../../common/time/clock.js';
+import { errorMessage, LockError, quoteWhole } from '../../common/errors/errors.js';
+import type { Consumer } from '../consumes.decorator.js';
 import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
-import type { Message } from './message.js';
-import { DEFAULT_BACKOFF_MS, redeliveryDelayMs } from './redelivery-backoff.js';
-import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
+import type { Message } from '../receive/message.js';
+import { DEFAULT_BACKOFF_MS, redeliveryDelayMs } from '../input/redelivery-backoff.js';
+import type { QueueTelemetry } from '../../runtime/queue-telemetry.js';
 
 type Outcome = Extract<LockEvent, { type: 'message-handled' }>['outcome'];
 

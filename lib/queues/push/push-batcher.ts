@@ -1,11 +1,11 @@
 /** Combines the pushes to one queue into ordered requests of bounded size. */
-import { Batcher } from '../common/async/batcher.js';
-import type { Failure, Outcome } from '../core/requests/outcome.js';
-import { LockConfigurationError, LockUnavailableError } from '../common/errors/errors.js';
+import { Batcher } from '../../common/async/batcher.js';
+import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import { LockConfigurationError, LockUnavailableError } from '../../common/errors/errors.js';
 import { CommitWatcher } from './commit-watcher.js';
-import type { ResolvedQueue } from './queue-settings.js';
-import type { Batch, NewMessage, PushReceipt, PushResult, QueueStore } from './queue-store.js';
-import { RequestSender, unsent, type QueueContext } from './request-sender.js';
+import type { ResolvedQueue } from '../input/queue-settings.js';
+import type { Batch, NewMessage, PushReceipt, PushResult, QueueStore } from '../queue-store.js';
+import { RequestSender, unsent, type QueueContext } from '../request-sender.js';
 
 /** The limits of one request, unless a single message or atomic batch exceeds them: a script blocks the server. */
 const DEFAULT_MAX_MESSAGES = 50;

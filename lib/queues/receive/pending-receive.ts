@@ -1,8 +1,8 @@
 /** A call of `take` that waits for messages. */
-import { forgetAbort, onceAborted } from '../common/async/abort.js';
-import type { Timer } from '../common/time/clock.js';
-import type { Link, LinkedList } from '../common/collections/linked-list.js';
-import type { Delivery } from './queue-store.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import type { Timer } from '../../common/time/clock.js';
+import type { Link, LinkedList } from '../../common/collections/linked-list.js';
+import type { Delivery } from '../queue-store.js';
 
 export interface ReceiveOptions {
   readonly max: number;

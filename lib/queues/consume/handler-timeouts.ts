@@ -1,8 +1,8 @@
 /** Shares the `timeout` of `@Consumes` handlers with the console, which does not call a handler stuck within it. */
-import type { Clock, Timer } from '../common/time/clock.js';
-import { ReportExchange } from '../core/holders/report-exchange.js';
-import { parseTimeouts } from '../core/holders/report-formats.js';
-import type { ServerAccess } from '../core/server/server-access.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { ReportExchange } from '../../core/holders/report-exchange.js';
+import { parseTimeouts } from '../../core/holders/report-formats.js';
+import type { ServerAccess } from '../../core/server/server-access.js';
 
 /** A handler is stuck after this time if other messages wait for it, so a shorter timeout needs no report. */
 export const STUCK_HANDLER_MS = 30_000;

@@ -1,12 +1,12 @@
 /** Options and results of listing dead letters. */
 import { pageQueryOf } from './page-query.js';
-import { decodeKey } from './push-options.js';
+import { decodeKey } from '../input/push-options.js';
 import {
   DEAD_LETTER_CURSOR,
   type DeadLetterQuery,
   type Death,
   type StoredDeadLetterPage,
-} from './queue-store.js';
+} from '../queue-store.js';
 
 /** Options of `QueueService.listDead`. */
 export interface ListDeadOptions {

@@ -1,14 +1,14 @@
 /** Renews the visibility timeouts of received messages. */
-import type { LockEvent } from '../core/telemetry/events.js';
-import { deadlineOf, HeldLock } from '../core/lease/held-lock.js';
-import { LeaseRenewer } from '../core/lease/lease-renewer.js';
-import type { RuntimeEvents } from '../runtime/runtime-context.js';
-import { BackendError } from '../spi/backend-error.js';
-import { LockLostError, type LossReason } from '../common/errors/errors.js';
-import type { Grant, RenewOutcome } from '../spi/lock-backend.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
+import { deadlineOf, HeldLock } from '../../core/lease/held-lock.js';
+import { LeaseRenewer } from '../../core/lease/lease-renewer.js';
+import type { RuntimeEvents } from '../../runtime/runtime-context.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { LockLostError, type LossReason } from '../../common/errors/errors.js';
+import type { Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import type { TimedDelivery } from './pending-receive.js';
-import type { QueueStore } from './queue-store.js';
-import type { QueueContext } from './request-sender.js';
+import type { QueueStore } from '../queue-store.js';
+import type { QueueContext } from '../request-sender.js';
 
 const LOSS_REASONS: Readonly<Record<LossReason, string>> = {
   gone: 'it was redelivered or removed',

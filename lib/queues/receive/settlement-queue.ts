@@ -1,7 +1,7 @@
 /** Orders, batches and retries the settlements of one queue. */
-import type { Failure, Outcome } from '../core/requests/outcome.js';
-import type { ReceiveResponse, Settlement } from './queue-store.js';
-import type { QueueContext } from './request-sender.js';
+import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import type { ReceiveResponse, Settlement } from '../queue-store.js';
+import type { QueueContext } from '../request-sender.js';
 
 /** The limit of one request, because a script blocks the server. A store may allow more, but only of bulk settlements. */
 const MAX_SINGLE_SETTLEMENTS = 200;

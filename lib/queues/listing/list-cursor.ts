@@ -1,5 +1,5 @@
 /** The string form of the cursor of a message listing. */
-import type { ListCursor, ListedState } from './queue-store.js';
+import type { ListCursor, ListedState } from '../queue-store.js';
 
 const CURSOR = /^(ready|blocked|outbox|delayed|in-flight):([\w-]{0,64}):(-?1?\d{1,18}):([\w-]{0,64})$/;
 const WAITING_SECTIONS: ReadonlySet<string> = new Set(['ready', 'blocked', 'outbox']);

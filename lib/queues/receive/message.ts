@@ -1,18 +1,18 @@
 /** A received queue message and the methods that settle it. */
-import { abridge } from '../common/errors/abridge.js';
-import { describeForStorage } from '../common/errors/describe-error.js';
-import { durationMs, type Duration } from '../common/input/duration.js';
-import { LockConfigurationError, LockUnavailableError, show } from '../common/errors/errors.js';
-import { readOptions } from '../common/input/option-checks.js';
-import { optionNames } from '../common/input/option-names.js';
+import { abridge } from '../../common/errors/abridge.js';
+import { describeForStorage } from '../../common/errors/describe-error.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { LockConfigurationError, LockUnavailableError, show } from '../../common/errors/errors.js';
+import { readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { TimedDelivery } from './pending-receive.js';
 import type { QueueReceiver } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
-import { decodeKey } from './push-options.js';
-import { VISIBILITY } from './queue-settings.js';
-import type { Death, Settlement } from './queue-store.js';
-import { redeliveryDelayMs } from './redelivery-backoff.js';
-import type { InputWarnings } from '../core/input/input-warnings.js';
+import { decodeKey } from '../input/push-options.js';
+import { VISIBILITY } from '../input/queue-settings.js';
+import type { Death, Settlement } from '../queue-store.js';
+import { redeliveryDelayMs } from '../input/redelivery-backoff.js';
+import type { InputWarnings } from '../../core/input/input-warnings.js';
 
 const NACK = optionNames<NonNullable<Parameters<Message<unknown>['nack']>[0]>>({ delay: true, error: true });
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };

@@ -1,8 +1,8 @@
 /** Validates the paging options of the methods that list messages. */
-import { readOptions } from '../common/input/option-checks.js';
-import { optionNames } from '../common/input/option-names.js';
-import { LockConfigurationError, show } from '../common/errors/errors.js';
-import { checkCount, MAX_RESPONSE_BYTES } from './queue-settings.js';
+import { readOptions } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { checkCount, MAX_RESPONSE_BYTES } from '../input/queue-settings.js';
 
 const OPTIONS = optionNames<Parameters<typeof pageQueryOf>[1]>({ limit: true, cursor: true });
 const DEFAULT_LIMIT = 20;

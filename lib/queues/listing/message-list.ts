@@ -1,8 +1,8 @@
 /** Options and results of listing waiting and delayed messages. */
 import { decodeListCursor, encodeListCursor } from './list-cursor.js';
 import { pageQueryOf } from './page-query.js';
-import { decodeKey } from './push-options.js';
-import type { ListedPage, ListedState, MessageQuery } from './queue-store.js';
+import { decodeKey } from '../input/push-options.js';
+import type { ListedPage, ListedState, MessageQuery } from '../queue-store.js';
 
 /** Options of `QueueService.listWaiting` and `listDelayed`. */
 export interface ListMessagesOptions {

@@ -1,7 +1,7 @@
 /** Polls the idle queues of a server that sends no notifications. */
-import { PollLoop } from '../common/time/poll-loop.js';
-import type { QueueStore } from './queue-store.js';
-import type { QueueContext } from './request-sender.js';
+import { PollLoop } from '../../common/time/poll-loop.js';
+import type { QueueStore } from '../queue-store.js';
+import type { QueueContext } from '../request-sender.js';
 
 const MIN_INTERVAL_MS = 250;
 /** The interval as a share of the time for which a queue has been idle. */

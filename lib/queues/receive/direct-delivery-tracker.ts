@@ -1,5 +1,5 @@
 /** Tracks messages that the server sends directly to a waiting process. */
-import type { Delivery, ReceiveResponse, ReceiveRequest } from './queue-store.js';
+import type { Delivery, ReceiveResponse, ReceiveRequest } from '../queue-store.js';
 
 type Subscription = Pick<ReceiveRequest, 'visibilityMs' | 'acceptsDirect'>;
 

@@ -1,6 +1,6 @@
 /** Isolates the last delivery attempt of a message that may crash the process. */
-import { settledWithin } from '../common/time/timeouts.js';
-import type { Clock } from '../common/time/clock.js';
+import { settledWithin } from '../../common/time/timeouts.js';
+import type { Clock } from '../../common/time/clock.js';
 
 /** Bounds both waits, so that a long or hung handler cannot stop the consumers of other queues. */
 const MAX_WAIT_MS = 30_000;

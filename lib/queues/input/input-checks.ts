@@ -1,8 +1,8 @@
 /** Warns of queue input that is valid, but probably mistyped. */
-import { familyOf, type InputWarnings } from '../core/input/input-warnings.js';
+import { familyOf, type InputWarnings } from '../../core/input/input-warnings.js';
 import type { PushOptions } from './push-options.js';
 import type { QueueSettings } from './queue-settings.js';
-import type { NewMessage } from './queue-store.js';
+import type { NewMessage } from '../queue-store.js';
 
 export function checkQueueSettings(input: InputWarnings, settings: QueueSettings = {}): void {
   input.checkDurations('the queues', settings);

@@ -1,5 +1,5 @@
 /** Encodings that all queue stores share. Processes of earlier releases read them too. */
-import { abridgeToSize } from '../common/errors/abridge.js';
+import { abridgeToSize } from '../../common/errors/abridge.js';
 import {
   DEAD_LETTER_CURSOR,
   type NewMessage,
@@ -10,7 +10,7 @@ import {
   type Settlement,
   type StoredDeadLetter,
   type StoredDeadLetterPage,
-} from './queue-store.js';
+} from '../queue-store.js';
 
 type Payload = Pick<NewMessage, 'data' | 'metadata'>;
 

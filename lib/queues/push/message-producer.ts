@@ -1,12 +1,12 @@
 /** Validates, traces and reports the pushes of a service. */
-import { PayloadChecker } from '../common/json/payload-checker.js';
-import { inputWarningsOf } from '../core/input/input-warnings.js';
-import { assertKnownKeys } from '../common/input/option-checks.js';
-import { optionNames } from '../common/input/option-names.js';
-import type { QueueTelemetry } from '../runtime/queue-telemetry.js';
-import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { transactionClientOf } from '../runtime/transaction-option.js';
-import { checkExpiry, checkPush } from './input-checks.js';
+import { PayloadChecker } from '../../common/json/payload-checker.js';
+import { inputWarningsOf } from '../../core/input/input-warnings.js';
+import { assertKnownKeys } from '../../common/input/option-checks.js';
+import { optionNames } from '../../common/input/option-names.js';
+import type { QueueTelemetry } from '../../runtime/queue-telemetry.js';
+import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { transactionClientOf } from '../../runtime/transaction-option.js';
+import { checkExpiry, checkPush } from '../input/input-checks.js';
 import {
   createMessage,
   checkMessages,
@@ -14,11 +14,11 @@ import {
   type Pushed,
   type PushedMessage,
   type PushOptions,
-} from './push-options.js';
-import { QueueFullError } from './queue-errors.js';
-import type { QueueLifecycle } from './queue-lifecycle.js';
-import { checkCount, type ResolvedQueue } from './queue-settings.js';
-import type { NewMessage } from './queue-store.js';
+} from '../input/push-options.js';
+import { QueueFullError } from '../queue-errors.js';
+import type { QueueLifecycle } from '../queue-lifecycle.js';
+import { checkCount, type ResolvedQueue } from '../input/queue-settings.js';
+import type { NewMessage } from '../queue-store.js';
 
 const PUSH_ALL = optionNames<PushAllOptions>({ transaction: true });
 const MAX_ATOMIC_PUSH = 1_000;

@@ -1,8 +1,8 @@
 /** Options of `take`, `takeMany` and `pop`, and their validation. */
-import { durationMs, type Duration } from '../common/input/duration.js';
-import { optionNames } from '../common/input/option-names.js';
-import { LockConfigurationError, show } from '../common/errors/errors.js';
-import type { ReceiveOptions } from './pending-receive.js';
+import { durationMs, type Duration } from '../../common/input/duration.js';
+import { optionNames } from '../../common/input/option-names.js';
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import type { ReceiveOptions } from '../receive/pending-receive.js';
 import { VISIBILITY, type ResolvedQueue } from './queue-settings.js';
 
 /** Options for waiting for a message. */
