@@ -25,7 +25,7 @@ export const INTERNALS_TESTS = [
   '**/{*-internals,internals.e2e}',
   'lib/{nest/internals,integrations/**}/*',
   'test/{module,nest,integrations,locks/{boundaries,handlers,results}}/*',
-  'test/{jobs/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
+  'test/{jobs/run/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
   'test/backends/{connection/closed-client.e2e,redis/{shared-redis-client.e2e,traced-client},sql/supplied-sessions}',
   'test/companions/{bullmq,cqrs,error-tracker,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
   'test/companions/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
@@ -52,12 +52,12 @@ export function checksInternals(project, file) {
 
 /** The selection of `npm run coverage`: the tests of the library, without those of backends, documents and tools. */
 export const countsForCoverage = picomatch(
-  ['lib/**', 'test/{core,jobs,leadership,sharding,testing}/*', 'test/{locks,models/jobs}/**', '**/*.e2e.*'],
+  ['lib/**', 'test/{core,leadership,sharding,testing}/*', 'test/{jobs,locks,models/jobs}/**', '**/*.e2e.*'],
   {
     ignore: [
       '**/*.exhaustive.*',
       '**/{mutants,nth-call,rolling-deployments,closed-client,telemetry-servers,backends,killed-processes}.*',
-      'test/jobs/{on-*,stores,schedule-stores*,outbox}.*',
+      'test/jobs/*/{on-*,stores,schedule-stores*,outbox}.*',
     ],
   },
 );

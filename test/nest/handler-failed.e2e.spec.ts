@@ -1,4 +1,4 @@
-/** The `handler-failed` event. `test/jobs/handler-failed.spec.ts` has that of jobs. */
+/** The `handler-failed` event. `test/jobs/failures/handler-failed.spec.ts` has that of jobs. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
