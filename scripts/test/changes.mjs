@@ -31,13 +31,13 @@ export function rowsOf(path) {
 }
 
 /**
- * A module that no test imports is started as a process, by a test of its folder.
+ * A module that no test imports is started as a process, by a test in or below its folder.
  * @param {string} path
  * @param {readonly string[]} files
  */
 function usersOf(path, files) {
   const importers = files.filter((file) => modulesOf(file).has(path));
-  return importers.length > 0 ? importers : files.filter((file) => dirname(file) === dirname(path));
+  return importers.length > 0 ? importers : files.filter((file) => file.startsWith(`${dirname(path)}/`));
 }
 
 /**

@@ -27,8 +27,8 @@ export const INTERNALS_TESTS = [
   'test/{module,nest,integrations,locks/{boundaries,handlers,results}}/*',
   'test/{jobs/run/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
   'test/backends/{connection/closed-client.e2e,redis/{shared-redis-client.e2e,traced-client},sql/supplied-sessions}',
-  'test/companions/{bullmq,cqrs,error-tracker,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
-  'test/companions/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
+  'test/companions/*/{bullmq,cqrs,error-tracker,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
+  'test/companions/*/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
 ];
 
 const dependsOnInternals = matcher(...INTERNALS_TESTS);
@@ -66,7 +66,7 @@ export const countsForCoverage = picomatch(
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
   'test/faults/stalls/stalls',
-  'test/{leadership/processes,docs/switching/jobs,companions/healthy-application}',
+  'test/{leadership/processes,docs/switching/jobs,companions/applications/healthy-application}',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
   // beside other files, the majority writes of MongoDB exceed the timeouts of these
@@ -101,8 +101,8 @@ const PREREQUISITES = [
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/(microservices|snippets|guides))/, 'companions'],
-  [/^test\/companions\/error-tracker\.\w+\.spec/, 'nest-10'],
-  [/^test\/companions\/orm-table\.\w+\.spec/, 'mikro-orm-7'],
+  [/^test\/companions\/tracing\/error-tracker\.\w+\.spec/, 'nest-10'],
+  [/^test\/companions\/transactions\/orm-table\.\w+\.spec/, 'mikro-orm-7'],
   [/^test\/(bench|docs\/switching)\//, 'bench'],
   [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle|stalls\/stalls)\.\w+\.spec/, 'mysql'],
   // these start their servers in child processes

@@ -38,7 +38,7 @@ export async function inside(...given: Parameters<typeof startReplica>): Promise
 /**
  * Runs instances as child processes, for code that Jest cannot load or that is a per-process singleton.
  *
- * @param program a file beside this one, without its extension
+ * @param program a path from this folder, without its extension
  * @param first modules to preload
  * @returns a function that starts one instance
  */

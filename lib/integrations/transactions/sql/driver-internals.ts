@@ -1,4 +1,4 @@
-/** Private APIs of the pg driver. The canary is test/companions/sql-oracle.slow.spec.ts. */
+/** Private APIs of the pg driver. The canary is test/companions/transactions/sql-oracle.slow.spec.ts. */
 import type { EventEmitter } from 'node:events';
 
 /**
