@@ -3,6 +3,7 @@ import { assertUsableCredentials } from '../shared/connection/credential-options
 import { credentialsOf } from '../shared/lock-settings.js';
 import { coerceOptions } from '../../common/input/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';
@@ -30,8 +31,8 @@ export interface ResolvedEtcdSettings {
   readonly diagnostics: ConnectionDiagnostics;
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'folder']);
-const CERTIFICATES: ReadonlySet<string> = new Set(['ca', 'cert', 'key']);
+const OPTIONS = optionNames<EtcdOptions>({ username: true, password: true, tls: true, folder: true });
+const CERTIFICATES = optionNames<EtcdCertificates>({ ca: true, cert: true, key: true });
 const DEFAULT_PORT = 2379;
 const DEFAULT_FOLDER = 'interlock';
 export const EXAMPLE = 'http://etcd1:2379,http://etcd2:2379';

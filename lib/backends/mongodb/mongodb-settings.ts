@@ -2,6 +2,7 @@
 import { durationMs, type Duration } from '../../common/input/duration.js';
 import { coerceOptions } from '../../common/input/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { checkTarget } from '../shared/connection/check-target.js';
 import { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
@@ -45,14 +46,14 @@ export interface MongodbSettings {
   readonly node: string;
 }
 
-const SETTINGS: ReadonlySet<string> = new Set([
-  'database',
-  'collection',
-  'create',
-  'changeStream',
-  'lockDelay',
-  'requestTimeout',
-]);
+const SETTINGS = optionNames<MongodbLockSettings>({
+  database: true,
+  collection: true,
+  create: true,
+  changeStream: true,
+  lockDelay: true,
+  requestTimeout: true,
+});
 const NAMES = { database: /^[^\s/\\."$\0]{1,63}$/, collection: /^(?!system\.)\w[\w.-]{0,99}$/ };
 /** Each concurrent request needs a connection, and each connection a server thread. */
 const MAX_CONCURRENCY = 32;

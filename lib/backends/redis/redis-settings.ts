@@ -1,6 +1,7 @@
 import { durationMs, type Duration } from '../../common/input/duration.js';
 import { coerceOptions } from '../../common/input/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { lockDelayMsOf, without } from '../shared/lock-settings.js';
 
 /** Lock settings for Redis. */
@@ -22,7 +23,11 @@ export interface ResolvedLockSettings {
   readonly replicaTimeoutMs: number;
 }
 
-const LOCK_SETTINGS: ReadonlySet<string> = new Set(['lockDelay', 'replicas', 'replicaTimeout']);
+const LOCK_SETTINGS = optionNames<RedisLockSettings>({
+  lockDelay: true,
+  replicas: true,
+  replicaTimeout: true,
+});
 const REPLICA_TIMEOUT = { minMs: 10, maxMs: 60_000 };
 const MAX_REPLICAS = 100;
 

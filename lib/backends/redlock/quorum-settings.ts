@@ -2,6 +2,7 @@
 import { durationMs, type Duration } from '../../common/input/duration.js';
 import { coerceOptions } from '../../common/input/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import { redisConfig } from '../redis/client/connection-config.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from '../redis/client/redis-client.js';
 import type { NodeRedisClient } from '../redis/client/node-redis/node-redis-client.js';
@@ -46,7 +47,13 @@ export interface ResolvedRedlock {
   readonly nodeTimeoutMs: number;
 }
 
-const OPTION_NAMES: ReadonlySet<string> = new Set(['nodes', 'maxTtl', 'durable', 'fenced', 'nodeTimeout']);
+const OPTION_NAMES = optionNames<RedlockOptions>({
+  nodes: true,
+  maxTtl: true,
+  durable: true,
+  fenced: true,
+  nodeTimeout: true,
+});
 const MAX_TTL = { minMs: 100, maxMs: 86_400_000 };
 const NODE_TIMEOUT = { minMs: 5, maxMs: 10_000 };
 const MIN_NODES = 3;

@@ -4,6 +4,7 @@ import { credentialProblemsOf } from '../shared/connection/credential-options.js
 import { credentialsOf } from '../shared/lock-settings.js';
 import { coerceOptions } from '../../common/input/option-values.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { optionNames } from '../../common/input/option-names.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart } from '../shared/connection/connection-string.js';
@@ -39,7 +40,13 @@ export interface ResolvedZookeeperSettings {
   readonly diagnostics: ConnectionDiagnostics;
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'recipe', 'create']);
+const OPTIONS = optionNames<ZookeeperOptions>({
+  username: true,
+  password: true,
+  tls: true,
+  recipe: true,
+  create: true,
+});
 const DEFAULT_PORT = 2181;
 /** A new node format would need a different folder. */
 const FOLDER = '/interlock';

@@ -1,16 +1,26 @@
 import type { Duration } from './duration.js';
-import type { DurationOption } from './option-values.js';
+import type { BooleanOption, DurationOption, IntegerOption } from './option-values.js';
 
-/** `true`, or the text for the compiler's error if the option takes a duration and is not listed as one. */
-type Row<Name, Value> = [Duration, NonNullable<Value>] extends [Value, Duration]
-  ? Name extends DurationOption
-    ? true
-    : 'Add this option to DURATION_OPTIONS in common/option-values.ts'
-  : true;
+/** Whether `Value` is `Kind`, whether or not it is optional. */
+type Is<Value, Kind> = [Kind, NonNullable<Value>] extends [Value, Kind] ? true : false;
+
+/** `true`, or the text for the compiler's error. */
+type ListedIn<Name, Names, List extends string> = Name extends Names
+  ? true
+  : `Add this option to ${List} in common/input/option-values.ts`;
+
+type Row<Name, Value> =
+  Is<Value, Duration> extends true
+    ? ListedIn<Name, DurationOption, 'DURATION_OPTIONS'>
+    : Is<Value, boolean> extends true
+      ? ListedIn<Name, BooleanOption, 'BOOLEAN_OPTIONS'>
+      : Is<Value, number> extends true
+        ? ListedIn<Name, IntegerOption, 'INTEGER_OPTIONS'>
+        : true;
 
 /**
  * Lists the property names of an options type, for rejecting unknown options at run time. A missing or surplus name
- * does not compile, nor does a duration that is not a {@link DurationOption}.
+ * does not compile, nor does a duration, flag or number that could not be read from the environment.
  */
 export function optionNames<Options>(names: {
   [Name in keyof Options & string]: Row<Name, Options[Name]>;

@@ -30,48 +30,34 @@ export function namesIn(list: string): string[] {
   return list.trim().split(/\s+/);
 }
 
+// oxfmt-ignore
+const BOOLEAN_OPTIONS = [
+  'candidate', 'changeStream', 'create', 'durable', 'fenced', 'force', 'global', 'keys', 'metrics', 'nodes',
+  'once', 'open', 'queues', 'records', 'reentrant', 'renew', 'requestScope', 'spans', 'startWithoutServer',
+  'strict', 'strictPayloads', 'tls', 'trackTransactions', 'write',
+] as const;
+// oxfmt-ignore
+const INTEGER_OPTIONS = [
+  'concurrency', 'count', 'limit', 'max', 'maxDead', 'maxDeliveries', 'maxLength', 'parties', 'permits',
+  'prefetch', 'replicas', 'shards', 'take', 'times',
+] as const;
+// oxfmt-ignore
 const DURATION_OPTIONS = [
-  'atMost',
-  'backoff',
-  'callTimeout',
-  'delay',
-  'every',
-  'failoverTime',
-  'keep',
-  'keepDead',
-  'localHandoff',
-  'lockDelay',
-  'maxAge',
-  'maxBackoff',
-  'maxTtl',
-  'minHold',
-  'nodeTimeout',
-  'pollInterval',
-  'remember',
-  'renewDeadline',
-  'replicaTimeout',
-  'requestTimeout',
-  'retry',
-  'shutdownTimeout',
-  'startTimeout',
-  'stepDownTimeout',
-  'timeout',
-  'ttl',
-  'turns',
-  'visibility',
-  'wait',
-  'within',
+  'atMost', 'backoff', 'callTimeout', 'delay', 'every', 'failoverTime', 'keep', 'keepDead', 'localHandoff',
+  'lockDelay', 'maxAge', 'maxBackoff', 'maxTtl', 'minHold', 'nodeTimeout', 'pollInterval', 'remember',
+  'renewDeadline', 'replicaTimeout', 'requestTimeout', 'retry', 'shutdownTimeout', 'startTimeout',
+  'stepDownTimeout', 'timeout', 'ttl', 'turns', 'visibility', 'wait', 'within',
 ] as const;
 
-/** The name of an option that takes a duration, in any feature or backend. */
+/** The names of the options of each kind, in any feature or backend. */
+export type BooleanOption = (typeof BOOLEAN_OPTIONS)[number];
+export type IntegerOption = (typeof INTEGER_OPTIONS)[number];
 export type DurationOption = (typeof DURATION_OPTIONS)[number];
 
 /** The options of all features and backends that can be configured. Keys, IDs and payloads are never altered. */
 const NAMES_BY_KIND = {
-  boolean: `candidate changeStream create durable fenced global keys metrics nodes once open queues records reentrant
-    renew requestScope spans startWithoutServer strict strictPayloads tls trackTransactions write`,
-  integer: `concurrency count limit max maxDead maxDeliveries maxLength parties permits prefetch replicas
-    shards take times`,
+  boolean: BOOLEAN_OPTIONS.join(' '),
+  integer: INTEGER_OPTIONS.join(' '),
   duration: DURATION_OPTIONS.join(' '),
   text: `address collection csrfHeader database folder group holdUntil identity listen misfire mode name onBusy onCrash
     onDuplicate onFollower onLost onUnavailable order overlap path place prefix priority probe recipe schema timeZone

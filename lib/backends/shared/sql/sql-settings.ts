@@ -1,5 +1,6 @@
 import type { Duration } from '../../../common/input/duration.js';
 import { LockConfigurationError, show } from '../../../common/errors/errors.js';
+import { optionNames } from '../../../common/input/option-names.js';
 import { without } from '../lock-settings.js';
 
 /** Lock settings shared by the SQL backends. */
@@ -18,7 +19,13 @@ export interface SqlLockSettings {
   readonly lockDelay?: Duration;
 }
 
-const LOCK_SETTINGS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDelay', 'listen']);
+const LOCK_SETTINGS = optionNames<SqlLockSettings & { schema: string; listen: string }>({
+  schema: true,
+  name: true,
+  create: true,
+  lockDelay: true,
+  listen: true,
+});
 
 /** @throws LockConfigurationError */
 export function createOf({ create = true }: SqlLockSettings): boolean {
