@@ -1,5 +1,7 @@
 /** A Nest application whose routes call a service method with a lock decorator. */
+import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { NestInterceptor } from '@nestjs/common';
 import { DECORATORS, type DecoratorName } from '../libraries/decorators.js';
 import { serverUrl } from './instances.js';
 
@@ -7,6 +9,8 @@ const BUSY_KEYS = 4;
 const BUSY_WORK_MS = 2;
 /** About as many as a query through an ORM has. */
 const AWAITS = 100;
+/** Under Valgrind, the default of 5 s would close connections between two samples. */
+const KEEP_ALIVE_MS = 600_000;
 
 let address: Promise<string> | undefined;
 let served = 0;
@@ -21,9 +25,14 @@ export async function serveRoutes(
 }
 
 async function listen(name: DecoratorName): Promise<string> {
-  const { Controller, Get, Inject, Injectable, Module } = await import('@nestjs/common');
+  const { Controller, Get, Inject, Injectable, Module, UseInterceptors } = await import('@nestjs/common');
   const { NestFactory } = await import('@nestjs/core');
+  const { map } = await import('rxjs');
   const { imports, decorator: Lock, injected } = await DECORATORS[name](serverUrl());
+
+  const envelope: NestInterceptor = {
+    intercept: (_context, next) => next.handle().pipe(map((data: unknown) => ({ data }))),
+  };
 
   @Injectable()
   class Seats {
@@ -49,6 +58,17 @@ async function listen(name: DecoratorName): Promise<string> {
       return this.seats.buy(`b${Math.floor(Math.random() * BUSY_KEYS)}`, BUSY_WORK_MS);
     }
 
+    @Get('plain')
+    async plain(): Promise<object> {
+      return {};
+    }
+
+    @Get('intercepted')
+    @UseInterceptors(envelope)
+    async intercepted(): Promise<object> {
+      return {};
+    }
+
     @Get('unlocked')
     async unlocked(): Promise<object> {
       served++;
@@ -63,6 +83,7 @@ async function listen(name: DecoratorName): Promise<string> {
   class App {}
 
   const app = await NestFactory.create(App, { logger: ['error'] });
+  (app.getHttpServer() as Server).keepAliveTimeout = KEEP_ALIVE_MS;
   await app.listen(0, '127.0.0.1');
   // An async storage slows down other code only after its first use.
   await app.get(Seats).buy('first', 0);

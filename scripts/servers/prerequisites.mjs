@@ -102,6 +102,10 @@ const PREREQUISITES = {
     debian: ['wrk'],
     advice: 'Install wrk (Debian, Ubuntu: apt-get install wrk; macOS: brew install wrk).',
   },
+  valgrind: {
+    find: () => servers.findProgram('callgrind_control'),
+    advice: 'Install Valgrind, which needs Linux (Debian, Ubuntu: apt-get install valgrind).',
+  },
   'node-24': {
     find: servers.findNode24,
     install: () => installCondaServer('node-24'),
