@@ -1,5 +1,5 @@
+import { systemClock } from 'nestjs-interlock';
 import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
-import { systemClock } from '../../../lib/common/time/clock.js';
 import { pollUntilGranted, type OpenLocks } from '../library.js';
 import './count.js';
 

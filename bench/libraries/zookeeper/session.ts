@@ -1,5 +1,5 @@
+import { systemClock } from 'nestjs-interlock';
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
-import { systemClock } from '../../../lib/common/time/clock.js';
 import './count.js';
 
 /** Opens a bare session with this library's client. */
