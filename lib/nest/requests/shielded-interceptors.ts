@@ -1,6 +1,6 @@
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
-import { isObservable, Observable } from 'rxjs';
+import { from, isObservable, mergeMap, Observable } from 'rxjs';
 import { endSafely, TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
 
 /**
@@ -11,7 +11,11 @@ export function shielded(interceptor: NestInterceptor): NestInterceptor {
   return {
     intercept: (context, next) => {
       const result = interceptor.intercept(context, next);
-      return isPromise(result) ? result.then(shield) : shield(result);
+      if (!isPromise(result)) return shield(result);
+      // Nest may never subscribe if the client has left, and a rejection must not be unhandled then.
+      result.catch(() => undefined);
+      // `result.then(shield)` would subscribe one microtask later than Nest does, when a hot Observable may have ended.
+      return from(result).pipe(mergeMap(shield));
     },
   };
 }

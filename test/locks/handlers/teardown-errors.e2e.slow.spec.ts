@@ -1,7 +1,14 @@
 /** A `finalize` callback of the application throws while RxJS tears a request's subscription down. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { Controller, Get, UseInterceptors, type CallHandler, type NestInterceptor } from '@nestjs/common';
+import {
+  Controller,
+  Get,
+  UseInterceptors,
+  type CallHandler,
+  type ModuleMetadata,
+  type NestInterceptor,
+} from '@nestjs/common';
 import {
   LeaderOnly,
   Locked,
@@ -11,7 +18,7 @@ import {
   OncePerKey,
   OncePerKeyInterceptor,
 } from 'nestjs-interlock';
-import { config, finalize, map, Observable, of, throwError, timeout, timer } from 'rxjs';
+import { config, finalize, map, Observable, of, share, throwError, timeout, timer } from 'rxjs';
 import { serve } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { realProcess } from '../../support/real-process.js';
@@ -39,6 +46,8 @@ const interceptor = (pipe: (source: Observable<unknown>) => Observable<unknown>)
   intercept: (_context, next: CallHandler) => pipe(next.handle()),
 });
 const accessLog = (): MethodDecorator => UseInterceptors(interceptor(failingTeardown()));
+const asyncAccessLog = (): MethodDecorator =>
+  UseInterceptors({ intercept: async (_context, next) => next.handle().pipe(failingTeardown()) });
 const deadline = (): MethodDecorator => UseInterceptors(interceptor(timeout(5)));
 
 const GUARDS: Record<string, () => MethodDecorator[]> = {
@@ -96,6 +105,7 @@ const ROUTES: [string, Route][] = [
       ],
     ];
   }),
+  ['an async interceptor', { handler: slow, outer: () => [asyncAccessLog()], status: 200 }],
   [
     'an interceptor inside a timeout',
     { handler: () => sleep(30), outer: () => [deadline(), accessLog()], status: 500 },
@@ -129,4 +139,29 @@ describe.each(Object.entries(GUARDS))('with %s', (guard, guards) => {
     await sleep(10);
     expect([status, escaped]).toEqual([route.status, []]);
   });
+});
+
+test('the protection does not delay the subscription to the hot Observable of an async interceptor', async () => {
+  const eager: NestInterceptor = {
+    intercept: async (_context, next) => {
+      const shared = next.handle().pipe(share());
+      shared.subscribe();
+      return shared;
+    },
+  };
+  const runsWith = async (imports: ModuleMetadata['imports']): Promise<number> => {
+    let runs = 0;
+    @Controller()
+    class Api {
+      @Get()
+      @UseInterceptors(eager)
+      async run(): Promise<number> {
+        return ++runs;
+      }
+    }
+    const { get } = await serve({ imports, controllers: [Api] });
+    await get('/');
+    return runs;
+  };
+  expect([await runsWith([]), await runsWith([LockModule.forRoot()])]).toEqual([1, 1]);
 });
