@@ -114,6 +114,12 @@ describe('with strict, a commit that is not awaited', () => {
     expect(order).toBe('hook, commit, read');
   });
 
+  it('shares the lock with a hook that already waits for it', async () => {
+    const { rig, locks, write, read, finish } = setUpCommits(true);
+    const work = () => write(() => detached(() => read('hook'))).then(() => rig.sleep(20));
+    expect(await finish(() => locks.using('k', work).then(() => read()))).toBe('hook, commit, read');
+  });
+
   it('releases the lock if it fails and leaves the transaction open', async () => {
     const { rig, locks, log, begin, read, finish } = setUpCommits(true);
     const order = await finish(async () => {
@@ -136,6 +142,23 @@ describe.each([true, false])('with strict: %s, the lock is released at once and 
       await locks.using('k', async () => commit(await begin()));
       expect(locks.gauges.held).toBe(0);
     });
+    expect(warnings).toEqual([]);
+  });
+
+  it('during the commit of a parallel branch', async () => {
+    const { rig, locks, warnings, begin, commit, finish } = setUpCommits(strict);
+    const save = async () => {
+      const transaction = await begin();
+      transaction.noteStatement();
+      await commit(transaction);
+    };
+    const synchronize = async () => {
+      const lease = await locks.acquire('k');
+      await rig.sleep(20);
+      await lease.release();
+      expect(locks.gauges.held).toBe(0);
+    };
+    await finish(() => Promise.all([save(), synchronize()]));
     expect(warnings).toEqual([]);
   });
 

@@ -1,10 +1,11 @@
 import { enclosingScopes } from '../context/context.js';
 import type { UsageWarnings } from '../input/usage-warnings.js';
 import type { HeldLease } from '../lease/lease.js';
+import { callerContext } from './caller-context.js';
+import type { LeaseSharing } from './lease-sharing.js';
 import { addBoundaryOwner } from './lock-owners.js';
 import { observeCommits, PendingCommit, type CommitObserver } from './pending-commit.js';
 import { SharingWarnings } from './sharing-warnings.js';
-import { activeTransactions, possibleTransactions } from './transaction-tracking.js';
 
 /**
  * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps the
@@ -25,6 +26,7 @@ export class UnawaitedCommits implements CommitObserver {
   constructor(
     private readonly service: object,
     private readonly isStrict: boolean,
+    private readonly sharing: LeaseSharing,
     usage: UsageWarnings,
   ) {
     this.warnings = new SharingWarnings(usage);
@@ -46,12 +48,15 @@ export class UnawaitedCommits implements CommitObserver {
     if (name !== undefined) this.warnings.lateCommit(name, siteOf(lease));
   }
 
-  /** A lease from `acquire()` has no async context, so its commits are those of the code that releases it. */
+  /**
+   * A lease from `acquire()` has no async context, so its commits are those in the context of the code that releases it.
+   * Any other transaction of the request may belong to a parallel branch, which awaits its commit.
+   */
   watchRelease(lease: HeldLease): void {
     if (lease.endsOnReturn) return;
     lease.beforeEnd(() => {
-      for (const transaction of this.isStrict ? possibleTransactions() : activeTransactions()) {
-        const commit = PendingCommit.of(transaction);
+      for (const transaction of callerContext()?.transactions ?? []) {
+        const commit = transaction.isActive ? PendingCommit.of(transaction) : undefined;
         if (commit) this.endBefore(lease, commit);
       }
     });
@@ -73,6 +78,7 @@ export class UnawaitedCommits implements CommitObserver {
     for (const [key, hold] of lease.holdsByKey) {
       const outerCalls = calls.filter((call) => call.lease.holdsByKey.has(key));
       addBoundaryOwner(hold, commit, outerCalls);
+      this.sharing.recallHooks(commit, key);
     }
   }
 }
