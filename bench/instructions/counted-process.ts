@@ -8,8 +8,8 @@ import { run } from '../../scripts/run.mjs';
 
 /** V8 runs these rarely and at length, so they would decide the count of whichever sample they fall into. */
 const UNCOUNTED = [
-  'v8::internal::Heap::CollectGarbage(*',
-  'v8::internal::MainAllocator::AllocateRawSlowUnaligned(*',
+  'v8::internal::Heap::CollectGarbage(*GCCallbackFlags)',
+  'v8::internal::MainAllocator::AllocateRawSlowUnaligned(*)',
   'v8::internal::Compiler::CompileOptimized*',
 ];
 
