@@ -135,6 +135,17 @@ describe('on PostgreSQL', () => {
     expect([(await namingProduction('own')).length, log.error]).toEqual([1, []]);
   });
 
+  it('a user that may not read the catalog of schemas starts without the check', async () => {
+    await server.query(`CREATE ROLE confined LOGIN; GRANT USAGE ON SCHEMA production TO confined;
+      GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA production TO confined;
+      REVOKE SELECT ON pg_namespace FROM public`);
+    await using _restored = {
+      [Symbol.asyncDispose]: async () => void (await server.query('GRANT SELECT ON pg_namespace TO public')),
+    };
+    await startAndStop(postgres(server.urlOf('confined'), { schema: 'production', create: false }));
+    expect(log.error).toEqual([]);
+  });
+
   it('a renamed schema fails the start with create: false, and otherwise works', async () => {
     await server.query('ALTER SCHEMA production RENAME TO renamed');
     await expect(startAndStop(postgres(server.url, { schema: 'renamed', create: false }))).rejects.toThrow(

@@ -167,6 +167,20 @@ function isColumn({ purpose }: TableChange): boolean {
 }
 
 async function readState(connection: PostgresConnection, names: PostgresNames): Promise<DatabaseState> {
+  try {
+    return await queryState(connection, names, originOf(names));
+  } catch (error) {
+    // A hardened server may hide `pg_namespace` or the bodies of functions, which only the search for an origin reads.
+    if (refusalOf(error) !== 'permission') throw error;
+    return queryState(connection, names, 'NULL');
+  }
+}
+
+async function queryState(
+  connection: PostgresConnection,
+  names: PostgresNames,
+  origin: string,
+): Promise<DatabaseState> {
   return (await queryJson(
     connection,
     `SELECT json_build_object(
@@ -174,7 +188,7 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
        'isolation', current_setting('transaction_isolation'), 'recovering', pg_is_in_recovery(),
        'readOnly', current_setting('transaction_read_only')::boolean,
        'hasTables', ${hasTables(names)}, 'complete', ${isComplete(names)}, 'wasDropped', ${wasDropped(names)},
-       'due', ${pendingChanges(names)}, 'origin', ${originOf(names)})::text`,
+       'due', ${pendingChanges(names)}, 'origin', ${origin})::text`,
   )) as DatabaseState;
 }
 
