@@ -103,6 +103,17 @@ describe('reject', () => {
 });
 
 describe('the error of a handler', () => {
+  it("has no parameters of Drizzle's statement if it is passed as a string", async () => {
+    const { queues } = await apps.start([], { queues: { maxDeliveries: 1 } });
+    const error = 'Failed query: insert\nparams: 1,hunter2';
+    await queues.pushAll('q', [{ data: 1 }, { data: 2 }]);
+    await (await queues.take('q'))?.nack({ error });
+    await (await queues.take('q'))?.reject(error);
+    const deaths = (await queues.listDead('q')).messages.map(({ death }) => JSON.stringify(death));
+    expect(deaths).toEqual(Array(2).fill(expect.stringContaining('Failed query: insert')));
+    expect(deaths.join() + apps.log).not.toContain('hunter2');
+  });
+
   it.each(['x', '界', '🔒'])(
     'is logged whole with its stack, and stored with both ends, if it is made of %s',
     async (filler) => {

@@ -28,6 +28,7 @@ it.each([
 
 it.each([
   ['a copy of the message', new Error(query.message)],
+  ['a copy behind a prefix', new Error(`Import failed: ${query.message}`)],
   [
     'an aggregate of two statements that begin alike',
     new AggregateError([Object.assign(new Error('Failed query: select\nparams: 1'), { params: [1] }), query]),
@@ -36,4 +37,19 @@ it.each([
   const { error, stack } = describeError(thrown);
   expect(error).toContain('Failed query: insert');
   expect(`${error} ${stack}`).not.toContain('hunter2');
+});
+
+it("leaves a statement's parameters out of a stack that has another message, and keeps the frames", () => {
+  const { stack } = describeError(Object.assign(new Error('Could not save'), { stack: query.stack }));
+  expect(stack).toMatch(/Failed query: insert.*\n {4}at /);
+  expect(stack).not.toContain('hunter2');
+});
+
+it('says that it has omitted the end of a copied message', () => {
+  const { error } = describeError(new Error(`${query.message}: duplicate key`));
+  expect(error).toBe('Failed query: insert (parameters and any later text omitted)');
+});
+
+it('keeps other text that mentions parameters', () => {
+  expect(describeError(new Error('Invalid request\nparams: id')).error).toBe('Invalid request\nparams: id');
 });

@@ -6,8 +6,7 @@ const MAX_STACK_LENGTH = 1_500;
 /** Far more than a statement with its reason, but an error may also quote a whole response body. */
 const MAX_LOGGED_LENGTH = 16_000;
 const MAX_ERRORS = 5;
-/** For a copy of Drizzle's message without its error. Nothing shows where the values end, so all the rest is removed. */
-const QUERY_PARAMETERS = /^(Failed query: .*?)\nparams: .*/s;
+const PARAMETERS = '\nparams: ';
 
 /** The description of a thrown value. */
 export interface ErrorDescription {
@@ -29,6 +28,13 @@ export function describeForStorage(thrown: unknown): ErrorDescription {
 
 export function abridgeForStorage(message: string): string {
   return abridge(message, MAX_MESSAGE_LENGTH);
+}
+
+/** For a copy of Drizzle's message without its error. Nothing shows where the values end, so all the rest is removed. */
+export function withoutParameters(text: string): string {
+  const queryAt = text.indexOf('Failed query: ');
+  const parametersAt = queryAt < 0 ? -1 : text.indexOf(PARAMETERS, queryAt);
+  return parametersAt < 0 ? text : `${text.slice(0, parametersAt)} (parameters and any later text omitted)`;
 }
 
 /** Keeps the beginning, which in a stack trace has the innermost frames. */
@@ -71,22 +77,26 @@ function messageOf(value: unknown): string {
 /** A long message must not push the frames out. */
 function stackOf(value: unknown, redact: (message: string) => string): string {
   const message = messageOf(value);
-  return (textAt(value, 'stack') ?? message).replace(message, () => abridgeForStorage(redact(message)));
+  const stack = (textAt(value, 'stack') ?? message).replace(message, () =>
+    abridgeForStorage(redact(message)),
+  );
+  // The stack has another message if it was copied from an error, or if `message` has been changed since.
+  const framesAt = stack.search(/\n {4}at |$/);
+  return redact(stack.slice(0, framesAt)) + stack.slice(framesAt);
 }
 
 /** Returns a function that removes a statement's values from a message of the chain. They may be secrets. */
 function redactorOf(chain: readonly unknown[]): (message: string) => string {
   // longest first, because one list may be the beginning of another
   const lists = chain.flatMap(parametersOf).toSorted((one, other) => other.length - one.length);
-  return (message) =>
-    lists.reduce((rest, list) => rest.replaceAll(list, ''), message).replace(QUERY_PARAMETERS, '$1');
+  return (message) => withoutParameters(lists.reduce((rest, list) => rest.replaceAll(list, ''), message));
 }
 
 /** The text with which Drizzle appends a statement's values to its message. Wrappers repeat it. */
 function parametersOf(value: unknown): string[] {
   const { params } = Object(value) as { params?: unknown };
-  const isPrinted = Array.isArray(params) && messageOf(value).includes('\nparams: ');
-  return isPrinted ? [`\nparams: ${String(params)}`] : [];
+  const isPrinted = Array.isArray(params) && messageOf(value).includes(PARAMETERS);
+  return isPrinted ? [PARAMETERS + String(params)] : [];
 }
 
 function textAt(value: unknown, property: string): string | undefined {
