@@ -67,15 +67,6 @@ const SHAPES: [string, (tools: Tools) => Promise<unknown>][] = [
       await read();
     },
   ],
-  [
-    'a lease from acquire()',
-    async ({ locks, commit, read }) => {
-      const lease = await locks.acquire('k');
-      void commit(beginTransaction(DATABASE));
-      await lease.release();
-      await read();
-    },
-  ],
 ];
 
 describe.each(SHAPES)('a commit that is not awaited by %s', (_, shape) => {

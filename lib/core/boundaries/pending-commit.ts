@@ -26,10 +26,6 @@ export class PendingCommit extends PartialBoundary {
   /** Run when the commit has ended or was cancelled. */
   readonly cleanups: (() => void)[] = [];
 
-  static of(transaction: Transaction): PendingCommit | undefined {
-    return pending.get(transaction);
-  }
-
   override get isOpen(): boolean {
     return this.transaction.isOpen && pending.get(this.transaction) === this;
   }

@@ -1,15 +1,13 @@
 import { enclosingScopes } from '../context/context.js';
-import type { UsageWarnings } from '../input/usage-warnings.js';
 import type { HeldLease } from '../lease/lease.js';
-import { callerContext } from './caller-context.js';
-import type { LeaseSharing } from './lease-sharing.js';
+import { AcquirePass, type PassContext } from './acquire-pass.js';
 import { addBoundaryOwner } from './lock-owners.js';
-import { observeCommits, PendingCommit, type CommitObserver } from './pending-commit.js';
-import { SharingWarnings } from './sharing-warnings.js';
+import type { CommitObserver, PendingCommit } from './pending-commit.js';
 
 /**
  * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps the
  * locks until its outcome is known. Without it, their release is logged. A commit that is awaited has no effect here.
+ * A lease from `acquire()` is not covered: it has no async context, so nothing shows which commits were called under it.
  *
  * @example
  * await locks.using('a', async () => {
@@ -21,17 +19,11 @@ import { SharingWarnings } from './sharing-warnings.js';
 export class UnawaitedCommits implements CommitObserver {
   /** The commits in flight under each lease. */
   private readonly commits = new WeakMap<HeldLease, Set<PendingCommit>>();
-  private readonly warnings: SharingWarnings;
 
   constructor(
     private readonly service: object,
-    private readonly isStrict: boolean,
-    private readonly sharing: LeaseSharing,
-    usage: UsageWarnings,
-  ) {
-    this.warnings = new SharingWarnings(usage);
-    observeCommits(service, this);
-  }
+    private readonly context: PassContext,
+  ) {}
 
   onCommit(lease: HeldLease, commit: PendingCommit): void {
     if (lease.endsOnReturn) return;
@@ -45,30 +37,16 @@ export class UnawaitedCommits implements CommitObserver {
 
   onLateCommit(lease: HeldLease): void {
     const name = lease.endsOnReturn ? undefined : lease.releasedKey;
-    if (name !== undefined) this.warnings.lateCommit(name, siteOf(lease));
-  }
-
-  /**
-   * A lease from `acquire()` has no async context, so its commits are those in the context of the code that releases it.
-   * Any other transaction of the request may belong to a parallel branch, which awaits its commit.
-   */
-  watchRelease(lease: HeldLease): void {
-    if (lease.endsOnReturn) return;
-    lease.beforeEnd(() => {
-      for (const transaction of callerContext()?.transactions ?? []) {
-        const commit = transaction.isActive ? PendingCommit.of(transaction) : undefined;
-        if (commit) this.endBefore(lease, commit);
-      }
-    });
+    if (name !== undefined) this.context.warnings.lateCommit(name, siteOf(lease));
   }
 
   /** Call immediately before the lease ends. */
   private endBefore(lease: HeldLease, commit: PendingCommit): void {
     if (!commit.isOpen) return;
-    if (this.isStrict) return this.retain(lease, commit);
+    if (this.context.settings.strict) return this.retain(lease, commit);
     lease.onEnd(() => {
       const name = lease.releasedKey;
-      if (name !== undefined) this.warnings.releasedEarly(name, { site: siteOf(lease) });
+      if (name !== undefined) this.context.warnings.releasedEarly(name, { site: siteOf(lease) });
     });
   }
 
@@ -78,7 +56,8 @@ export class UnawaitedCommits implements CommitObserver {
     for (const [key, hold] of lease.holdsByKey) {
       const outerCalls = calls.filter((call) => call.lease.holdsByKey.has(key));
       addBoundaryOwner(hold, commit, outerCalls);
-      this.sharing.recallHooks(commit, key);
+      // A hook that already waits at the server would wait for the commit, which waits for that hook.
+      for (const pass of AcquirePass.atServer(this.context, commit, key)) pass.restart();
     }
   }
 }
