@@ -18,7 +18,7 @@ const REPEATABLE = ['--single-threaded', '--no-memory-reducer', '--hash-seed=1',
 
 export class CountedProcess implements AsyncDisposable {
   private readonly child: ChildProcess;
-  private readonly ended: Promise<unknown>;
+  private readonly ended: Promise<undefined>;
   private dumps = 0;
 
   private constructor(
@@ -38,7 +38,7 @@ export class CountedProcess implements AsyncDisposable {
     this.child = spawn('valgrind', [...options, node, ...REPEATABLE, ...args], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
-    this.ended = new Promise((resolve) => void this.child.once('close', resolve));
+    this.ended = once(this.child, 'exit').then(() => undefined);
   }
 
   /** The process starts without instrumentation, which is about ten times as fast. */
@@ -48,7 +48,7 @@ export class CountedProcess implements AsyncDisposable {
 
   async nextMessage(): Promise<unknown> {
     const received = await Promise.race([once(this.child, 'message'), this.ended]);
-    if (!Array.isArray(received)) throw new Error('The counted process has ended. See its output above.');
+    if (!received) throw new Error('The counted process has ended. See its output above.');
     return received[0];
   }
 

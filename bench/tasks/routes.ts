@@ -27,11 +27,11 @@ export async function serveRoutes(
 async function listen(name: DecoratorName): Promise<string> {
   const { Controller, Get, Inject, Injectable, Module, UseInterceptors } = await import('@nestjs/common');
   const { NestFactory } = await import('@nestjs/core');
-  const { map } = await import('rxjs');
+  const rxjs = await import('rxjs');
   const { imports, decorator: Lock, injected } = await DECORATORS[name](serverUrl());
 
   const envelope: NestInterceptor = {
-    intercept: (_context, next) => next.handle().pipe(map((data: unknown) => ({ data }))),
+    intercept: (_context, next) => next.handle().pipe(rxjs.map((data: unknown) => ({ data }))),
   };
 
   @Injectable()

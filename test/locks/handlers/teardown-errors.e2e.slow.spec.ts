@@ -6,7 +6,7 @@ import {
   Get,
   UseInterceptors,
   type CallHandler,
-  type ModuleMetadata,
+  type DynamicModule,
   type NestInterceptor,
 } from '@nestjs/common';
 import {
@@ -149,7 +149,7 @@ test('the protection does not delay the subscription to the hot Observable of an
       return shared;
     },
   };
-  const runsWith = async (imports: ModuleMetadata['imports']): Promise<number> => {
+  const runsWith = async (imports: DynamicModule[]): Promise<number> => {
     let runs = 0;
     @Controller()
     class Api {
