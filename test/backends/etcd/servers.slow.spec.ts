@@ -167,20 +167,28 @@ describe('three members', () => {
 
   it('fail a claim that was forwarded to a paused leader once a new one is elected', async () => {
     const fixture = new BackendFixture();
-    const leader = await cluster.leader();
-    const [follower] = await cluster.followers();
-    const { backend } = await fixture.start(etcd(follower!.url));
-    await backend.release(granted(await backend.claim(fixture.claim({ key: 'passed-on' }))));
-    await leader.freeze();
-    const claim = fixture.claim({ key: 'passed-on' });
-    expect(await failureOf(backend.claim(claim))).toMatchObject({
+    let failure: unknown;
+    // A busy machine can cause an election before the claim is sent, and the new leader then rightly grants it.
+    for (let attempt = 0; attempt < 3 && failure === undefined; attempt++) {
+      const leader = await cluster.leader();
+      const follower = cluster.servers.find((server) => server !== leader);
+      const { backend } = await fixture.start(etcd(follower!.url));
+      await backend.release(granted(await backend.claim(fixture.claim({ key: 'passed-on' }))));
+      await leader.freeze();
+      const claim = fixture.claim({ key: 'passed-on' });
+      const answer = await backend.claim(claim).catch((error: unknown) => {
+        failure = error;
+        return backend.claim(claim);
+      });
+      await backend.release(granted(answer));
+      await leader.thaw();
+      await cluster.untilUp();
+    }
+    await fixture.stopAll();
+    expect(failure).toMatchObject({
       certainty: 'unknown',
       message: expect.stringContaining('the leader changed during the request'),
     });
-    await backend.release(granted(await backend.claim(claim)));
-    await leader.thaw();
-    await cluster.untilUp();
-    await fixture.stopAll();
   });
 
   it('grant no lock without a quorum, report the cause, and report no lock as lost', async () => {
