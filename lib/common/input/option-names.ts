@@ -5,17 +5,17 @@ import type { BooleanOption, DurationOption, IntegerOption } from './option-valu
 type Is<Value, Kind> = [Kind, NonNullable<Value>] extends [Value, Kind] ? true : false;
 
 /** `true`, or the text for the compiler's error. */
-type ListedIn<Name, Names, List extends string> = Name extends Names
+type ListedIn<Name, Names, Kind extends string> = Name extends Names
   ? true
-  : `Add this option to ${List} in common/input/option-values.ts`;
+  : `Add this option to the ${Kind} options in common/input/option-values.ts`;
 
 type Row<Name, Value> =
   Is<Value, Duration> extends true
-    ? ListedIn<Name, DurationOption, 'DURATION_OPTIONS'>
+    ? ListedIn<Name, DurationOption, 'duration'>
     : Is<Value, boolean> extends true
-      ? ListedIn<Name, BooleanOption, 'BOOLEAN_OPTIONS'>
+      ? ListedIn<Name, BooleanOption, 'boolean'>
       : Is<Value, number> extends true
-        ? ListedIn<Name, IntegerOption, 'INTEGER_OPTIONS'>
+        ? ListedIn<Name, IntegerOption, 'integer'>
         : true;
 
 /**
