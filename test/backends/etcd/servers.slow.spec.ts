@@ -167,9 +167,9 @@ describe('three members', () => {
 
   it('fail a claim that was forwarded to a paused leader once a new one is elected', async () => {
     const fixture = new BackendFixture();
-    let failure: unknown;
+    const failures: unknown[] = [];
     // A busy machine can cause an election before the claim is sent, and the new leader then rightly grants it.
-    for (let attempt = 0; attempt < 3 && failure === undefined; attempt++) {
+    for (let attempt = 0; attempt < 3 && failures.length === 0; attempt++) {
       const leader = await cluster.leader();
       const follower = cluster.servers.find((server) => server !== leader);
       const { backend } = await fixture.start(etcd(follower!.url));
@@ -177,7 +177,7 @@ describe('three members', () => {
       await leader.freeze();
       const claim = fixture.claim({ key: 'passed-on' });
       const answer = await backend.claim(claim).catch((error: unknown) => {
-        failure = error;
+        failures.push(error);
         return backend.claim(claim);
       });
       await backend.release(granted(answer));
@@ -185,7 +185,7 @@ describe('three members', () => {
       await cluster.untilUp();
     }
     await fixture.stopAll();
-    expect(failure).toMatchObject({
+    expect(failures[0]).toMatchObject({
       certainty: 'unknown',
       message: expect.stringContaining('the leader changed during the request'),
     });
