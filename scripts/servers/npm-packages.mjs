@@ -23,9 +23,10 @@ export function hasPackages(folder) {
 
 /** @param {string} folder */
 export async function installPackages(folder) {
-  const install = () =>
-    run('npm', ['ci', '--prefer-offline'], { cwd: join(root, folder), timeout: TIMEOUT_MS });
-  // npm does not retry an interrupted download
-  await install().catch(install);
+  /** @param {string} cacheFlag */
+  const install = (cacheFlag) =>
+    run('npm', ['ci', cacheFlag], { cwd: join(root, folder), timeout: TIMEOUT_MS });
+  // npm does not retry an interrupted download, and its cached list of versions may be older than the lockfile.
+  await install('--prefer-offline').catch(() => install('--prefer-online'));
   copyFileSync(lockfile(folder), marker(folder));
 }
