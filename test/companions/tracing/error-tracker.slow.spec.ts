@@ -1,15 +1,15 @@
 /** Runs the code of "Error trackers and traces" in the monitoring guide beside the real SDKs. */
-import { fork } from 'node:child_process';
+import { execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
 import { postgres } from 'nestjs-interlock/postgres';
-import { run } from '../../../scripts/run.mjs';
 import { compile } from '../../../scripts/ts-hooks.mjs';
 import { blocksOf, root, sectionOf } from '../../docs/pages.js';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
@@ -212,7 +212,8 @@ describe.each(deployments)('with $tracker.name', ({ tracker, apps, library, idle
   test('requests are sampled as the SDK itself samples them', async () => {
     const program = await addModule(library(), 'sampling', samplingProgram(tracker));
     const shares = [expect.closeTo(0.1, 1), 1, 0];
-    expect(JSON.parse(await run(process.execPath, [program]))).toEqual([shares, shares]);
+    const { stdout } = await promisify(execFile)(process.execPath, [program]);
+    expect(JSON.parse(stdout)).toEqual([shares, shares]);
   });
 
   test('an idle instance adds no span, on any server', async () => {
