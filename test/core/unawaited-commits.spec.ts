@@ -111,6 +111,13 @@ describe('with strict, a commit that is not awaited', () => {
     expect(await finish(() => locks.using('k', work).then(() => read()))).toBe('hook, commit, read');
   });
 
+  it('releases a read lock with a warning, so that its hook can acquire the key exclusively', async () => {
+    const { locks, warnings, write, read, finish } = setUpCommits(true);
+    const work = () => write(() => read('hook', { holdUntil: 'return' }));
+    expect(await finish(() => locks.using('k', { mode: 'shared' }, work))).toBe('hook, commit');
+    expect(warnings[0]).toMatch(/"k" was released before.*Await the commit/);
+  });
+
   it('releases the lock if it fails and leaves the transaction open', async () => {
     const { rig, locks, log, begin, read, finish } = setUpCommits(true);
     const order = await finish(async () => {

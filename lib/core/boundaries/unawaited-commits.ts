@@ -5,8 +5,8 @@ import { addBoundaryOwner } from './lock-owners.js';
 import type { CommitObserver, PendingCommit } from './pending-commit.js';
 
 /**
- * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps the
- * locks until its outcome is known. Without it, their release is logged. A commit that is awaited has no effect here.
+ * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps
+ * exclusive locks until its outcome is known. Any other release is logged. A commit that is awaited has no effect here.
  * A lease from `acquire()` is not covered: it has no async context, so nothing shows which commits were called under it.
  *
  * @example
@@ -43,7 +43,11 @@ export class UnawaitedCommits implements CommitObserver {
   /** Call immediately before the lease ends. */
   private endBefore(lease: HeldLease, commit: PendingCommit): void {
     if (!commit.isOpen) return;
-    if (this.context.settings.strict) return this.retain(lease, commit);
+    if (this.context.settings.strict) {
+      // A hook of the commit could not upgrade a read lock or permits, and would make the commit fail.
+      const isExclusive = [...lease.holdsByKey.values()].every(({ mode }) => mode === 'exclusive');
+      return isExclusive ? this.retain(lease, commit) : lease.onEnd(() => this.onLateCommit(lease));
+    }
     lease.onEnd(() => {
       const name = lease.releasedKey;
       if (name !== undefined) this.context.warnings.releasedEarly(name, { site: siteOf(lease) });
