@@ -10,6 +10,7 @@ import v07 from './0.7.mjs';
 import v08 from './0.8.mjs';
 import v09 from './0.9.mjs';
 import v010 from './0.10.mjs';
+import v011 from './0.11.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -35,9 +36,9 @@ import v010 from './0.10.mjs';
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08, v09, v010];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08, v09, v010, v011];
 
-export const NEWEST = v010;
+export const NEWEST = v011;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.
