@@ -4,6 +4,8 @@ import { WarnOnce } from '../common/errors/warn-once.js';
 export interface MethodTimer {
   /** `Reports.nightly`, for messages. */
   readonly site: string;
+  /** Nest creates no timer for a request-scoped class. That looks like a stop, but has its own warning at startup. */
+  readonly isRequestScoped?: boolean;
   /** `stopped`: through `SchedulerRegistry`. `off`: it is disabled in the code, is a `@Timeout`, or its only time has passed. */
   status(): 'running' | 'stopped' | 'off';
 }
@@ -27,6 +29,7 @@ export class GroupWork {
     this.hasMethods = true;
     if (timer) this.timers.push(timer);
     else this.hasUnscheduled = true;
+    if (timer?.isRequestScoped) this.markReported([timer.site]);
   }
 
   get hasTimers(): boolean {

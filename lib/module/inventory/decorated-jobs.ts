@@ -44,9 +44,19 @@ export function jobNamesOf(type: GuardedClass['type'], guard: Guard): (string | 
 }
 
 /** Returns undefined if the guard's method is not scheduled. */
-export function timerOf(type: GuardedClass['type'], guard: Guard, jobs: JobRuntime): MethodTimer | undefined {
+export function timerOf(
+  { type, instances }: GuardedClass,
+  guard: Guard,
+  jobs: JobRuntime,
+): MethodTimer | undefined {
   const schedule = scheduleOf(Reflect.get(type.prototype, guard.property));
-  return schedule && { site: methodName(type, guard), status: () => jobs.times.timers.statusOf(schedule) };
+  return (
+    schedule && {
+      site: methodName(type, guard),
+      isRequestScoped: instances.length === 0,
+      status: () => jobs.times.timers.statusOf(schedule),
+    }
+  );
 }
 
 function jobNameOf(type: GuardedClass['type'], property: string | symbol, guard: Guard | undefined): string {

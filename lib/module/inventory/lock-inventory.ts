@@ -27,6 +27,7 @@ import type { JobRuntime } from '../../jobs/job-runtime.js';
 import { addDecoratedJobs, jobNamesOf, timerOf } from './decorated-jobs.js';
 import { guardedSitesOf } from '../../nest/discovery/guard-record.js';
 import { NestProviders, type NestProvider } from '../../nest/discovery/nest-providers.js';
+import type { MethodTimer } from '../../runtime/group-work.js';
 import type { ShardService } from '../../sharding/shard.service.js';
 import { invoke } from '../../nest/invocation/invoke.js';
 import { shardServiceToken } from '../../sharding/shard.tokens.js';
@@ -51,6 +52,8 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   private found: readonly GuardedMethod[] = [];
   private done = false;
   private isSupplied = false;
+  /** The timers of the jobs with `disabled: true`, until bootstrap. */
+  private readonly disabled: MethodTimer[] = [];
   /** Instances subscribed to elections. */
   private readonly listening = new WeakSet<object>();
   /** Instances that this class injected services into, with the tokens. */
@@ -119,6 +122,13 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     this.leaders.onInjected((instance) => this.subscribeLazyInstance(instance));
   }
 
+  /** @internal */
+  onApplicationBootstrap(): void {
+    if (!isInventory(this)) return;
+    const timers = this.disabled.splice(0);
+    if (timers.length > 0) this.jobs.context.startup.afterBootstrap(() => this.logDisabled(timers));
+  }
+
   /** Removes the injected services, because another application may reuse externally created instances. */
   async onApplicationShutdown(): Promise<void> {
     if (this.jobs.context.shutdown.isStopDeferred || this.supplied.length === 0) return;
@@ -174,14 +184,16 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
         const { kind, subject: group, sharding } = guard;
         const site = methodName(type, guard);
         const isIdle = this.isIdle(type, guard);
+        const timer = timerOf(found, guard, jobs);
         if (isIdle) {
-          idle.add(site);
+          if (timer && fired.includes(guard)) this.disabled.push(timer);
+          else idle.add(site);
           jobs.listenerNames.declare(...jobNamesOf(type, guard));
           if (kind === 'leader-only') idleGroups.add(group);
         }
         if (fired.includes(guard)) {
-          if (sharding) shards.addMethod(sharding, timerOf(type, guard, jobs), !isIdle);
-          if (kind === 'leader-only') leaders.addMethod(group, timerOf(type, guard, jobs), !isIdle);
+          if (sharding) shards.addMethod(sharding, timer, !isIdle);
+          if (kind === 'leader-only') leaders.addMethod(group, timer, !isIdle);
         }
         if (kind === 'on-elected' || kind === 'on-deposed')
           for (const instance of new Set(instances)) {
@@ -192,6 +204,12 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     }
     for (const listener of listeners) this.leaders.listen(listener, !idleGroups.has(listener.group));
     if (idle.size > 0) this.logger.log(noSchedulerMessage(idle));
+  }
+
+  /** Omits the timers that a bootstrap hook has started. */
+  private logDisabled(timers: readonly MethodTimer[]): void {
+    const sites = new Set(timers.filter((timer) => timer.status() !== 'running').map(({ site }) => site));
+    if (sites.size > 0) this.logger.log(disabledMessage(sites));
   }
 
   /** Whether a method has a schedule that no scheduler in this process runs. */
@@ -293,6 +311,10 @@ function listenerOf(
 
 function noSchedulerMessage(sites: ReadonlySet<string>): string {
   return `No scheduler runs ${[...sites].join(', ')} in this process, which is fine if other instances do. To run them here, import ScheduleModule.forRoot() of @nestjs/schedule and do not disable these jobs or their schedule type.`;
+}
+
+function disabledMessage(sites: ReadonlySet<string>): string {
+  return `No scheduler runs ${[...sites].join(', ')} in this process yet, which is fine if other instances do. A job with disabled: true runs here only after the application has started it through SchedulerRegistry.`;
 }
 
 function orphaned(site: string, locks: string | undefined, isListener = false): string {
