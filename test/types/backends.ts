@@ -1,8 +1,12 @@
 /** Type tests for the backend factories. Checked by `npm run typecheck`, and never run. */
+import type { RedisOptions } from 'ioredis';
+import type { MongoClientOptions } from 'mongodb';
+import type { PoolOptions } from 'mysql2';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
-import { redis } from 'nestjs-interlock/redis';
+import { redis, redlock } from 'nestjs-interlock/redis';
+import type { PoolConfig } from 'pg';
 
 const port = process.env['DB_PORT'];
 
@@ -32,3 +36,35 @@ export const withUrlOrOptions = [mysql(url ?? options), postgres(url ?? options)
 
 // @ts-expect-error -- a variable that is not set is no address
 export const withUnsetUrl = redis(url);
+
+interface Address {
+  host: string;
+  port: number;
+}
+declare const typed: {
+  address: Address;
+  redis: RedisOptions;
+  postgres: PoolConfig;
+  mysql: PoolOptions;
+  mongodb: MongoClientOptions;
+};
+
+export const withTypedOptions = [
+  [redis(typed.address), redis(typed.redis), redis('redis://', typed.redis), redis(url ?? typed.redis)],
+  [redis({ cluster: [typed.address], redisOptions: typed.redis }), redis({ sentinels: [typed.address] })],
+  [redlock({ nodes: [typed.address, typed.redis] })],
+  [postgres(typed.address), postgres(typed.postgres), postgres('postgres://', typed.postgres)],
+  [mysql(typed.address), mysql(typed.mysql), mysql('mysql://', typed.mysql)],
+  [mongodb('mongodb://', typed.mongodb)],
+];
+
+export const withWrongOwnOption = [
+  // @ts-expect-error -- a duration
+  redis({ lockDelay: true }),
+  // @ts-expect-error -- a string
+  postgres({ schema: 1 }),
+  // @ts-expect-error -- a string
+  mysql({ schema: 1 }),
+  // @ts-expect-error -- a string
+  mongodb('mongodb://', { collection: 1 }),
+];

@@ -29,7 +29,8 @@ export interface MongodbLockSettings {
 
 /** Lock settings and any options of `MongoClient`. */
 export interface MongodbOptions extends MongodbLockSettings {
-  readonly [driverOption: string]: unknown;
+  // oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts an interface, which has no index signature
+  readonly [driverOption: string]: any;
 }
 
 export interface MongodbSettings {

@@ -5,7 +5,7 @@
  */
 
 import { checkTarget, refuseFunction, refuseTarget } from '../shared/connection/check-target.js';
-import type { WithStringPort } from '../shared/connection/string-port.js';
+import type { WithStringPort } from '../shared/connection/option-types.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import { MAX_LINGER_MS, type LockBackend } from '../../spi/lock-backend.js';

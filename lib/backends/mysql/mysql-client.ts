@@ -73,7 +73,8 @@ export interface MysqlOptions extends MysqlLockSettings {
   readonly ssl?: string | object;
   /** Maximum number of lock connections per process. Default 10. */
   readonly connectionLimit?: number;
-  readonly [option: string]: unknown;
+  // oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts an interface, which has no index signature
+  readonly [option: string]: any;
 }
 
 /** The pool options that the backend reads. */

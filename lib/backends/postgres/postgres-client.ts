@@ -66,7 +66,8 @@ export interface PostgresOptions extends PostgresLockSettings {
   readonly ssl?: boolean | object;
   /** Maximum number of lock connections per process, excluding the LISTEN connection. Default 10. */
   readonly max?: number;
-  readonly [option: string]: unknown;
+  // oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts an interface, which has no index signature
+  readonly [option: string]: any;
 }
 
 /** The options of a pool that we read. */

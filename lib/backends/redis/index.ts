@@ -5,7 +5,7 @@
  */
 
 import { checkTarget } from '../shared/connection/check-target.js';
-import type { WithStringPort } from '../shared/connection/string-port.js';
+import type { WithStringPort } from '../shared/connection/option-types.js';
 import { credentialProblemsOf } from '../shared/connection/credential-options.js';
 import { ignoredBesideClient } from '../shared/connection/ignored-options.js';
 import type { LockBackend } from '../../spi/lock-backend.js';

@@ -9,9 +9,10 @@ import type { NodeRedisClient } from '../redis/client/node-redis/node-redis-clie
 import { assertSupportedVersion, isSuppliedClient } from '../redis/client/supplied-client.js';
 import type { RedisTarget } from '../redis/client/redis-connection.js';
 import { lockSettingsOf, withoutLockSettings, type ResolvedLockSettings } from '../redis/redis-settings.js';
+import type { WithDriverTypes } from '../shared/connection/option-types.js';
 
 /** A Redlock node: a URL, `redis()` options, or an application-owned client. */
-export type RedlockNode = string | URL | RedisOptions | RedisClient | NodeRedisClient;
+export type RedlockNode = string | URL | WithDriverTypes<RedisOptions> | RedisClient | NodeRedisClient;
 
 /** The options of `redlock()`. */
 export interface RedlockOptions {

@@ -115,7 +115,8 @@ export interface RedisOptions extends RedisLockSettings {
   readonly cluster?: readonly RedisAddress[];
   /** Connection options for each cluster node. */
   readonly redisOptions?: object;
-  readonly [option: string]: unknown;
+  // oxlint-disable-next-line typescript/no-explicit-any -- only `any` accepts an interface, which has no index signature
+  readonly [option: string]: any;
 }
 
 /** The options of a client that we read. */

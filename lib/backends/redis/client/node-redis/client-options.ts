@@ -59,10 +59,11 @@ export function sentinelOptions(
   assertSupported(options, SENTINEL_OPTIONS);
   const all: RedisOptions = { ...merge(url, options), ...login };
   const { name = '', sentinels = [], keyPrefix = '', tls, ...others } = all;
+  const { sentinelUsername, sentinelPassword, sentinelTLS }: Record<string, unknown> = all;
   const sentinel = {
-    username: all['sentinelUsername'],
-    password: all['sentinelPassword'],
-    tls: all['sentinelTLS'],
+    username: sentinelUsername,
+    password: sentinelPassword,
+    tls: sentinelTLS,
   } as RedisOptions;
   return {
     name,

@@ -1,0 +1,12 @@
+/**
+ * Connection options whose `port` may also be a string, as in `process.env`. The option types themselves keep a
+ * number, because programs read it and pass it to their drivers.
+ */
+export type WithStringPort<Options> = {
+  [Name in keyof Options]: Name extends 'port' ? number | string | undefined : WithDriverTypes<Options>[Name];
+};
+
+/** Connection options with the further values that the drivers' types allow: undefined, and the TLS profiles of ioredis. */
+export type WithDriverTypes<Options> = {
+  [Name in keyof Options]: Options[Name] | undefined | (Name extends 'tls' ? `RedisCloud${string}` : never);
+};
