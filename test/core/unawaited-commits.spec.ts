@@ -202,3 +202,24 @@ describe('a commit that is seen late', () => {
     expect(warnings).toEqual(expected);
   });
 });
+
+describe('a commit that is seen late, in a request that keeps the lock', () => {
+  it.each([
+    ['warns if the request has ended', 'unawaited', [expect.stringMatching(/"k".*Await the commit/)]],
+    ['is silent if the request awaits it', 'awaited', []],
+    ['is silent if it is detached', 'detached', []],
+  ])('%s', async (_, form, expected) => {
+    const { rig, locks, warnings, begin, commit, finish } = setUpCommits(true);
+    const start = async (): Promise<void> => {
+      const transaction = await begin();
+      const report = watchForLateCommit();
+      const committed = rig.sleep(5).then(() => (report(), commit(transaction)));
+      if (form === 'awaited') await committed;
+    };
+    await finish(async () => {
+      await locks.using('k', { holdUntil: 'request' }, () => undefined);
+      await (form === 'detached' ? detached(start) : start());
+    });
+    expect(warnings).toEqual(expected);
+  });
+});

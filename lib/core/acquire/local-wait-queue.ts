@@ -2,7 +2,7 @@
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
 import type { Failure } from '../requests/outcome.js';
-import { AnnouncedReleases } from './announced-releases.js';
+import { AnnouncedReleases, type AnnouncedRelease } from './announced-releases.js';
 import { WaiterList, type Entry } from './waiter-list.js';
 
 /**
@@ -234,8 +234,8 @@ export class LocalWaitQueue {
   }
 
   /** @internal Lets single attempts wait for a release that is about to begin. */
-  announceRelease(released: Promise<unknown>): void {
-    this.registry.announced.add(this.key, released);
+  announceRelease(release: AnnouncedRelease): void {
+    this.registry.announced.add(this.key, release);
   }
 
   /** Records a local release or loss, and wakes the head without a server notification. */

@@ -2,7 +2,7 @@
 import { privateSlot } from '../../common/async/async-storage.js';
 import { enclosingScopes } from '../context/context.js';
 import type { HeldLease } from '../lease/lease.js';
-import { enclosingRequestScopes } from './request-scope.js';
+import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { PartialBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
@@ -25,9 +25,23 @@ export const commitStorage = privateSlot<PendingCommit>('commit');
 export class PendingCommit extends PartialBoundary {
   /** Run when the commit has ended or was cancelled. */
   readonly cleanups: (() => void)[] = [];
+  private releasing: Promise<unknown> | undefined;
 
   override get isOpen(): boolean {
     return this.transaction.isOpen && pending.get(this.transaction) === this;
+  }
+
+  override release(): Promise<unknown> | undefined {
+    return (this.releasing = super.release());
+  }
+
+  /** Resolves when the commit has ended and its locks are released. Call only while it is open. */
+  async whenReleased(): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.cleanups.push(resolve);
+    });
+    // The transaction itself has a share of each lock that was also acquired inside it.
+    await Promise.all([this.releasing, this.transaction.ending]);
   }
 }
 
@@ -41,9 +55,8 @@ export function runCommit<R>(transaction: Transaction, send: () => R): R {
   const commit = pending.get(transaction) ?? beginCommit(transaction);
   for (const { service, lease, open } of enclosingScopes())
     if (open && lease.isGuarded) observers.get(service)?.onCommit(lease, commit);
-  // The request of an older copy of the package does not list its leases.
-  for (const { retainedLeases = [] } of enclosingRequestScopes())
-    for (const { service, lease } of retainedLeases) observers.get(service)?.onCommit(lease, commit);
+  for (const { service, lease } of enclosingRequestScopes().flatMap(leasesOf))
+    observers.get(service)?.onCommit(lease, commit);
   return commitStorage.run(commit, send);
 }
 
@@ -57,15 +70,24 @@ export function endCommit(transaction: Transaction): Promise<unknown> | undefine
 
 /**
  * For a library whose commit is seen only some time after the application's call. Call it when the transaction has
- * begun, and call the result in the async context of the commit. That reports the locked calls which have started the
- * commit and have already ended.
+ * begun, and call the result in the async context of the commit. That reports the locked calls and requests which have
+ * started the commit and have already ended.
  */
 export function watchForLateCommit(): () => void {
   const running = enclosingScopes().filter(({ open, lease }) => open && lease.isGuarded);
+  const retained = new Map(enclosingRequestScopes().map((request) => [request, leasesOf(request)]));
   return () => {
     for (const scope of enclosingScopes())
       if (!scope.open && running.includes(scope)) observers.get(scope.service)?.onLateCommit(scope.lease);
+    for (const request of enclosingRequestScopes().filter(({ isOpen }) => !isOpen))
+      for (const { service, lease } of retained.get(request) ?? [])
+        observers.get(service)?.onLateCommit(lease);
   };
+}
+
+/** The request of an older copy of the package does not list its leases. */
+function leasesOf({ retainedLeases = [] }: Partial<RequestScope>): RequestScope['retainedLeases'] {
+  return [...retainedLeases];
 }
 
 function beginCommit(transaction: Transaction): PendingCommit {

@@ -58,6 +58,14 @@ export class SharingWarnings {
     );
   }
 
+  /** @param holder the site of the lock that the commit keeps */
+  skippedBehindCommit(name: string, holder: string, { site }: LockCall): void {
+    this.usage.once(
+      `skipped ${site ?? holder}`,
+      `${site ?? 'A call'} was skipped, because a commit that was not awaited still kept the lock ${quote(name)} (${holder}). Await the commit.`,
+    );
+  }
+
   staleSnapshot(name: string, call: LockCall): void {
     const site = siteOf(call);
     this.usage.once(

@@ -46,8 +46,9 @@ export class Transaction extends Boundary {
   readonly keys = new Set<string>();
   /** Set by `end`. */
   outcome: TransactionOutcome | undefined;
+  /** The result of `end`. */
+  ending: Promise<unknown> | undefined;
   private usingLeases: WeakSet<HeldLease> | undefined;
-  private ending: Promise<unknown> | undefined;
   private readonly listeners: OutcomeListener[] = [];
   /** For each open savepoint, the number of listeners that precede it. */
   private readonly savepoints: { readonly listeners: number }[] = [];

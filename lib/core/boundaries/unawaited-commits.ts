@@ -2,7 +2,7 @@ import { enclosingScopes } from '../context/context.js';
 import type { HeldLease } from '../lease/lease.js';
 import { AcquirePass, type PassContext } from './acquire-pass.js';
 import { addBoundaryOwner } from './lock-owners.js';
-import type { CommitObserver, PendingCommit } from './pending-commit.js';
+import { commitStorage, type CommitObserver, type PendingCommit } from './pending-commit.js';
 
 /**
  * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps
@@ -60,6 +60,11 @@ export class UnawaitedCommits implements CommitObserver {
     for (const [key, hold] of lease.holdsByKey) {
       const outerCalls = calls.filter((call) => call.lease.holdsByKey.has(key));
       addBoundaryOwner(hold, commit, outerCalls);
+      hold.announceRelease({
+        released: commit.whenReleased(),
+        awaitsCaller: () => commit.isOpen && commitStorage.getStore() === commit,
+        onSkipped: (call) => this.context.warnings.skippedBehindCommit(hold.name, siteOf(lease), call),
+      });
       // A hook that already waits at the server would wait for the commit, which waits for that hook.
       for (const pass of AcquirePass.atServer(this.context, commit, key)) pass.restart();
     }

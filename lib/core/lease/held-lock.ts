@@ -1,4 +1,5 @@
 /** The local state of one held lock. */
+import type { AnnouncedRelease } from '../acquire/announced-releases.js';
 import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
 import type { Link } from '../../common/collections/linked-list.js';
 import type { Clock } from '../../common/time/clock.js';
@@ -34,7 +35,7 @@ export interface WorkUnit {
 /** The local waiters for the same key. */
 interface LocalWaiters {
   /** @internal */
-  announceRelease(released: Promise<unknown>): void;
+  announceRelease(release: AnnouncedRelease): void;
   isSoleUser(holder: Claim): boolean;
   readonly isAwaited: boolean;
   freed(claim: Claim): void;
@@ -209,8 +210,8 @@ export class HeldLock implements Link<HeldLock> {
   }
 
   /** @internal Lets single attempts for the key wait for a release that is about to begin. */
-  announceRelease(released: Promise<unknown>): void {
-    this.waitQueue?.announceRelease(released);
+  announceRelease(release: AnnouncedRelease): void {
+    this.waitQueue?.announceRelease(release);
   }
 
   /** Notifies local waiters, once, that the key is being released. */

@@ -74,7 +74,7 @@ export function forwardObservable(
     const announceRelease = (): void => {
       if (!(running?.lease instanceof HeldLease) || scope?.handler?.running.size || unsettled.size > 0)
         return;
-      for (const hold of running.lease.holdsByKey.values()) hold.announceRelease(running.ended);
+      for (const hold of running.lease.holdsByKey.values()) hold.announceRelease({ released: running.ended });
     };
     if (scope) guards.set(scope, { site: running.call.site, announceRelease });
     const cutShort = (): void => {
