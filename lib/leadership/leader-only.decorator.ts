@@ -21,6 +21,7 @@ import {
 } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { observeAsBoundary } from '../nest/invocation/boundary.js';
+import { deferCall } from '../nest/invocation/defer-call.js';
 import { invoke } from '../nest/invocation/invoke.js';
 import { timeLimitTest } from '../nest/invocation/time-limit.js';
 import { isTickOf } from '../nest/invocation/handler-ticks.js';
@@ -99,7 +100,10 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
         hasTimeLimit: timeLimitTest(self, property),
         body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
-      if (observable) return observe(self, locks, { ...call, body: () => flattened(call.body()) });
+      if (observable) {
+        const source = deferCall(() => flattened(call.body()));
+        return observe(self, locks, { ...call, body: () => source });
+      }
       const body = async (): Promise<unknown> => {
         const result = await call.body();
         // The method has returned an Observable without declaring it. Its work starts only on subscription, so

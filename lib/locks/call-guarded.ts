@@ -1,8 +1,8 @@
 /** Chooses the form in which a method with `@Locked` or `@OncePerKey` returns its result. */
-import { defer } from 'rxjs';
 import { rejecting } from '../common/async/rejecting.js';
 import { isRequestStream } from '../nest/internals/grpc.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
+import { deferCall } from '../nest/invocation/defer-call.js';
 import { lateObservable } from '../nest/invocation/late-observable.js';
 import { runWithDeferredRelease } from './invocation/deferred-release.js';
 import type { GuardedCall } from './invocation/guarded-call.js';
@@ -26,7 +26,7 @@ export function callGuarded(
 ): unknown {
   const { isObservable, runtimeOf } = method;
   // Unless it gets a Promise, `@GrpcStreamMethod` delivers its messages at once, before the method has its lock.
-  if (isObservable && !isRequestStream(args[0])) return defer(() => runtimeOf(self).calls.observe(call));
+  if (isObservable && !isRequestStream(args[0])) return deferCall(() => runtimeOf(self).calls.observe(call));
   const result = rejecting(() => runWithDeferredRelease(runtimeOf(self), call, method, scheduled));
   return isObservable === false ? result : lateObservable(result);
 }

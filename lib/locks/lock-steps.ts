@@ -13,4 +13,6 @@ export interface LockSteps {
     options: ResolvedLockOptions,
     body: (lease: Lease) => unknown,
   ) => Promise<unknown>;
+  /** Makes work that has left the async context of the body a child of the lease's span again. */
+  readonly inHoldSpan: <T>(lease: Lease, work: () => T) => T;
 }

@@ -48,7 +48,11 @@ export function stubRuntime(mock: RuntimeOwner): ServiceRuntime {
     shutdown: new GracefulShutdown(clock, shutdownTimeoutMs),
   };
   const jobs = createJobTracker(context, NO_JOBS);
-  const calls = new LockedCallRunner(context, { resolve: refuse, acquire: refuse, guard: refuse }, jobs);
+  const calls = new LockedCallRunner(
+    context,
+    { resolve: refuse, acquire: refuse, guard: refuse, inHoldSpan: refuse },
+    jobs,
+  );
   return {
     context,
     leases: { acquire: async () => refuse(), within: refuse, inspect: (key) => mock.inspect(key) },

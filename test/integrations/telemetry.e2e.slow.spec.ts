@@ -17,6 +17,7 @@ import {
   LockTelemetryModule,
   type LockTelemetryOptions,
 } from 'nestjs-interlock/opentelemetry';
+import { defer, lastValueFrom, Observable, of } from 'rxjs';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { LockSpans } from '../../lib/integrations/opentelemetry/lock-spans.js';
@@ -539,4 +540,20 @@ describe('without subscribers', () => {
     await locks.using('k', () => undefined);
     expect(emitted).toHaveLength(2);
   });
+});
+
+it('makes a locked method and its Observable children of the hold span', async () => {
+  @Injectable()
+  class Seats {
+    @Locked('seat')
+    sell(): Observable<void> {
+      tracer.startSpan('method').end();
+      return defer(() => of(tracer.startSpan('subscription').end()));
+    }
+  }
+  const imports = [LockModule.forRoot(), LockTelemetryModule.forRoot({ tracerProvider, meterProvider })];
+  const app = await (await Test.createTestingModule({ imports, providers: [Seats] }).compile()).init();
+  await asRequest(() => lastValueFrom(app.get(Seats).sell())).finally(() => app.close());
+  const hold = idOf(byName('lock hold seat'));
+  expect(['method', 'subscription'].map(byName).map(parentOf)).toEqual([hold, hold]);
 });

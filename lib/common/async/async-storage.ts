@@ -11,6 +11,9 @@ export interface AsyncSlot<T> {
   run<R, Args extends unknown[]>(store: T, body: (...args: Args) => R, ...args: Args): R;
 }
 
+/** The storages that this copy of the package uses, as opposed to those of the application. */
+export const ownStorages = new Set<AsyncLocalStorage<unknown>>();
+
 /** The values of all slots. An array is never changed once it has been entered. */
 const slots = storageOfProcess<readonly unknown[]>(keyOf('slots'));
 /** The keys of the slots, in the order of their values. */
@@ -58,6 +61,8 @@ export function privateStorage<T>(name: string): AsyncLocalStorage<T> {
 /** All releases look a context up as a global, and the first one to load creates it. */
 function shared<T>(key: symbol, create: (key: symbol) => T): T {
   const existing = Reflect.get(globalThis, key) as T | undefined;
+  // In older releases, each slot is a storage too.
+  if (existing instanceof AsyncLocalStorage) ownStorages.add(existing);
   if (existing) return existing;
   const context = create(key);
   // After each file, Jest empties the objects that are values of globals, but not the results of getters.
@@ -77,7 +82,9 @@ function privateKeyOf(name: string): symbol {
 }
 
 function storageOfProcess<T>(key: symbol): AsyncLocalStorage<T> {
-  return ofProcess(key, () => new AsyncLocalStorage<T>());
+  const storage = ofProcess(key, () => new AsyncLocalStorage<T>());
+  ownStorages.add(storage);
+  return storage;
 }
 
 function ofProcess<T>(key: symbol, create: () => T): T {

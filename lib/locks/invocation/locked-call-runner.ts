@@ -73,7 +73,9 @@ export class LockedCallRunner {
 
   /** Like {@link run}, for a body that returns an Observable; see {@link observeCall}. */
   observe(call: GuardedCall, isUncancellable = false): Observable<unknown> {
-    return observeCall(this.context, call, isUncancellable, (end, guarded) => this.runUntil(end, guarded));
+    return observeCall(this.context, this.steps, call, isUncancellable, (end, guarded) =>
+      this.runUntil(end, guarded),
+    );
   }
 
   /** Acquires the call's keys, and runs its body under them and within its `atMost`, or else handles the refusal. */

@@ -8,7 +8,7 @@ import {
 } from '@nestjs/common';
 import { isObservable, Observable } from 'rxjs';
 import { HANDLERS, type Handler } from './handlers.js';
-import type { Probe } from './probe.js';
+import { tenants, type Probe } from './probe.js';
 import type { Setup } from './setups.js';
 import type { Transport } from './transport.js';
 
@@ -22,7 +22,7 @@ export interface Cell {
   readonly route: string;
   readonly handler: Handler;
   readonly form: (typeof FORMS)[number];
-  /** Whether the application has an interceptor of its own. */
+  /** Whether the application has interceptors of its own, outside and inside those of the package. */
   readonly isIntercepted: boolean;
   readonly departure: Departure | undefined;
 }
@@ -64,6 +64,9 @@ function departuresOf(transport: Transport, handler: Handler, form: Cell['form']
 }
 
 const passThrough: NestInterceptor = { intercept: (_, next) => next.handle() };
+const entersTenant = (tenant: string): NestInterceptor => ({
+  intercept: (_, next) => tenants.run(tenant, () => next.handle()),
+});
 
 export function hostOf(
   transport: Transport,
@@ -99,6 +102,8 @@ export function hostOf(
       transport.route(route),
     ];
     const ours = (setup.guards ?? []).map((create) => create(route));
+    // The interceptor that is applied first is the outermost.
+    if (isIntercepted) UseInterceptors(entersTenant(route))(prototype, route, descriptor);
     for (const decorate of setup.isAbove ? [...nests, ...ours] : [...ours, ...nests])
       decorate(prototype, route, descriptor);
     Object.defineProperty(prototype, route, descriptor);
@@ -110,7 +115,10 @@ function methodOf(handler: Handler, form: Cell['form'], route: string, probeOf: 
   const start = (input: unknown): Probe => {
     const probe = probeOf(route);
     const isStream = isObservable(input) || 'pipe' in Object(input);
-    probe.effects.push(CALLED, `with ${isStream ? 'a stream' : JSON.stringify(input)}`);
+    probe.effects.push(
+      CALLED,
+      `with ${isStream ? 'a stream' : JSON.stringify(input)} for ${tenants.getStore()}`,
+    );
     return probe;
   };
   const method =

@@ -1,4 +1,5 @@
 /** Records the effects of handlers, among them those on another microservice. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Controller } from '@nestjs/common';
 import {
@@ -14,6 +15,9 @@ import { Gate } from '../../support/gate.js';
 import { tcpOptions } from './transports.js';
 
 export const FAILED = 'failed';
+
+/** A store of the application, which its own interceptor enters. */
+export const tenants = new AsyncLocalStorage<string>();
 
 /** The view of one call of a handler. */
 export class Probe {
