@@ -124,7 +124,7 @@ export class ElectionGroup implements ElectionCallbacks {
         signal,
         isHeld: () => term.isRenewed,
       });
-      if (this.work.hasTimers) void this.timers.watch(term);
+      if (this.work.hasTimers || this.work.withoutScheduler.size > 0) void this.timers.watch(term);
     });
     this.watcher.recordLocal(this.describe(term));
     this.host.announce({ type: 'elected', group: this.name, term: term.term });

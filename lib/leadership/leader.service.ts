@@ -81,7 +81,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     this.runner = new (implementationFor(locks, 'LeaderRunner', LeaderRunner))(this.elections, context, jobs);
   }
 
-  /** Whether this instance is the leader, checked against the clock. */
+  /** Whether this instance is the leader, checked against the clock. Unlike `whoLeads`, makes it a candidate. */
   isLeader(group: string = DEFAULT_GROUP): boolean {
     return this.elections.term(group) !== undefined;
   }
@@ -205,6 +205,11 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const group = joins ? this.elections.join(name) : this.elections.group(name);
     group.work.addMethod(timer);
     return group;
+  }
+
+  /** @internal Notes a leader-only method whose schedule this process does not run. */
+  addMethodWithoutScheduler(name: string, site: string): void {
+    this.elections.group(name).work.withoutScheduler.add(site);
   }
 
   /**

@@ -19,6 +19,8 @@ export class GroupWork {
   hasUnscheduled = false;
   /** Whether the group guards any method or function. */
   hasMethods = false;
+  /** The scheduled methods that no scheduler runs in this process, until a warning has named them. */
+  readonly withoutScheduler = new Set<string>();
   private readonly timers: MethodTimer[] = [];
   private readonly calls = new Set<Promise<unknown>>();
   private readonly reported = new WarnOnce();

@@ -121,7 +121,10 @@ export class ShardGroup {
     while (hasMore) {
       const share = await this.share();
       if (this.closing.signal.aborted || share === undefined) return;
-      if (share.shards > 0 && share.members > 1) this.warnOfStoppedTimers(stopped.splice(0));
+      if (share.shards > 0 && share.members > 1) {
+        this.warnOfStoppedTimers(stopped.splice(0));
+        this.warnOfMissingScheduler();
+      }
       for (const shard of this.owned.slice(share.shards)) this.release(shard);
       hasMore = await this.acquireShards(share);
       await this.map.publish(this.owned.map(({ index }) => index));
@@ -232,6 +235,15 @@ export class ShardGroup {
       this.context.log.warn(
         `${site} does not run for the shards of this instance: its timer is stopped here, and this instance keeps its shards of "${this.settings.group}" for other work. Give the method a group of its own, or use JobService.pause to stop it everywhere.`,
       );
+  }
+
+  private warnOfMissingScheduler(): void {
+    const sites = this.work.withoutScheduler;
+    if (sites.size === 0) return;
+    this.context.log.warn(
+      `No scheduler runs ${[...sites].join(', ')} for the shards of "${this.settings.group}" that this instance owns. A direct call or ShardService.join() makes an instance a member: use them only on instances with a scheduler, or give the methods a group of their own.`,
+    );
+    sites.clear();
   }
 
   /** Logs the shards that move together once. */

@@ -89,6 +89,11 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     this.workOf(options.group).addMethod(timer);
   }
 
+  /** @internal Notes a sharded method whose schedule this process does not run. */
+  addMethodWithoutScheduler(group: string, site: string): void {
+    this.workOf(group).withoutScheduler.add(site);
+  }
+
   /**
    * Returns the shards that this instance owns now; none before bootstrap.
    *

@@ -16,7 +16,7 @@ import {
   lockServiceToken,
 } from '../../nest/tokens/lock.tokens.js';
 import { providerIdentity } from '../../nest/internals/instrumented-providers.js';
-import { ANY_CRON, scheduleOf } from '../../nest/internals/schedule.js';
+import { ANY_CRON, isDisabled, scheduleOf } from '../../nest/internals/schedule.js';
 import { duplicateHandlerWarnings } from './duplicate-handlers.js';
 import { fieldResolverWarnings } from './field-resolvers.js';
 import { skippedEnhancerWarnings } from './skipped-enhancers.js';
@@ -194,7 +194,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
         if (fired.includes(guard)) {
           if (sharding) shards.addMethod(sharding, timer, !isIdle);
           if (kind === 'leader-only') leaders.addMethod(group, timer, !isIdle);
-        }
+        } else this.noteMissingScheduler(type, guard);
         if (kind === 'on-elected' || kind === 'on-deposed')
           for (const instance of new Set(instances)) {
             this.listening.add(instance);
@@ -204,6 +204,14 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     }
     for (const listener of listeners) this.leaders.listen(listener, !idleGroups.has(listener.group));
     if (idle.size > 0) this.logger.log(noSchedulerMessage(idle));
+  }
+
+  /** Lets the method's group warn if this instance joins it anyway. A disabled job may be meant to run nowhere. */
+  private noteMissingScheduler(type: GuardedClass['type'], guard: Guard): void {
+    const { kind, property, subject, sharding } = guard;
+    if (isDisabled(scheduleOf(Reflect.get(type.prototype, property)))) return;
+    if (sharding) this.shards.addMethodWithoutScheduler(sharding.group, methodName(type, guard));
+    if (kind === 'leader-only') this.leaders.addMethodWithoutScheduler(subject, methodName(type, guard));
   }
 
   /** Omits the timers that a bootstrap hook has started. */

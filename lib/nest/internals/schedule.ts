@@ -63,9 +63,13 @@ export function scheduleOf(method: unknown): Schedule | undefined {
   return { kind, name, options };
 }
 
+export function isDisabled(schedule: Schedule | undefined): boolean {
+  return schedule?.kind === 'cron' && schedule.options.disabled === true;
+}
+
 /** Whether the module is a `ScheduleModule` that runs the schedule. */
 export function isFiredBy({ providers }: NestModule, schedule: Schedule): boolean {
-  if (schedule.kind === 'cron' && schedule.options.disabled === true) return false;
+  if (isDisabled(schedule)) return false;
   const options = providers.get(SCHEDULE_OPTIONS);
   if (options) return Boolean(Reflect.get(Object(options.instance) as object, SWITCHES[schedule.kind]));
   // up to 4.0.0, @nestjs/schedule has no options and fires every kind
