@@ -13,6 +13,7 @@ import { LockError } from '../common/errors/errors.js';
 import { setImmediate } from '../common/async/native-scheduling.js';
 import { catches, globalFiltersOf } from '../nest/internals/enhancer-metadata.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
+import { HttpReply } from '../nest/requests/http-reply.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 
 const log = nestLogSink(LockExceptionFilter.name);
@@ -46,17 +47,16 @@ export class DelegatingLockExceptionFilter extends LockExceptionFilter {
     delegated.add(host);
     // the response hides programming errors, so they must be logged
     if (body.statusCode === HttpStatus.INTERNAL_SERVER_ERROR) log.error(error.message, error.stack);
-    const { httpAdapter } = this.httpHost;
-    const response = host.switchToHttp().getResponse<unknown>();
-    if (retryAfterSeconds !== undefined && !httpAdapter.isHeadersSent(response))
-      httpAdapter.setHeader(response, 'Retry-After', String(retryAfterSeconds));
+    const reply = new HttpReply(this.httpHost.httpAdapter, host);
+    if (retryAfterSeconds !== undefined && !reply.hasStarted)
+      reply.setHeader('Retry-After', String(retryAfterSeconds));
 
     // A filter for GraphQL or a microservice returns its answer instead of sending it. Nest would then answer for the
     // lock error, with status 500.
     const answerIfReturned = (result: unknown): void => {
       if (!(result instanceof Error) && !isObservable(result)) return;
       setImmediate(() => {
-        if (!httpAdapter.isHeadersSent(response)) httpAdapter.reply(response, body, body.statusCode);
+        if (!reply.hasStarted) reply.send(body);
       });
     };
     const result: unknown = target.catch(exception, host);

@@ -14,6 +14,7 @@ import { isObject } from '../common/reflection.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { describeHolder } from '../core/holders/holder-text.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
+import { HttpReply } from '../nest/requests/http-reply.js';
 import { isInvalidInput } from '../nest/requests/invalid-input.js';
 
 /** A response that is safe for clients: no keys, server details or stack traces. */
@@ -105,15 +106,10 @@ export class LockExceptionFilter implements ExceptionFilter {
   }
 
   private reply(host: ArgumentsHost, { retryAfterSeconds, ...body }: Refusal): void {
-    const { httpAdapter } = this.adapterHost;
-    const response = host.switchToHttp().getResponse<unknown>();
-    if (httpAdapter.isHeadersSent(response)) {
-      httpAdapter.end(response);
-      return;
-    }
-    if (retryAfterSeconds !== undefined)
-      httpAdapter.setHeader(response, 'Retry-After', String(retryAfterSeconds));
-    httpAdapter.reply(response, body, body.statusCode);
+    const reply = new HttpReply(this.adapterHost.httpAdapter, host);
+    if (reply.hasStarted) return reply.end();
+    if (retryAfterSeconds !== undefined) reply.setHeader('Retry-After', String(retryAfterSeconds));
+    reply.send(body);
   }
 }
 

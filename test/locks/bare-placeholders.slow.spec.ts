@@ -77,7 +77,7 @@ async function serve({ fastify, middleware, fields }: Platform, route: string, k
     (await fetch(`${url}/${path}`, { method: 'POST', headers: { 'x-id': 'req-1' } })).text();
 }
 
-/** The projects of older Nest versions have no Fastify adapter. */
+/** To save time, Fastify runs only on the newest Nest. */
 const available = <T extends Platform>(platforms: T[]): T[] =>
   platforms.filter(({ fastify }) => !fastify || NEST_MAJOR >= 12);
 

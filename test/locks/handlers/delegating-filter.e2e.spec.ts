@@ -73,7 +73,7 @@ const named = (by: string, ...types: Type[]): Type<ExceptionFilter> =>
   filterOf(({ message }, send) => send({ by, message }), ...types);
 const CatchAll = named('catch-all');
 
-// Only the Nest 12 project has a Fastify adapter.
+// To save time, Fastify runs only on the newest Nest.
 describe.each(NEST_MAJOR === 12 ? ['Express', 'Fastify'] : ['Express'])('on %s', (platform) => {
   async function start(filters: Type[], inMain: Type<ExceptionFilter>[] = []) {
     const providers = filters.map((useClass): Provider => ({ provide: APP_FILTER, useClass }));

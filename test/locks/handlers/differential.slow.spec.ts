@@ -11,5 +11,5 @@ declare const NEST_MAJOR: number;
 // ends in the event-loop turn before their replay, and Nest 11 if it ends before the handler starts.
 const grpc = GRPC.filter(({ features }) => NEST_MAJOR >= 12 || !features.includes('request stream'));
 
-// The projects of older Nest versions have no Fastify adapter.
+// To save time, Fastify runs only on the newest Nest.
 describeTransports([EXPRESS, SSE, GATEWAY, ...TCP, ...grpc, ...(NEST_MAJOR >= 12 ? [FASTIFY] : [])]);

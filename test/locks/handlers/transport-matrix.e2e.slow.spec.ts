@@ -44,7 +44,7 @@ async function rpcClient(module: TestingModule) {
 
 const CARRIERS: Record<string, Carrier> = {
   Express: { decorator: Get(), send: (module) => get(module.createNestApplication(OPTIONS)) },
-  // The projects of older Nest versions have no Fastify adapter.
+  // To save time, Fastify runs only on the newest Nest.
   ...(NEST_MAJOR === 12 && {
     Fastify: {
       decorator: Get(),

@@ -30,7 +30,7 @@ const INJECTED: Carrier = {
 };
 
 describe.each(GUARDS)('the once-per-key $kind', ({ guard }) => {
-  // The projects of older Nest versions have no Fastify adapter.
+  // To save time, Fastify runs only on the newest Nest.
   if (NEST_MAJOR === 12)
     test.each([
       [200, 'done'],

@@ -133,7 +133,7 @@ const FASTIFY: Carrier = {
   },
 };
 
-/** The projects of older Nest versions have no Fastify adapter. */
+/** To save time, Fastify runs only on the newest Nest. */
 export const HTTP = NEST_MAJOR === 12 ? [EXPRESS, FASTIFY] : [EXPRESS];
 
 export const MESSAGE: Carrier = {

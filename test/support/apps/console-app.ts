@@ -12,7 +12,7 @@ import { closeLater } from './http-app.js';
 declare const NEST_MAJOR: number;
 
 export type Platform = 'Express' | 'Fastify';
-/** The Fastify adapter is installed only for the latest Nest. */
+/** To save time, Fastify runs only on the newest Nest. */
 export const PLATFORMS: readonly Platform[] = NEST_MAJOR >= 12 ? ['Express', 'Fastify'] : ['Express'];
 
 /** Admits any request that names a user, and stores that user on it. */
