@@ -68,3 +68,14 @@ export const withWrongOwnOption = [
   // @ts-expect-error -- a string
   mongodb('mongodb://', { collection: 1 }),
 ];
+
+// @ts-expect-error -- it must be awaited
+export const withPromise = redis(Promise.resolve('redis://'));
+
+// @ts-expect-error -- a list belongs in `cluster`
+export const withList = redis(['redis://']);
+
+export const withUntypedOptions = [
+  redis(setting<Record<string, unknown>>('redis')),
+  postgres(setting<Record<string, string>>('postgres')),
+];

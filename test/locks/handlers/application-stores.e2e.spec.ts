@@ -75,7 +75,7 @@ async function start(Guard: MethodDecorator, work: (tenant: string) => Promise<u
 
 const echo = (seen: string) => Promise.resolve(seen);
 
-describe.each(['promise', 'declared', 'undeclared'])('a %s result', (route) => {
+describe.each(['promise', 'declared', 'undeclared'])('the route /%s', (route) => {
   /** The first request fails, so that once-per-key work runs again. */
   async function tenantsOfTwoRequests(guard: MethodDecorator): Promise<string[]> {
     const seen: string[] = [];

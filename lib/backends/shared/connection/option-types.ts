@@ -4,9 +4,15 @@
  */
 export type WithStringPort<Options> = {
   [Name in keyof Options]: Name extends 'port' ? number | string | undefined : WithDriverTypes<Options>[Name];
-};
+} & NotPromiseOrList;
 
 /** Connection options with the further values that the drivers' types allow: undefined, and the TLS profiles of ioredis. */
 export type WithDriverTypes<Options> = {
   [Name in keyof Options]: Options[Name] | undefined | (Name extends 'tls' ? `RedisCloud${string}` : never);
-};
+} & NotPromiseOrList;
+
+/** The index signature of the options accepts any object, so a forgotten `await` would select the default server. */
+interface NotPromiseOrList {
+  readonly then?: never;
+  readonly [Symbol.iterator]?: never;
+}
