@@ -64,9 +64,7 @@ function departuresOf(transport: Transport, handler: Handler, form: Cell['form']
 }
 
 const passThrough: NestInterceptor = { intercept: (_, next) => next.handle() };
-const entersTenant = (tenant: string): NestInterceptor => ({
-  intercept: (_, next) => tenants.run(tenant, () => next.handle()),
-});
+const entersTenant: NestInterceptor = { intercept: (_, next) => tenants.run('acme', () => next.handle()) };
 
 export function hostOf(
   transport: Transport,
@@ -103,7 +101,7 @@ export function hostOf(
     ];
     const ours = (setup.guards ?? []).map((create) => create(route));
     // The interceptor that is applied first is the outermost.
-    if (isIntercepted) UseInterceptors(entersTenant(route))(prototype, route, descriptor);
+    if (isIntercepted) UseInterceptors(entersTenant)(prototype, route, descriptor);
     for (const decorate of setup.isAbove ? [...nests, ...ours] : [...ours, ...nests])
       decorate(prototype, route, descriptor);
     Object.defineProperty(prototype, route, descriptor);
