@@ -121,6 +121,11 @@ export function notRunning(): BackendError {
   return new BackendError('The Redis backend is not running: call start() before using it.', 'denied');
 }
 
+/** A retryable failure of the start. */
+export function stillLoading(address: string): BackendError {
+  return new BackendError(`Redis at ${address} cannot be used: it is still loading its data.`, 'unknown');
+}
+
 /** Errors of ioredis and node-redis for commands that were never written. */
 const NOT_WRITTEN =
   /^(Stream isn't writeable|Cluster isn't ready|Connection in subscriber mode|The client is (closed|offline)|The queue is full|The command was aborted)/;

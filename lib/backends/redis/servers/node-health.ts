@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../../common/time/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
-import { isConnectionLimit, NotSent, reasonOf } from '../redis-error.js';
+import { codeOf, isConnectionLimit, messageOf, NotSent, reasonOf } from '../redis-error.js';
 import { evictionWarning, parseInfo } from './redis-server-info.js';
 import { noResponse, setResponseTimer, within } from '../../../common/time/timeouts.js';
 
@@ -41,6 +41,8 @@ export async function healthOf(client: RedisNode, node: string, check: HealthChe
     const info = parseInfo(await check.limit(client.info()));
     const { role, version, loading } = info;
     if (loading) return { ...downStatus(node, new Error('it is still loading its data'), role), version };
+    const refusal = info.hasFailedSave && role === 'primary' && (await check.limit(saveRefusalOf(client)));
+    if (refusal) return { ...downStatus(node, refusal, role), version };
     const warning = evictionWarning(info, node);
     return {
       node,
@@ -53,6 +55,14 @@ export async function healthOf(client: RedisNode, node: string, check: HealthChe
   } catch (error) {
     return downStatus(node, error);
   }
+}
+
+/** INFO does not show whether a failed save stops writes. If it does, the server refuses PING too. */
+function saveRefusalOf(client: RedisNode): Promise<unknown> {
+  return client.call('PING').then(
+    () => undefined,
+    (error: unknown) => (codeOf(messageOf(error)) === 'MISCONF' ? error : undefined),
+  );
 }
 
 /** Checks health over a temporary connection, and closes it. */

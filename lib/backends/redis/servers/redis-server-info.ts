@@ -12,6 +12,8 @@ export interface RedisServerInfo {
   readonly mode: string;
   /** It is reading its data from disk, and refuses everything else meanwhile. */
   readonly loading: boolean;
+  /** Its last snapshot or write to the append-only file has failed. */
+  readonly hasFailedSave: boolean;
   /** Undefined if the server never evicts keys. */
   readonly evictionPolicy: string | undefined;
   /** The number of keys evicted since the server started or its statistics were reset. */
@@ -44,6 +46,9 @@ export function parseInfo(text: string): RedisServerInfo {
     role: ROLES.get(fields.get('role') ?? (mode === 'sentinel' ? '' : 'master')) ?? 'unknown',
     mode,
     loading: fields.get('loading') === '1',
+    hasFailedSave: ['rdb_last_bgsave_status', 'aof_last_write_status'].some(
+      (name) => fields.get(name) === 'err',
+    ),
     evictionPolicy: evicts ? policy : undefined,
     evictedKeys: Number(fields.get('evicted_keys') ?? 0),
     needsReplicas: fields.has('min_slaves_good_slaves'),
