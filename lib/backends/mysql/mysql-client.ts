@@ -90,6 +90,8 @@ export interface KnownMysqlOptions {
   readonly typeCast?: unknown;
   /** Whether result columns are grouped by table. */
   readonly nestTables?: unknown;
+  /** Replaces the driver's filling of placeholders. */
+  readonly queryFormat?: unknown;
 }
 
 interface MysqlModule {

@@ -1,5 +1,5 @@
 /** Classifies MySQL errors by cause, and by whether the statement may have taken effect. */
-import { NotSent, type Refusal } from '../shared/sql/sql-error.js';
+import { messageOf, NotSent, type Refusal } from '../shared/sql/sql-error.js';
 
 /** Keyed by server error number. */
 const REASONS = new Map<number, Refusal>([
@@ -47,6 +47,7 @@ const CANNOT_CALL: ReadonlySet<number> = new Set([1305, 1370]);
 const TRANSACTION_OPEN = 1568;
 const QUERY_INTERRUPTED = 1317;
 const DUPLICATE_COLUMN = 1060;
+const SYNTAX_ERROR = 1064;
 
 interface MysqlFailure {
   readonly errno?: unknown;
@@ -96,4 +97,9 @@ export function isInterrupted(reason: unknown): boolean {
 
 export function isDuplicateColumn(reason: unknown): boolean {
   return numberOf(reason) === DUPLICATE_COLUMN;
+}
+
+/** Whether a `?` has reached the server. Its message quotes the statement from the first invalid token on. */
+export function isUnfilledPlaceholder(reason: unknown): boolean {
+  return numberOf(reason) === SYNTAX_ERROR && messageOf(reason).includes("'?");
 }

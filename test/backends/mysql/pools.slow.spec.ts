@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createPool as createCallbackPool, createPoolCluster } from 'mysql2';
-import { createConnection, createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
+import { createConnection, createPool, format, type Pool, type RowDataPacket } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import type { CoreConnection, MysqlQuery } from '../../../lib/backends/mysql/mysql-client.js';
 import { ConnectionGate } from '../../../lib/backends/shared/sql/connection-gate.js';
@@ -115,6 +115,23 @@ describe('MariaDB pools', () => {
       },
     ]);
     expect(reports).toEqual([]);
+  });
+
+  it('name a queryFormat that leaves positional placeholders unfilled', async () => {
+    await trial.connect(mysql(pool(2)));
+    const queryFormat = (sql: string): string => sql;
+    for (const target of [mysql(pool(2, { queryFormat })), mysql(trial.server.url, { queryFormat })]) {
+      const { certainty, message } = await failureOf(trial.connect(target));
+      expect([certainty, message]).toEqual(['denied', expect.stringContaining('queryFormat')]);
+    }
+  });
+
+  it('accept a queryFormat that fills them, and do not blame it for another syntax error', async () => {
+    const queryFormat = (sql: string, values: string[]): string => format(sql, values);
+    const { backend } = await trial.connect(mysql(pool(2, { queryFormat })));
+    await granted(backend, trial.claim());
+    const broken = withRewrite(pool(2, { queryFormat }), 'SELECT VERSION', 'SELEC VERSION');
+    expect((await failureOf(trial.connect(mysql(broken)))).message).not.toContain('queryFormat');
   });
 
   it('support servers that report read_only as a word, as MariaDB 12 does', async () => {
