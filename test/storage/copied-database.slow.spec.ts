@@ -146,6 +146,19 @@ describe('on PostgreSQL', () => {
     expect(log.error).toEqual([]);
   });
 
+  it('with the longest name, every function is hidden from API roles, and repaired after a rename', async () => {
+    const name = 'n'.repeat(40);
+    await server.query(`CREATE ROLE web_anon; CREATE SCHEMA long_before;
+      ALTER DEFAULT PRIVILEGES IN SCHEMA long_before GRANT ALL ON FUNCTIONS TO web_anon`);
+    await expectEveryFeatureToWork(postgres(server.url, { schema: 'long_before', name }));
+    await server.query('ALTER SCHEMA long_before RENAME TO long_after');
+    await startAndStop(postgres(server.url, { schema: 'long_after', name }));
+    expect({
+      exposed: await server.query(`SELECT proname FROM pg_proc WHERE proacl::text LIKE '%web_anon=%'`),
+      unrepaired: await server.query(`SELECT proname FROM pg_proc WHERE prosrc LIKE '%"long_before".%'`),
+    }).toEqual({ exposed: [], unrepaired: [] });
+  });
+
   it('a renamed schema fails the start with create: false, and otherwise works', async () => {
     await server.query('ALTER SCHEMA production RENAME TO renamed');
     await expect(startAndStop(postgres(server.url, { schema: 'renamed', create: false }))).rejects.toThrow(

@@ -1,6 +1,6 @@
 /** Keeps the package's tables and routines inaccessible to the roles of HTTP APIs such as Supabase's. */
 import type { PostgresConnection } from './postgres-client.js';
-import { TABLES, type PostgresNames } from './postgres-names.js';
+import { storedVersionPattern, TABLES, type PostgresNames } from './postgres-names.js';
 
 type Namespace = Pick<PostgresNames, 'schema' | 'name'>;
 
@@ -16,7 +16,7 @@ function ownObjects({ schema, name }: Namespace): string {
         FROM pg_class WHERE relkind IN ('r', 'p', 'S')
       UNION ALL SELECT oid, pronamespace, proname, proowner, proacl, 'ROUTINE' FROM pg_proc
     ) AS o WHERE o.schema = to_regnamespace('"${schema}"')
-      AND o.name ~ '^${name}_(${TABLES.join('|')}|jobs|[a-z_]+_v[0-9]+)(_[a-z_]+_seq){0,1}$'`;
+      AND o.name ~ '^${name}_(${TABLES.join('|')}|jobs|[a-z_]+${storedVersionPattern(name)})(_[a-z_]+_seq){0,1}$'`;
 }
 
 /**

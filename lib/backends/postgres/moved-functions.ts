@@ -5,7 +5,7 @@
 import { scripts as queueScripts } from '../../storage/sql/schema/queues/postgres/scripts.generated.js';
 import { QUEUE_TABLES } from '../../storage/sql/schema/queues/definitions.js';
 import { SCHEDULES } from '../../storage/sql/schema/schedules.js';
-import { TABLES, type PostgresNames } from './postgres-names.js';
+import { storedVersionPattern, TABLES, type PostgresNames } from './postgres-names.js';
 import { scripts as lockScripts } from './routines/scripts.generated.js';
 
 /** Only older releases have installed these. */
@@ -34,9 +34,13 @@ const FUNCTIONS = [
   ...FORMER_FUNCTIONS,
 ];
 
-const VERSIONED_FUNCTION = `(?:${FUNCTIONS.join('|')})_v[0-9]+`;
+const ANY_FUNCTION = `(?:${FUNCTIONS.join('|')})`;
 /** The tables and functions to which the bodies of those functions refer. */
-const OBJECTS = [...TABLES, ...[...QUEUE_TABLES, SCHEDULES].map(({ part }) => part), VERSIONED_FUNCTION];
+const OBJECTS = [
+  ...TABLES,
+  ...[...QUEUE_TABLES, SCHEDULES].map(({ part }) => part),
+  `${ANY_FUNCTION}_v[0-9]+`,
+];
 
 type Namespace = Pick<PostgresNames, 'schema' | 'name'>;
 
@@ -57,7 +61,7 @@ function selectMoved(names: Namespace): string {
   const { schema, name } = names;
   const foreignText = `replace(prosrc, '"${schema}"."${name}_', '')`;
   return `SELECT oid, proname, proowner, substring(${foreignText} FROM ${referencePattern(names)}) AS origin FROM pg_proc
-     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_${VERSIONED_FUNCTION}$'
+     WHERE pronamespace = to_regnamespace('"${schema}"') AND proname ~ '^${name}_${ANY_FUNCTION}${storedVersionPattern(name)}$'
        AND strpos(${foreignText}, '"."${name}_') > 0 AND ${foreignText} ~ ${referencePattern(names)}`;
 }
 

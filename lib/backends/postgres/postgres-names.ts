@@ -1,5 +1,5 @@
 /** The names of the lock tables and functions on PostgreSQL. */
-import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
+import { checkName, checkSchema, DEFAULT_NAME, MAX_NAME_LENGTH } from '../shared/sql/sql-names.js';
 
 /** Incremented when a function changes, so that two releases can share one schema. */
 const VERSION = 8;
@@ -88,4 +88,12 @@ export function functionName(
 /** The qualified, quoted name of a table or routine beside the lock tables. */
 export function namedIn({ schema, name }: Pick<PostgresNames, 'schema' | 'name'>, suffix: string): string {
   return `"${schema}"."${name}_${suffix}"`;
+}
+
+/**
+ * A pattern for the version suffix of a name in the catalog. With the longest prefix, the name of `queue_expect_commits`
+ * has 64 characters, and the server stores it without its version number.
+ */
+export function storedVersionPattern(name: string): string {
+  return name.length === MAX_NAME_LENGTH ? '_v[0-9]*' : '_v[0-9]+';
 }

@@ -5,6 +5,7 @@ import { checkTiming } from '../../../lib/testing/contract/overload-detector.js'
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import type { Clock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
+import { expectEveryFeatureToWork } from '../../storage/every-feature.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
@@ -39,6 +40,19 @@ describe('PostgreSQL pools', () => {
     { what: 'a pool that reads binary answers', target: () => postgres(pool({ binary: true })) },
     { what: 'a pool that pipelines', target: () => postgres(pool({ pipeline: true })) },
   ];
+
+  it('keep their connections through handoffs and every feature if they read binary results', async () => {
+    const binary = pool({ binary: true, idleTimeoutMillis: 0 });
+    let closed = 0;
+    binary.on('remove', () => closed++);
+    const holder = await trial.connect(postgres(binary));
+    const waiter = await trial.connect(postgres(trial.server.url));
+    const grant = await granted(holder.backend, trial.claim());
+    await busy(waiter.backend, trial.claim({ queue: true }));
+    await holder.backend.release(grant);
+    await expectEveryFeatureToWork(postgres(binary));
+    expect([holder.reports, closed]).toEqual([[], 0]);
+  });
 
   it.each(cases)('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());

@@ -1,15 +1,17 @@
 /** Validates the schema name and the table name prefix. */
 import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 
-/** Needs no quoting, and keeps all derived names within 63 characters. */
-const NAME = /^[a-z_][a-z0-9_]{0,39}$/;
+/** Keeps the derived names distinct within the 63 characters that PostgreSQL stores. */
+export const MAX_NAME_LENGTH = 40;
+/** Needs no quoting. */
+const NAME = /^[a-z_][a-z0-9_]*$/;
 const SCHEMA = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
 
 export const DEFAULT_NAME = 'interlock';
 
 /** @throws LockConfigurationError if the name is invalid */
 export function checkName(name: unknown): string {
-  if (typeof name === 'string' && NAME.test(name)) return name;
+  if (typeof name === 'string' && name.length <= MAX_NAME_LENGTH && NAME.test(name)) return name;
   throw new LockConfigurationError(
     `name is ${show(name)}; use 1 to 40 lowercase letters, digits or _, not starting with a digit: it is the prefix of the table names.`,
     { code: 'SQL_NAME_INVALID' },

@@ -12,8 +12,11 @@ const MAX_BATCH_SIZE = 500;
 /** Bounds the backlog while the server is unresponsive. */
 const MAX_UNSENT = 20_000;
 
-/** Writes no table. The setting covers incidental WAL, such as that of a new page of transaction states. */
-const NOTIFY = `SELECT set_config('synchronous_commit', 'off', true), count(pg_notify(n ->> 0, n ->> 1))
+/**
+ * Writes no table. The setting covers incidental WAL, such as that of a new page of transaction states. The count is
+ * text, because pg cannot parse a bigint on a pool with `binary: true`.
+ */
+const NOTIFY = `SELECT set_config('synchronous_commit', 'off', true), count(pg_notify(n ->> 0, n ->> 1))::text
   FROM json_array_elements($1::json) AS n`;
 
 /** The time limit of the calls that wait for their notifications. */
@@ -78,7 +81,7 @@ export class PostgresNotifier {
     this.waiting -= batch.length;
     const values = [JSON.stringify(batch.map(({ channel, payload }) => [channel, payload]))];
     try {
-      await this.ask({ what: 'send notifications', name: 'interlock_notify_v1', text: NOTIFY, values });
+      await this.ask({ what: 'send notifications', name: 'interlock_notify_v2', text: NOTIFY, values });
     } catch (error) {
       this.onDropped(error);
     }
