@@ -77,7 +77,7 @@ function candidatesOf(readings: Readings): Omit<Alert, 'hasMore'>[] {
       vacancies.elections.map((name) => ({ name })),
     ),
     summed('unowned-shards', vacancies.shards),
-    counted('no-consumer', queues('no-consumer').map(queueItem)),
+    counted('no-consumer', queues('no-consumer').map(unconsumedItem)),
     counted('stuck-messages', queues('stuck').flatMap(stuckMessageItem)),
     counted(
       'servers-down',
@@ -156,6 +156,12 @@ function unhandledItem({ facts: { name, handler } }: AssessedJob): AlertItem {
 
 function queueItem({ queue, waiting, oldestMs }: QueueListRow): AlertItem {
   return { name: queue, count: waiting, ...(oldestMs !== undefined && { atMs: oldestMs }) };
+}
+
+function unconsumedItem(row: QueueListRow): AlertItem {
+  const detail =
+    'No consumer is running, or hung handlers of rejected or lost messages occupy all slots. In that case, restart the instance whose health is degraded.';
+  return { ...queueItem(row), detail };
 }
 
 function stuckMessageItem({ queue, waiting, stuck }: QueueListRow): AlertItem[] {

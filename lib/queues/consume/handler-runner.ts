@@ -10,6 +10,7 @@ import type { Clock } from '../../common/time/clock.js';
 import { errorMessage, LockError, quoteWhole } from '../../common/errors/errors.js';
 import type { Consumer } from '../consumes.decorator.js';
 import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
+import { SlotMonitor } from './slot-monitor.js';
 import type { Message } from '../receive/message.js';
 import { DEFAULT_BACKOFF_MS, redeliveryDelayMs } from '../input/redelivery-backoff.js';
 import type { QueueTelemetry } from '../../runtime/queue-telemetry.js';
@@ -23,6 +24,7 @@ export class HandlerRunner {
   private readonly logger = nestLogSink('QueueService');
   private readonly running = new Map<Message, Promise<Outcome>>();
   private readonly timeouts: HandlerTimeouts;
+  private readonly slots = new Map<MarkedMethod<Consumer>, SlotMonitor>();
   private isInterrupted = false;
   /** The number of messages whose handler is running or whose settlement is unconfirmed. */
   private unfinished = 0;
@@ -79,6 +81,7 @@ export class HandlerRunner {
     let error: unknown;
     message.hold.site = site;
     message.backoffMs = method.note.backoffMs ?? message.backoffMs;
+    const freeSlot = this.slotsOf(method).occupy(message.hold);
     try {
       const skipped = await (tracer
         ? tracer.processing(message, () => this.call(method, message))
@@ -93,6 +96,7 @@ export class HandlerRunner {
       this.logFailure(site, message, error);
       this.emitFailure(site, message, error);
     }
+    freeSlot();
     const settled = message.ended ? undefined : this.settle(message, outcome, error);
     this.running.delete(message);
     if (startMs !== undefined) {
@@ -117,6 +121,17 @@ export class HandlerRunner {
       this.finish();
     });
     return outcome;
+  }
+
+  private slotsOf(method: MarkedMethod<Consumer>): SlotMonitor {
+    let monitor = this.slots.get(method);
+    if (!monitor) {
+      // A class that is provided twice has two consumers with one label.
+      const problemName = `queue consumer ${method.site} ${this.slots.size}`;
+      monitor = new SlotMonitor(this.lockContext, this.logger, method, problemName);
+      this.slots.set(method, monitor);
+    }
+    return monitor;
   }
 
   private logFailure(site: string, message: Message, thrown: unknown): void {
