@@ -341,6 +341,9 @@ export interface QueueStore {
    */
   list(queue: string, query: MessageQuery): Promise<ListedPage>;
 
+  /** Returns those of a few ordering keys that have blocked messages. Its cost does not depend on the queue's length. */
+  blockedKeys(queue: string, keys: readonly string[]): Promise<readonly string[]>;
+
   /** Lists the source queues in pages. A page may be empty, and a name may repeat. */
   names(): AsyncIterable<readonly string[]>;
 

@@ -23,7 +23,13 @@ import { listMessages, type ListMessagesOptions, type QueuedMessagePage } from '
 import { MessageProducer } from './push/message-producer.js';
 import type { PrefetchBuffer } from './consume/prefetch-buffer.js';
 import { unavailable } from './push/push-batcher.js';
-import type { PushAllOptions, Pushed, PushedMessage, PushOptions } from './input/push-options.js';
+import {
+  encodeKey,
+  type PushAllOptions,
+  type Pushed,
+  type PushedMessage,
+  type PushOptions,
+} from './input/push-options.js';
 import { QueueFullError } from './queue-errors.js';
 import { QueueLifecycle } from './queue-lifecycle.js';
 import { isDeadLetterQueue } from './input/queue-name.js';
@@ -221,6 +227,14 @@ export class QueueService
     return listMessages('delayed', options, (query) =>
       this.request(what, queue, ({ store }) => store.list(queue, query)),
     );
+  }
+
+  /** @internal Returns those of a few ordering keys that have blocked messages. */
+  async blockedKeys(queue: string, keys: readonly string[]): Promise<readonly string[]> {
+    const what = `find the blocked keys of the queue ${queue}`;
+    const encode = (key: string): string => encodeKey('key', key);
+    const found = await this.request(what, queue, ({ store }) => store.blockedKeys(queue, keys.map(encode)));
+    return keys.filter((key) => found.includes(encode(key)));
   }
 
   /** @internal Reads a page of the messages that consumers hold, longest held first. */

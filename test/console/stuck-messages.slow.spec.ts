@@ -99,6 +99,38 @@ describe('a queue that looks busy', () => {
     expect(await stuck()).toMatchObject({ id, key: 'customer:17', reason: 'running', state: 'in-flight' });
   });
 
+  it.each([
+    ['ready', {}],
+    ['blocked', { key: 'other' }],
+  ])('names a message beside many %s ones, once another waits for its key', async (_, options) => {
+    const { queues, watch, stuck } = await start();
+    const key = 'customer é/17';
+    const pushOther = () => queues.push('mail', 0, options);
+    for (let nth = 0; nth < 60; nth++) await pushOther();
+    const { id } = await queues.push('mail', 1, { key, priority: 'high' });
+    await queues.take('mail');
+    await watch(45, () => queues.pop('mail'));
+    expect(await stuck()).toBeUndefined();
+    await queues.push('mail', 2, { key });
+    await watch(20, () => queues.pop('mail'));
+    expect(await stuck()).toMatchObject({ id, key, reason: 'running' });
+  });
+
+  it('mentions hung handlers once a rejection has left it without a consumer', async () => {
+    const { queues, watch, alerts } = await start();
+    const { id } = await queues.push('mail', 1);
+    await queues.push('mail', 2);
+    await queues.take('mail');
+    await watch(15);
+    expect(await alerts()).toEqual([]);
+    await queues.reject('mail', id);
+    await watch(20);
+    expect((await alerts())[0]).toMatchObject({
+      kind: 'no-consumer',
+      items: [{ detail: expect.stringMatching(/hung handlers.*degraded/) }],
+    });
+  });
+
   it('does not name a message that holds up nothing', async () => {
     const { queues, watch, clock, stuck } = await start();
     await queues.push('mail', 1);

@@ -694,6 +694,16 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect([...names].filter((name) => name.endsWith(':dead'))).toEqual([]);
     });
 
+    it('finds the keys that have blocked messages', async () => {
+      const keys = ['alone', 'a%20b', 'unknown'];
+      expect(await a.store.blockedKeys(queue, keys)).toEqual([]);
+      for (const key of ['a%20b', 'a%20b', 'alone', 'other', 'other']) await a.push('1', { key });
+      const held = await b.take();
+      expect(await a.store.blockedKeys(queue, keys)).toEqual(['a%20b']);
+      await b.end(held);
+      expect(await a.store.blockedKeys(queue, keys)).toEqual([]);
+    });
+
     it('lists deliverable messages in delivery order, then blocked ones in the order of their key', async () => {
       expect(await a.pages('waiting', 9)).toEqual([[]]);
       await a.push('0', { key: 'k' });

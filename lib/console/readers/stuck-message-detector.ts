@@ -17,7 +17,7 @@ const IN_FLIGHT_PRIORITY_MS = 600_000;
 const DELIVERIES = { blocking: 3, any: 10 };
 
 type Counts = QueueCounts & { readonly atMs: number };
-type Lister = Pick<QueueService, 'listInFlight' | 'listDelayed' | 'listWaiting'>;
+type Lister = Pick<QueueService, 'listInFlight' | 'listDelayed' | 'blockedKeys'>;
 
 /** Follows one queue. All times are on the clock of the counts. */
 export class StuckMessageDetector {
@@ -61,19 +61,17 @@ export class StuckMessageDetector {
       read(counts.inFlight > 0, () => queues.listInFlight(queue, options)),
       read(counts.delayed > 0, () => queues.listDelayed(queue, options)),
     ]);
-    const mayBlock = ({ key, heldMs = 0, deliveries }: QueuedMessage): boolean =>
-      key !== undefined && (heldMs > BLOCKING_MS || deliveries >= DELIVERIES.blocking);
-    const waiting = await read(counts.waiting > 0 && [...held, ...delayed].some(mayBlock), () =>
-      queues.listWaiting(queue, options),
+    const suspects = counts.waiting > 0 ? suspectKeysOf([...held, ...delayed]) : [];
+    const blockedKeys = new Set<string | undefined>(
+      suspects.length > 0 ? await queues.blockedKeys(queue, suspects) : [],
     );
-    const blockedKeys = new Set(waiting.filter(({ blocked }) => blocked).map(({ key }) => key));
     const hasSlowHandler = counts.waiting > 0 && held.some(({ heldMs = 0 }) => heldMs > BLOCKING_MS);
     const limitMs = Math.max(BLOCKING_MS, hasSlowHandler ? await timeouts.longestMs(queue) : 0);
     [this.finding] = [
       ...held.flatMap((message) => this.judgeHeld(message, blockedKeys.has(message.key), limitMs) ?? []),
       ...delayed.flatMap((message) => this.judgeDelayed(message, blockedKeys.has(message.key)) ?? []),
     ];
-    return reads + Number(hasSlowHandler);
+    return reads + Number(suspects.length > 0) + Number(hasSlowHandler);
   }
 
   private judgeHeld(message: QueuedMessage, blocksKey: boolean, limitMs: number): StuckMessage | undefined {
@@ -101,6 +99,13 @@ export class StuckMessageDetector {
     const says = `The message ${id} is due, but no consumer has asked for it.`;
     return { ...identityOf(message), state: 'delayed', reason: 'unreceived', says, sinceMs: atMs + dueInMs };
   }
+}
+
+/** The keys of the messages that are stuck if another message waits for them. */
+function suspectKeysOf(messages: readonly QueuedMessage[]): string[] {
+  return messages
+    .filter(({ heldMs = 0, deliveries }) => heldMs > BLOCKING_MS || deliveries >= DELIVERIES.blocking)
+    .flatMap(({ key }) => key ?? []);
 }
 
 function judgeFailures(

@@ -130,7 +130,7 @@ function resolveDedupe(dedupe: unknown): { readonly id: string; readonly ttlMs: 
 }
 
 /** Validates a string and URL-encodes it, so that every server can store it. */
-function encodeKey(option: string, value: unknown): string {
+export function encodeKey(option: string, value: unknown): string {
   const isText = typeof value === 'string' && value !== '' && value.length <= MAX_KEY_LENGTH;
   // a lone surrogate cannot be encoded
   if (isText && !/\p{Surrogate}/u.test(value)) return encodeURIComponent(value);

@@ -64,6 +64,11 @@ export class MemoryQueueStore implements QueueStore {
     return this.of(queue).count();
   }
 
+  async blockedKeys(queue: string, keys: readonly string[]): Promise<readonly string[]> {
+    const found = this.queues.get(`${this.prefix}:${queue}`);
+    return keys.filter((key) => found?.hasBlocked(key));
+  }
+
   async list(queue: string, query: MessageQuery): Promise<ListedPage> {
     return (
       this.queues.get(`${this.prefix}:${queue}`)?.listMessages(query) ?? { messages: [], next: undefined }

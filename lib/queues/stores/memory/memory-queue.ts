@@ -151,6 +151,10 @@ export class MemoryQueue {
     return { ...counts, oldestAgeMs };
   }
 
+  hasBlocked(key: string): boolean {
+    return (this.keyGroups.get(key)?.rest.size ?? 0) > 0;
+  }
+
   listMessages(query: MessageQuery): ListedPage {
     if (query.state === 'delayed')
       return listHeaps([{ section: 'delayed', group: 0, heap: this.delayed }], query, this.nowMs);

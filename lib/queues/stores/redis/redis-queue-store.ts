@@ -58,6 +58,7 @@ const rejectScript = compose('drain', 'state', 'retention', 'deadLetter', 'rejec
 const redriveScript = compose('state', 'retention', 'reclaim', 'redrive');
 const listDeadScript = compose('state', 'retention', 'reclaim', 'paging', 'listDead');
 const listScript = compose('state', 'paging', 'list');
+const blockedKeysScript = compose('state', 'blockedKeys');
 const deleteDeadScript = compose('state', 'retention', 'reclaim', 'deleteDead');
 
 const FIELDS_PER_DELIVERY = 5;
@@ -166,6 +167,11 @@ export class RedisQueueStore implements QueueStore {
     const waiting = total - delayed - inFlight;
     const counts = { waiting, delayed, inFlight, dead, paused: paused === 1 };
     return fields[5] === '' ? counts : { ...counts, oldestAgeMs };
+  }
+
+  async blockedKeys(queue: string, keys: readonly string[]): Promise<readonly string[]> {
+    const what = `find the blocked keys of the queue ${queue}`;
+    return (await this.run(what, blockedKeysScript, queue, keys)) as readonly string[];
   }
 
   async list(queue: string, query: MessageQuery): Promise<ListedPage> {

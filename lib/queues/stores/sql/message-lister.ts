@@ -4,6 +4,7 @@ import { FIRST, PRIORITY } from '../../../storage/sql/schema/queues/tables.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { ListCursor, ListedMessage, ListedPage, MessageQuery } from '../../queue-store.js';
 import { decodePayload, withinBytes } from '../stored-format.js';
+import { shelfOfKey } from './routine-format.js';
 import { fromQueueRow, select, type Select } from './select.js';
 
 /** A listed message without its payload. `tieBreaker` is its id. */
@@ -52,6 +53,14 @@ export class MessageLister {
       messages: page.length > 0 ? await this.load(scan, page) : [],
       next: page.length < found.length ? page.at(-1) : undefined,
     };
+  }
+
+  blockedKeys(what: string, queue: string, keys: readonly string[]): Promise<readonly string[]> {
+    // From the end, because the dead rows of delivered messages are at the front.
+    const text = `SELECT CONCAT(turn) FROM ${this.names.messages}${this.sql.forceIndex('shelves')}
+      WHERE queue = ? AND shelf = ? ORDER BY spot DESC LIMIT 1`;
+    const selects = keys.map((key) => ({ text, values: [queue, shelfOfKey(key)] }));
+    return this.union({ what }, selects);
   }
 
   private async delayed(scan: Scan, after: Position = START): Promise<Entry[]> {
@@ -171,7 +180,7 @@ export class MessageLister {
     });
   }
 
-  private async union({ what }: Scan, selects: readonly Select[]): Promise<readonly string[]> {
+  private async union({ what }: Pick<Scan, 'what'>, selects: readonly Select[]): Promise<readonly string[]> {
     if (selects.length === 0) return [];
     return select(this.link, what, {
       text: selects.map(({ text }) => `(${text})`).join(' UNION ALL '),

@@ -131,7 +131,7 @@ export function fieldsOf(message: NewMessage): Row {
   const once = dedupe ? [hashOf('o', dedupe.id), micros(dedupe.ttlMs)] : ['', 0];
   return [
     id,
-    key && hashOf('k', key),
+    key && shelfOfKey(key),
     key,
     priority,
     micros(delayMs),
@@ -184,4 +184,9 @@ function deliveryOf(row: string, nowUs: number): Delivery {
     ...(deliveries.startsWith('0') && { afterTimeout: true }),
     ...decodeDeath(death, nowUs, 1_000),
   };
+}
+
+/** The shelf of the blocked messages of an ordering key. */
+export function shelfOfKey(key: string): string {
+  return hashOf('k', key);
 }

@@ -176,6 +176,10 @@ export class SqlQueueStore implements QueueStore {
     return (await this.reader.count(what, ...names)).counts;
   }
 
+  async blockedKeys(queue: string, keys: readonly string[]): Promise<readonly string[]> {
+    return this.lister.blockedKeys(`find the blocked keys of the queue ${queue}`, this.nameOf(queue), keys);
+  }
+
   async list(queue: string, query: MessageQuery): Promise<ListedPage> {
     return this.lister.list(
       `list the ${query.state} messages of the queue ${queue}`,
