@@ -194,6 +194,18 @@ describe('the log of a lock service', () => {
     ]);
   });
 
+  it("logs a listener's error with its cause, and without a statement's parameters", async () => {
+    const locks = new LockService(memory());
+    await locks.onModuleInit();
+    const error = new Error('Failed query: insert\nparams: secret', { cause: new Error('disk full') });
+    locks.events$.subscribe(() => {
+      throw Object.assign(error, { params: ['secret'] });
+    });
+    await locks.using('k', () => undefined);
+    await locks.stop();
+    expect(logged).toEqual([expect.stringMatching(/subscribed: Failed query: insert: disk full$/)]);
+  });
+
   it('warns of a throwing listener and keeps it subscribed', async () => {
     const locks = new LockService(memory());
     await locks.onModuleInit();

@@ -22,7 +22,6 @@
  * A stored job is admitted by a free slot of its handler, and claimed and recorded in one write. It joins at step 4.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { errorMessage } from '../../common/errors/errors.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refusedRequest } from '../../nest/invocation/handler-requests.js';
 import { CLOSING, skipCall, UNTRACKED } from '../../nest/invocation/job-tracker.js';
@@ -305,8 +304,7 @@ export class RunPipeline {
     } catch (thrown) {
       tick.onFailed?.();
       // Nest's scheduler logs the error too, but without the job's name
-      if (isFiredByNest)
-        this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, errorMessage(thrown));
+      if (isFiredByNest) this.parts.log.failed({ job: job.name }, `The run ${started.order.id}`, thrown);
       throw thrown;
     }
   }

@@ -1,8 +1,9 @@
 /** Writes lock events to the application log. */
+import { describeError } from '../../common/errors/describe-error.js';
 import { evictOldest } from '../../common/collections/evict-oldest.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/time/clock.js';
-import { errorMessage, LockUnavailableError, quote } from '../../common/errors/errors.js';
+import { LockUnavailableError, quote } from '../../common/errors/errors.js';
 import type { EventLog, LockEvent } from '../../core/telemetry/events.js';
 import { BurstLogger } from './burst-logger.js';
 import { ContentionLogger } from './contention-logger.js';
@@ -137,7 +138,7 @@ export class LockEventLogger implements EventLog {
   }
 
   listenerThrew(error: unknown): void {
-    const message = `A listener of events$ threw and remains subscribed: ${errorMessage(error)}`;
+    const message = `A listener of events$ threw and remains subscribed: ${describeError(error).error}`;
     this.warnThrottled(message, message);
   }
 
