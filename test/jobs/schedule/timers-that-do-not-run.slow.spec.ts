@@ -35,7 +35,7 @@ it('names a disabled job, unless the application starts it at bootstrap', async 
 });
 
 it.each<[string, () => MethodDecorator]>([
-  ['@LeaderOnly', () => LeaderOnly() as MethodDecorator],
+  ['@LeaderOnly', () => LeaderOnly()],
   ['@Sharded', () => Sharded({ group: 'outbox', shards: 4, ttl: '2s' }) as MethodDecorator],
 ])('warns of a request-scoped %s job only for its scope', async (_, Guard) => {
   @Injectable({ scope: Scope.REQUEST })
