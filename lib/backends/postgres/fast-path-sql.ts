@@ -9,7 +9,8 @@ import { FREED, IS_RELEASED, ownerHash } from './tables.js';
  * case, or none. After waiting for a row lock, the server rechecks the condition on the new row version or finds none,
  * so a claim that follows an abandon sees `marked_until`.
  *
- * They use the statement's start time, which is cheaper than repeated clock reads.
+ * They use the statement's start time, which is cheaper than repeated clock reads. They return text, because pg cannot
+ * parse integers with `binary: true`.
  */
 export function fastPathSql(
   { lock, hasGuardTrigger }: PostgresNames,
@@ -22,10 +23,10 @@ export function fastPathSql(
     `owner = ${owner} AND NOT crowded AND NOT lingers AND lease_until > now()`;
   return {
     claim: `UPDATE ${lock} AS l SET ${take}, channel = $5
- WHERE ${has('$4')} AND NOT crowded AND closed_until <= now() AND ${IS_RELEASED} AND marked_until <= now() RETURNING fence`,
+ WHERE ${has('$4')} AND NOT crowded AND closed_until <= now() AND ${IS_RELEASED} AND marked_until <= now() RETURNING fence::text`,
     pass: `UPDATE ${lock} AS l SET ${take}, channel = $6, released = ${ownerHash('owner', hasGuardTrigger)}
- WHERE ${isUnguarded(lock, 'l', '$4')} AND ${heldBy('$5')} AND marked_until <= now() RETURNING fence`,
+ WHERE ${isUnguarded(lock, 'l', '$4')} AND ${heldBy('$5')} AND marked_until <= now() RETURNING fence::text`,
     release: `UPDATE ${lock} AS l SET ${FREED}, released = ${ownerHash('owner', hasGuardTrigger)}
- WHERE ${isUnguarded(lock, 'l', '$1')} AND ${heldBy('$2')} RETURNING 1`,
+ WHERE ${isUnguarded(lock, 'l', '$1')} AND ${heldBy('$2')} RETURNING '1'::text`,
   };
 }

@@ -54,6 +54,12 @@ describe('PostgreSQL pools', () => {
     expect([holder.reports, closed]).toEqual([[], 0]);
   });
 
+  it('acquire a known key again if they pipeline and read binary results', async () => {
+    const { backend } = await trial.connect(postgres(trial.server.url, { binary: true, pipeline: true }));
+    for (let turn = 0; turn < 3; turn++)
+      expect(await backend.release(await granted(backend, trial.claim()))).toBe('released');
+  });
+
   it.each(cases)('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
