@@ -10,7 +10,8 @@ import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runtimeOf } from '../locks/runtime-of.js';
 import { ON_INJECTED } from '../nest/tokens/service-property.js';
-import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors/errors.js';
+import { describeError } from '../common/errors/describe-error.js';
+import { LockConfigurationError, NotLeaderError } from '../common/errors/errors.js';
 import { Elections } from './elections.js';
 import type { ElectionListener, ElectionGroup } from './election-group.js';
 import { checkOnFollower, LeaderRunner, notLeader, type OnFollower } from './leader-runner.js';
@@ -159,7 +160,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const { watcher } = this.elections.group(group);
     const changes = defer(() => (this.elections.closed.aborted ? EMPTY : watcher.changes));
     return safeStream(changes, (error) => {
-      this.logger.warn(`A listener of leader$ threw and remains subscribed: ${errorMessage(error)}`);
+      this.logger.warn(`A listener of leader$ threw and remains subscribed: ${describeError(error).error}`);
       emitHandlerFailure(this.context, { kind: 'leader-listener', site: 'leader$', error });
     });
   }

@@ -1,6 +1,7 @@
 /** One load of a key, which all callers in this process share. */
 import { CombinedSignal } from '../../common/async/abort.js';
 import { Backoff } from '../../common/time/backoff.js';
+import { describeError } from '../../common/errors/describe-error.js';
 import {
   errorMessage,
   LockError,
@@ -189,7 +190,7 @@ export class Flight implements CallerHost {
       if (this.callers.has(loader)) throw error;
       if (this.callers.size > 0 || isAbort(error, this.abandoned.signal, loader.call.signal)) return;
       this.context.log.warn(
-        `The load of ${quote(this.key)} failed after its callers had left: ${errorMessage(error)}`,
+        `The load of ${quote(this.key)} failed after its callers had left: ${describeError(error).error}`,
       );
       emitHandlerFailure(this.context, { kind: 'loader', site: 'singleFlight()', error });
     }
