@@ -23,6 +23,7 @@ const SUBJECTS = {
   contention: undefined,
   'inspect-once': 'KEY',
   'clear-once': 'KEY',
+  lock: 'KEY',
   doctor: undefined,
   console: undefined,
   queues: undefined,
@@ -54,6 +55,8 @@ export interface CommandCall {
   readonly subject: string | undefined;
   /** The message to reject, or the dead letter to retry or delete. */
   readonly messageId: string | undefined;
+  /** The program that `lock` runs, and its arguments. */
+  readonly childCommand: readonly string[] | undefined;
   /** The page of messages or stored jobs to list. */
   readonly cursor: string | undefined;
   /** The filters of `schedules`. `messages` also takes `state`. */
@@ -72,8 +75,13 @@ export interface CommandCall {
   /** Whether `clear-once` also evicts a running call. */
   readonly force: boolean;
   readonly intervalMs: number;
-  /** The time limit of `watch` and `console`. */
+  /** The time limit of `watch`, `console`, and `lock` without a command. */
   readonly forMs: number | undefined;
+  /** How long `lock` waits for its key; `Infinity` without a limit. */
+  readonly waitMs: number;
+  readonly ttlMs: number | undefined;
+  /** Whether `lock` creates missing storage. */
+  readonly create: boolean;
   /** The port of the web console. */
   readonly port: number;
   readonly write: boolean;
@@ -88,6 +96,8 @@ export const USAGE = `nestjs-interlock <command> [options]
   inspect KEY           Show the holders of a lock, their methods and waits, and its waiters
   release KEY           Force-release the shown holders after confirmation, and notify them
   watch [PREFIX]        Print lock changes until interrupted
+  lock KEY              Acquire a lock, and hold it until interrupted
+  lock KEY -- COMMAND   Run a command with its arguments under a lock; exit code 75 if it is not acquired
   inspect-once KEY      Show whether the work of a once-per-key key is running or done
   clear-once KEY        Clear its marker after confirmation, so that the work can run again
   contention            Show stuck locks, deadlocks and the most contended keys of the last hour
@@ -138,7 +148,10 @@ export const USAGE = `nestjs-interlock <command> [options]
   --force               Let \`clear-once\` also evict a call that is still running
   --cursor CURSOR       Continue \`messages\`, \`dead\` or \`schedules\` after the previous page
   --interval DURATION   Poll interval of \`watch\`; default: 1s
-  --for DURATION        Stop \`watch\` or \`console\` after this time
+  --for DURATION        Stop \`watch\`, \`console\`, or \`lock\` without a command, after this time
+  --wait DURATION       How long \`lock\` waits for a busy key, 0 for one attempt; default: no limit
+  --ttl DURATION        Lease of \`lock\`, which it renews; default: as in the LockModule
+  --create              Let \`lock\` create missing tables, as on a first deployment
   --port PORT           Port of \`console\`, 0 for any free port; default: 4680
   --write               Enable admin actions in \`console\`: release, pause, run, cancel
   -h, --help            Show this help
@@ -167,6 +180,9 @@ const OPTIONS = {
   state: { type: 'string' },
   interval: { type: 'string', default: '1s' },
   for: { type: 'string' },
+  wait: { type: 'string' },
+  ttl: { type: 'string' },
+  create: { type: 'boolean', default: false },
   port: { type: 'string', default: '4680' },
   write: { type: 'boolean', default: false },
   help: { type: 'boolean', short: 'h', default: false },
@@ -179,7 +195,11 @@ export function parseCommandLine(
   environment: Readonly<Record<string, string | undefined>>,
 ): CommandCall | 'help' | 'version' {
   const { values, positionals } = parse(args);
-  const [command, subject, ...more] = positionals;
+  const childCommand = positionals[0] === 'lock' ? childCommandOf(args) : undefined;
+  const [command, subject, ...more] = positionals.slice(0, positionals.length - (childCommand?.length ?? 0));
+  // Checked before --help, or `lock KEY psql -h HOST` would succeed without running anything.
+  if (command === 'lock' && more.length > 0)
+    throw new UsageError('lock takes one KEY; put -- before the command to run.');
   if (values.help || command === 'help') return 'help';
   if (values.version) return 'version';
   if (command === undefined) throw new UsageError('Missing command.');
@@ -194,6 +214,7 @@ export function parseCommandLine(
     ...(values.cron !== undefined && { schedule: { cron: values.cron, timeZone: values['time-zone'] } }),
     subject: SUBJECTS[name] === 'PREFIX' ? keyPrefixOf(name, subject) : subject,
     messageId: more[0],
+    childCommand,
     cursor: values.cursor,
     handler: values.handler,
     state: values.state,
@@ -212,9 +233,20 @@ export function parseCommandLine(
     force: values.force,
     intervalMs: duration('--interval', values.interval, 50),
     forMs: values.for === undefined ? undefined : duration('--for', values.for, 0),
+    waitMs: values.wait === undefined ? Infinity : duration('--wait', values.wait, 0),
+    ttlMs: values.ttl === undefined ? undefined : duration('--ttl', values.ttl, 20),
+    create: values.create,
     port: portOf(values.port),
     write: values.write,
   };
+}
+
+function childCommandOf(args: readonly string[]): string[] | undefined {
+  if (!args.includes('--')) return undefined;
+  const command = args.slice(args.indexOf('--') + 1);
+  // An empty variable in a script must not hold the lock for ever.
+  if (!command[0]) throw new UsageError('lock needs a command after --.');
+  return command;
 }
 
 function fenceOf(text: string): bigint {

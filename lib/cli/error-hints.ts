@@ -61,3 +61,17 @@ export function withHints(error: unknown): string {
     message = HINTS.get(link.code)?.(message) ?? message;
   return message.replace('JobService.list', '`jobs`').replace('JobService.runs', '`runs`');
 }
+
+const MISSING_STORAGE_CODES: ReadonlySet<string> = new Set([
+  'SQL_TABLES_MISSING',
+  'SQL_SCHEMA_MISSING',
+  'MONGODB_COLLECTION_MISSING',
+]);
+
+/** Whether the server lacks the tables, collection or node that an application creates at startup. */
+export function isStorageMissing(error: unknown): boolean {
+  for (let link = error; link instanceof LockError || link instanceof BackendError; link = link.cause)
+    if (MISSING_STORAGE_CODES.has(link.code)) return true;
+  // ZooKeeper's error has no code of its own.
+  return errorMessage(error).includes('is created when an application starts');
+}

@@ -5,22 +5,29 @@ import { isAboutMovedRoutines } from '../spi/moved-routines.js';
 import { show } from '../common/errors/errors.js';
 import { UsageError, type StorageOptions } from './command-line.js';
 
-type BackendFactory = (url: string, storage: StorageOptions) => Promise<LockBackend>;
+/** How a command uses the server. */
+interface BackendUse {
+  /** Whether to create missing storage. Usually the URL or options are wrong if it is missing. */
+  readonly create: boolean;
+  /** Whether it acquires keys that applications also acquire. */
+  readonly locksUserKeys: boolean;
+}
 
-/** The CLI never creates storage: if it is missing, the URL or options are wrong. */
-const create = false;
+const ADMINISTRATION: BackendUse = { create: false, locksUserKeys: false };
+
+type BackendFactory = (url: string, storage: StorageOptions, use: BackendUse) => Promise<LockBackend>;
 
 const redis: BackendFactory = async (url) => (await loadRedis()).redis(url);
-const postgres: BackendFactory = async (url, storage) =>
+const postgres: BackendFactory = async (url, storage, { create }) =>
   refusingMovedRoutines(
     (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create }),
   );
-const mysql: BackendFactory = async (url, storage) =>
+const mysql: BackendFactory = async (url, storage, { create }) =>
   refusingMovedRoutines((await import('../backends/mysql/index.js')).mysql(url, { ...storage, create }));
-const zookeeper: BackendFactory = async (url) =>
+const zookeeper: BackendFactory = async (url, _, { create }) =>
   (await import('../backends/zookeeper/index.js')).zookeeper(url, { create });
 const etcd: BackendFactory = async (url) => (await import('../backends/etcd/index.js')).etcd(url);
-const mongodb: BackendFactory = async (url, storage) => {
+const mongodb: BackendFactory = async (url, storage, { create }) => {
   // On a busy machine, loading this large driver would use up the start timeout. The backend reports a missing one.
   await import('mongodb').catch(() => undefined);
   return (await import('../backends/mongodb/index.js')).mongodb(url, { ...storage, create });
@@ -90,7 +97,11 @@ function schemeOf(url: string): string {
 }
 
 /** @throws UsageError if the URL is missing or unsupported */
-export function backendAt(url: string | undefined, storage: StorageOptions): Promise<LockBackend> {
+export function backendAt(
+  url: string | undefined,
+  storage: StorageOptions,
+  use = ADMINISTRATION,
+): Promise<LockBackend> {
   if (url === undefined) {
     throw new UsageError('Missing server URL: pass --url redis://localhost:6379, or set INTERLOCK_URL.');
   }
@@ -105,7 +116,7 @@ export function backendAt(url: string | undefined, storage: StorageOptions): Pro
       `Unsupported URL scheme "${scheme}:"; supported schemes: ${Object.keys(FACTORIES).join(', ')}.`,
     );
   checkStorage(scheme, storage);
-  return factory(cleanUrl(url), storage);
+  return factory(cleanUrl(url), storage, use);
 }
 
 /**
@@ -163,12 +174,12 @@ async function loadRedis(): Promise<typeof import('../backends/redis/index.js')>
 
 async function redisNodes(url: string): Promise<LockBackend> {
   const { escapeUserInfo } = await import('../backends/redis/client/topology-url.js');
-  return redis(escapeUserInfo(url), {});
+  return (await loadRedis()).redis(escapeUserInfo(url));
 }
 
-async function redlock(url: string): Promise<LockBackend> {
+async function redlock(url: string, _: StorageOptions, { locksUserKeys }: BackendUse): Promise<LockBackend> {
   const { nodeUrlsOf } = await import('../backends/redis/client/topology-url.js');
   const { redlock: factory } = await loadRedis();
-  // The CLI locks only keys of its own, so a restarted node cannot have lost a vote on them.
-  return factory({ nodes: nodeUrlsOf(url), durable: true });
+  // A restarted node may have lost its vote on an application's key, but not on one that only this process locks.
+  return factory({ nodes: nodeUrlsOf(url), durable: !locksUserKeys });
 }

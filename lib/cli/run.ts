@@ -9,7 +9,7 @@ import { withHints } from './error-hints.js';
 /**
  * Runs one CLI command. Never rejects.
  *
- * @returns the exit code: 0 for success, 1 for a failure or negative result, 2 for a usage error
+ * @returns the exit code: 0 for success, 1 for a failure or negative result, 2 for a usage error; `lock` has more
  */
 export async function runCommandLine(args: readonly string[], terminal: Terminal): Promise<number> {
   try {
@@ -18,7 +18,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
       terminal.output.write(`${call === 'help' ? USAGE : VERSION}\n`);
       return 0;
     }
-    return await COMMANDS[call.command](call, createCommandIo(call.json, terminal));
+    return await COMMANDS[call.command](call, createCommandIo(call.json, terminal), terminal.environment);
   } catch (error) {
     terminal.notes.write(escaped(redactArguments(withHints(error), args)));
     // lock settings come from flags, so configuration errors are usage errors

@@ -4,7 +4,7 @@ import { Locks } from '../../core/locks.js';
 import type { LockSettings } from '../../core/input/settings.js';
 import type { JobRecords } from '../../jobs/records/job-records.js';
 import { underPrefix, type CommandCall, type CommandName } from '../command-line.js';
-import type { CommandIo } from '../command-io.js';
+import type { CommandIo, Terminal } from '../command-io.js';
 import { doctor } from './doctor.js';
 import {
   listJobs,
@@ -17,6 +17,7 @@ import {
   type JobAction,
 } from './jobs.js';
 import { backendAt, migrationOf, warningsAt } from '../lock-url.js';
+import { LockCommand } from './lock.js';
 import { clearOnce, inspectOnce } from './once.js';
 import { contention, inspect, ls, release } from './locks.js';
 import { deleteDead, listDead, redrive, retryDead } from './dead-letters.js';
@@ -26,7 +27,7 @@ import { watch } from './watch.js';
 import { webConsole } from './web-console.js';
 import type { StoredJobs } from '../../jobs/stored/stored-jobs.js';
 
-type Command = (call: CommandCall, io: CommandIo) => Promise<number>;
+type Command = (call: CommandCall, io: CommandIo, environment: Terminal['environment']) => Promise<number>;
 
 /** The handler of each CLI command. It resolves with the exit code. */
 export const COMMANDS: Readonly<Record<CommandName, Command>> = {
@@ -34,6 +35,7 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
   inspect: (call, io) => withFolderCheck(call, io, (locks) => inspect(locks, call, io)),
   release: (call, io) => withFolderCheck(call, io, (locks) => release(locks, call, io)),
   watch: (call, io) => withFolderCheck(call, io, (locks) => watch(locks, call, io)),
+  lock: (call, io, environment) => new LockCommand(call, io, environment).run(),
   'inspect-once': (call, io) => withFolderCheck(call, io, ({ markers }) => inspectOnce(markers, call, io)),
   'clear-once': (call, io) => withFolderCheck(call, io, ({ markers }) => clearOnce(markers, call, io)),
   contention: (call, io) => withFolderCheck(call, io, (locks) => contention(locks, call, io)),
