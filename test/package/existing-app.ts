@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, readFile, rename, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
-import { blocksOf, sectionOf } from '../docs/pages.js';
+import { blocksOf, sectionOf, textOf } from '../docs/pages.js';
 import { freePort } from '../support/network/ports.js';
 import { GuardedProcess } from '../support/processes/guarded-process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
@@ -153,21 +153,20 @@ async function checkTwoInstances(folder: string): Promise<void> {
   ]);
 }
 
-/** Runs the commands of the guide's step as printed, except for the ports. */
+/** Runs the commands of "Check your locks" as printed, except for the ports and a case-sensitive seat. */
 async function checkRace(
   folder: string,
   databaseUrl: string,
   first: Instance,
   second: Instance,
 ): Promise<void> {
-  const step = replaced(
-    blockOf('Check that the race is closed', 'sh'),
-    '3000 3001',
-    `${first.port} ${second.port}`,
-  );
+  const printed = blocksOf(textOf('docs/guides/check-your-locks.md'), 'sh').join('');
+  const step = replaced(printed, 'A7', 'a7')
+    .replace(':3000/', `:${first.port}/`)
+    .replace(':3001/', `:${second.port}/`);
   const output = await run('env', [`DATABASE_URL=${databaseUrl}`, 'bash', '-ec', step], { cwd: folder });
-  assert.deepEqual(output.match(/ (?:201|410)$/gm)?.sort(), [' 201', ' 410'], output);
-  assert.match(output, /SeatsService\.report@\S+.* done/);
+  assert.match(output, /^Releasing .*\n(201\n410|410\n201)$/m);
+  assert.match(output, /SeatsService\.report\S+ +manual .* done/);
 }
 
 /** The booking must keep its lock and its database client through the shutdown, and then release the lock. */
