@@ -51,7 +51,9 @@ beforeAll(async () => {
   redis = await RedisServer.start();
   broker = await RabbitMqServer.start();
   project.write('src/main.ts', MAIN);
-  for (const [index, code] of blocksOf(textOf('docs/guides/microservices.md'), 'ts').entries())
+  for (const [index, code] of blocksOf(textOf('docs/guides/microservices.md'), 'ts')
+    .slice(0, RECIPES.length)
+    .entries())
     project.write(
       `src/${RECIPES[index]}.ts`,
       code.replace(/.*\/\/ your work/, 'await injectFault(...arguments);$&'),

@@ -1,8 +1,11 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, jest, test } from '@jest/globals';
+import { Cluster } from 'ioredis';
+import { redis } from '../../lib/backends/redis/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { blocksOf, root, textOf } from './pages.js';
@@ -43,5 +46,33 @@ test('the Redis recipe keeps its lock, and restores all connections, after the p
   } finally {
     await locks.stop();
     client.destroy();
+  }
+});
+
+test('a Cluster whose password is renewed as advised keeps its lock after all connections have closed', async () => {
+  await using topology = await RedisClusterTopology.start();
+  const onAll = (...command: [string, ...string[]]): Promise<unknown[]> =>
+    Promise.all(topology.servers.map((server) => server.call(...command)));
+  const rotate = (password: string): Promise<unknown> =>
+    onAll('ACL', 'SETUSER', 'locks', 'on', 'resetpass', `>${password}`, '~*', '&*', '+@all');
+  await rotate('old');
+  const client = new Cluster([...topology.nodes], {
+    redisOptions: { username: 'locks', password: 'old' },
+    clusterNodeRetryStrategy: () => 200,
+  }).on('error', () => undefined);
+  const locks = new Locks(redis(client), { ttl: '2m', wait: '20s' });
+  try {
+    const lease = await locks.acquire('key');
+
+    await rotate('new');
+    Object.assign(client.options.redisOptions ?? {}, { password: 'new' });
+    for (const { options } of client.nodes()) options.password = 'new';
+    await onAll('CLIENT', 'KILL', 'USER', 'locks');
+
+    for (const key of 'abcdefgh') await locks.using(key, () => undefined);
+    expect(await lease.release()).toBe(true);
+  } finally {
+    await locks.stop();
+    client.disconnect();
   }
 });

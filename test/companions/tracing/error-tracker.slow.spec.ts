@@ -39,7 +39,7 @@ const ERRORS = {
   consumer: 'send',
   loader: 'load',
 };
-const TIMED_OUT = 'import: timed-out';
+const TIMED_OUT = ['import: timed-out', 'Background.callBack: timed-out'];
 /** The jobs that stop at the signal of a lost lock, and the forms in which Sentry can get such a failure. */
 const LOST_JOBS = ['invoices:1', 'Background.statements'];
 const LOST = /^(The operation was aborted|(invoices|Background\.statements): failed)$/;
@@ -243,7 +243,7 @@ describe.each(deployments)('with $tracker.name', ({ tracker, apps, library, idle
     'each failure arrives once, and an error with its stack, on %s',
     async (server) => {
       const { sent, flush } = apps[server];
-      const expected = [...Object.keys(ERRORS), TIMED_OUT, ...LOST_JOBS.map(() => 'lost')].sort();
+      const expected = [...Object.keys(ERRORS), ...TIMED_OUT, ...LOST_JOBS.map(() => 'lost')].sort();
       await until(
         () => LOST_JOBS.every((name) => sent('job-failed').some(({ job }) => job === name)),
         'the jobs have lost their locks',

@@ -25,7 +25,7 @@ import {
   type JobRecord,
   type Shard,
 } from '../../../../lib/index.js';
-import { Consumes, QueueModule, QueueService } from '../../../../lib/queues/index.js';
+import { Consumes, QueueModule, QueueService, type Message } from '../../../../lib/queues/index.js';
 import { OnSignal, SignalModule, SignalService } from '../../../../lib/signals/index.js';
 import { report } from './reports.js';
 
@@ -113,6 +113,11 @@ class Background {
   async send(): Promise<void> {
     failOnce('consumer');
   }
+
+  @Consumes('callbacks', { timeout: '1s' })
+  async callBack({ deliveries, signal }: Message): Promise<void> {
+    if (deliveries === 1) await sleep(600_000, undefined, { signal });
+  }
 }
 
 @Controller()
@@ -139,6 +144,7 @@ await jobs.schedule('invoices:1', { handler: 'invoices', at: new Date() });
 await jobs.trigger('Background.statements');
 await app.get(SignalService).broadcast('changed');
 await app.get(QueueService).push('mail', 'hello');
+await app.get(QueueService).push('callbacks', 'hello');
 
 const leaders = app.get(LeaderService);
 leaders.leader$().subscribe(() => failOnce('leader listener'));
