@@ -92,6 +92,14 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
   });
 
+  it('shows no next tick while a job is paused', async () => {
+    await run('pause', JOB);
+    const paused = await run('jobs');
+    await run('resume', JOB);
+    expect(paused.output).toMatch(/Europe\/Berlin +paused by/);
+    expect((await run('jobs')).output).toMatch(/Europe\/Berlin +2099-/);
+  });
+
   it('selects a job by the name of its @Cron', async () => {
     await run('pause', 'nightly');
     expect((await run('jobs')).output).toContain(' paused by ');

@@ -23,7 +23,7 @@ export async function listJobs(jobs: JobRecords, call: CommandCall, io: CommandI
             job,
             pattern,
             timeZone,
-            state.stopped ? '' : dateText(nextTick),
+            state.stopped || state.paused ? '' : dateText(nextTick),
             stateText(state),
             `${replicas.length}`,
             dateText(last?.startedAt),
