@@ -85,6 +85,8 @@ export interface CommandCall {
   /** The port of the web console. */
   readonly port: number;
   readonly write: boolean;
+  /** The flags that were given, but have no effect on this call. */
+  readonly ignoredFlags: readonly string[];
 }
 
 /** An invalid command line. */
@@ -189,12 +191,43 @@ const OPTIONS = {
   version: { type: 'boolean', short: 'v', default: false },
 } as const;
 
+type Flag = keyof typeof OPTIONS;
+
+/** The commands that use each flag. A script may pass those marked `all` to any command. */
+const COMMANDS_BY_FLAG: Readonly<Record<Flag, readonly CommandName[] | 'all'>> = {
+  url: 'all',
+  prefix: 'all',
+  schema: 'all',
+  name: 'all',
+  database: 'all',
+  collection: 'all',
+  json: 'all',
+  yes: 'all',
+  help: 'all',
+  version: 'all',
+  cron: ['reschedule'],
+  'time-zone': ['reschedule'],
+  reset: ['reschedule'],
+  fence: ['release'],
+  force: ['clear-once'],
+  cursor: ['messages', 'dead', 'schedules'],
+  handler: ['schedules'],
+  state: ['messages', 'schedules'],
+  interval: ['watch'],
+  for: ['watch', 'console', 'lock'],
+  wait: ['lock'],
+  ttl: ['lock'],
+  create: ['lock'],
+  port: ['console'],
+  write: ['console'],
+};
+
 /** @throws UsageError */
 export function parseCommandLine(
   args: readonly string[],
   environment: Readonly<Record<string, string | undefined>>,
 ): CommandCall | 'help' | 'version' {
-  const { values, positionals } = parse(args);
+  const { values, positionals, tokens } = parse(args);
   const childCommand = positionals[0] === 'lock' ? childCommandOf(args) : undefined;
   const [command, subject, ...more] = positionals.slice(0, positionals.length - (childCommand?.length ?? 0));
   // Checked before --help, or `lock KEY psql -h HOST` would succeed without running anything.
@@ -238,7 +271,18 @@ export function parseCommandLine(
     create: values.create,
     port: portOf(values.port),
     write: values.write,
+    ignoredFlags: ignoredFlagsOf(name, tokens, childCommand !== undefined),
   };
+}
+
+function ignoredFlagsOf(command: CommandName, tokens: Parsed['tokens'], hasChildCommand: boolean): Flag[] {
+  const given = new Set(tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])));
+  return [...given].filter((flag) => {
+    if (flag === 'for' && hasChildCommand) return true;
+    if (flag === 'time-zone' && given.has('reset')) return true;
+    const commands = COMMANDS_BY_FLAG[flag];
+    return commands !== 'all' && !commands.includes(command);
+  });
 }
 
 function childCommandOf(args: readonly string[]): string[] | undefined {
@@ -260,11 +304,11 @@ function portOf(text: string): number {
   throw new UsageError(`--port is ${show(text)}; use a number from 0 to 65535.`);
 }
 
-type Parsed = ReturnType<typeof parseArgs<{ options: typeof OPTIONS; allowPositionals: true }>>;
+type Parsed = ReturnType<typeof parseArgs<{ options: typeof OPTIONS; allowPositionals: true; tokens: true }>>;
 
 function parse(args: readonly string[]): Parsed {
   try {
-    return parseArgs({ args: withIdsLast(args), options: OPTIONS, allowPositionals: true });
+    return parseArgs({ args: withIdsLast(args), options: OPTIONS, allowPositionals: true, tokens: true });
   } catch (error) {
     throw new UsageError(errorMessage(error));
   }

@@ -18,7 +18,10 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
       terminal.output.write(`${call === 'help' ? USAGE : VERSION}\n`);
       return 0;
     }
-    return await COMMANDS[call.command](call, createCommandIo(call.json, terminal), terminal.environment);
+    const io = createCommandIo(call.json, terminal);
+    for (const flag of call.ignoredFlags)
+      io.note(`Warning: ${call.command} ignores --${flag} here; see nestjs-interlock --help.`);
+    return await COMMANDS[call.command](call, io, terminal.environment);
   } catch (error) {
     terminal.notes.write(escaped(redactArguments(withHints(error), args)));
     // lock settings come from flags, so configuration errors are usage errors

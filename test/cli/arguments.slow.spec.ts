@@ -1,0 +1,47 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { runCli } from './run-cli.js';
+
+let server: RedisServer;
+beforeAll(async () => {
+  server = await RedisServer.start();
+});
+afterAll(() => server.stop());
+
+const run = (args: string): ReturnType<typeof runCli> => runCli('--url', server.url, ...args.split(' '));
+
+describe('a flag that a command ignores', () => {
+  it('causes a warning, and the command still runs', async () => {
+    expect(await run('pause-queue mail --for 1s --json')).toEqual({
+      code: 0,
+      output: '{"queue":"mail","paused":true}\n',
+      notes: expect.stringMatching(/^Warning: pause-queue ignores --for /),
+    });
+  });
+
+  it.each([
+    ['ls --interval 1s --create --create', '--interval --create'],
+    ['release k --force', '--force'],
+    ['reschedule j --reset --time-zone UTC', '--time-zone'],
+    ['lock k --for 1s -- true', '--for'],
+  ])('is named once for "%s"', async (args, flags) => {
+    expect((await run(args)).notes.match(/(?<=ignores )\S+/g)).toEqual(flags.split(' '));
+  });
+
+  it.each([
+    'ls --json --yes --prefix shop',
+    'release k --fence 1',
+    'clear-once k --force',
+    'watch --interval 1s --for 0',
+    'console --port 0 --write --for 0',
+    'schedules --handler h --state paused --cursor a',
+    'messages q --state dead --cursor 0',
+    'dead q --cursor 0',
+    'reschedule j --cron @daily --time-zone UTC',
+    'reschedule j --reset',
+    'lock k --for 0 --wait 1s --ttl 9s --create',
+    'lock k -- true --force',
+  ])('is not reported for "%s"', async (args) => {
+    expect((await run(args)).notes).not.toContain('ignores');
+  });
+});
