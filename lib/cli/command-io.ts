@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { abridge, collapseWhitespace } from '../common/errors/abridge.js';
 import { oneLine, printable } from '../common/errors/errors.js';
+import type { Mask } from './password-mask.js';
 
 /** Longer cells do not affect the width of their column. The key of a tick has 26 characters besides its job's name. */
 const MAX_COLUMN_WIDTH = 100;
@@ -30,12 +31,17 @@ export interface Terminal {
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-export function createCommandIo(json: boolean, { input, output, notes }: Terminal): CommandIo {
+export function createCommandIo(
+  json: boolean,
+  { input, output, notes }: Terminal,
+  mask: Mask = (text) => text,
+): CommandIo {
+  const shown = (lines: Lines): string => escaped([lines].flat().map(mask));
   return {
     json,
-    print: (value, text) => void output.write(json ? `${printable(toJson(value))}\n` : escaped(text())),
-    note: (text) => void notes.write(escaped(text)),
-    confirm: (question) => confirm(question, input, notes),
+    print: (value, text) => void output.write(json ? `${printable(toJson(value, mask))}\n` : shown(text())),
+    note: (text) => void notes.write(shown(text)),
+    confirm: (question) => confirm(mask(question), input, notes),
   };
 }
 
@@ -59,8 +65,11 @@ async function confirm(
 }
 
 /** Serializes fencing tokens as strings, because they can exceed the safe integer range. */
-function toJson(value: unknown): string {
-  return JSON.stringify(value, (_, part: unknown) => (typeof part === 'bigint' ? part.toString() : part));
+function toJson(value: unknown, mask: Mask): string {
+  return JSON.stringify(value, (_, part: unknown) => {
+    if (typeof part === 'string') return mask(part);
+    return typeof part === 'bigint' ? part.toString() : part;
+  });
 }
 
 export function escaped(lines: Lines): string {

@@ -5,6 +5,7 @@ import { parseCommandLine, USAGE, UsageError } from './command-line.js';
 import { COMMANDS } from './commands/index.js';
 import { createCommandIo, escaped, type Terminal } from './command-io.js';
 import { withHints } from './error-hints.js';
+import { passwordMaskOf, type Mask } from './password-mask.js';
 
 /**
  * Runs one CLI command. Never rejects.
@@ -12,18 +13,20 @@ import { withHints } from './error-hints.js';
  * @returns the exit code: 0 for success, 1 for a failure or negative result, 2 for a usage error; `lock` has more
  */
 export async function runCommandLine(args: readonly string[], terminal: Terminal): Promise<number> {
+  let mask: Mask = (text) => text;
   try {
     const call = parseCommandLine(args, terminal.environment);
     if (call === 'help' || call === 'version') {
       terminal.output.write(`${call === 'help' ? USAGE : VERSION}\n`);
       return 0;
     }
-    const io = createCommandIo(call.json, terminal);
+    mask = passwordMaskOf([call.subject, call.messageId]);
+    const io = createCommandIo(call.json, terminal, mask);
     for (const flag of call.ignoredFlags)
       io.note(`Warning: ${call.command} ignores --${flag} here; see nestjs-interlock --help.`);
     return await COMMANDS[call.command](call, io, terminal.environment);
   } catch (error) {
-    terminal.notes.write(escaped(redactArguments(withHints(error), args)));
+    terminal.notes.write(escaped(mask(redactArguments(withHints(error), args))));
     // lock settings come from flags, so configuration errors are usage errors
     if (!(error instanceof UsageError || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');

@@ -45,3 +45,37 @@ describe('a flag that a command ignores', () => {
     expect((await run(args)).notes).not.toContain('ignores');
   });
 });
+
+describe('a URL in place of an argument', () => {
+  const COMMANDS = [
+    ...'ls inspect release inspect-once clear-once schedules runs trigger pause resume cancel show rerun remove messages pause-queue resume-queue dead redrive sql'
+      .split(' ')
+      .map((command) => `${command} URL`),
+    ...['reject', 'retry-dead', 'delete-dead'].flatMap((command) => [`${command} URL 1`, `${command} q URL`]),
+    'watch URL --for 0',
+    'reschedule URL --reset',
+    'lock URL --for 0',
+    'lock k -- URL',
+  ];
+
+  it.each([
+    ['a password', 'redis://app:s3cret@127.0.0.1:1'],
+    ['unescaped characters', 'redis://:s3cret"/@\\s3cret@127.0.0.1'],
+    ['a long token', `rediss://app:${'s3cret'.repeat(60)}@127.0.0.1`],
+    ['a parameter', 'postgres://127.0.0.1/shop?password=s3cret'],
+  ])('is printed without its secret: %s', async (_, url) => {
+    const leaks: string[] = [];
+    for (const command of COMMANDS.flatMap((args) => [args, `--json --yes ${args}`])) {
+      const { output, notes } = await run(command.replace('URL', url));
+      if ((output + notes).includes('s3cret')) leaks.push(`${command}: ${output}${notes}`);
+    }
+    expect(leaks).toEqual([]);
+  });
+
+  it.each(['user:a@example.com:12', 'page:https://example.com/@shop'])(
+    'leaves the key %s unchanged',
+    async (key) => {
+      expect(JSON.parse((await run(`release ${key} --json`)).output)).toEqual({ key, released: false });
+    },
+  );
+});

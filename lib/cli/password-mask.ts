@@ -1,0 +1,31 @@
+/** Keeps the password of a URL that was typed in place of a key, name or ID out of the output. */
+
+/** Each captures the text before a password, and the password. An unescaped one may contain any character. */
+const PASSWORD_PATTERNS = [/(:\/\/[^:/]*:)(.+)@/s, /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is];
+
+export type Mask = (text: string) => string;
+
+/** A message may quote an argument, truncate it or show a part of it, so the mask covers any beginning of a password. */
+export function passwordMaskOf(args: readonly (string | undefined)[]): Mask {
+  const matches = args
+    .flatMap((arg = '') => PASSWORD_PATTERNS.map((pattern) => pattern.exec(arg)))
+    .filter((match) => match !== null);
+  return (text) =>
+    matches.reduce((masked, [, lead = '', password = '']) => maskAfter(lead, password, masked), text);
+}
+
+function maskAfter(lead: string, password: string, text: string): string {
+  const forms = [password, JSON.stringify(password).slice(1, -1)];
+  const [start, ...parts] = text.split(lead);
+  const masked = parts.map((part) => {
+    const length = Math.max(...forms.map((form) => commonPrefixLength(form, part)));
+    return length === 0 ? part : `***${part.slice(length)}`;
+  });
+  return [start, ...masked].join(lead);
+}
+
+function commonPrefixLength(a: string, b: string): number {
+  let length = 0;
+  while (length < a.length && a[length] === b[length]) length++;
+  return length;
+}
