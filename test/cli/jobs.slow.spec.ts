@@ -80,6 +80,14 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     ]);
   });
 
+  it('shows no next tick while a job is paused', async () => {
+    expect((await run('jobs')).output).toMatch(/Europe\/Berlin +2099-/);
+    await run('pause', JOB);
+    const paused = await run('jobs');
+    await run('resume', JOB);
+    expect(paused.output).toMatch(/Europe\/Berlin +paused by/);
+  });
+
   it('pauses, resumes and triggers a job, and cancels the run', async () => {
     expect((await run('pause', JOB)).output).toBe(`Paused ${JOB}; no new runs will start.\n`);
     expect((await run('jobs')).output).toMatch(
@@ -90,14 +98,6 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
     expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has already ended.\n' });
     expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
-  });
-
-  it('shows no next tick while a job is paused', async () => {
-    await run('pause', JOB);
-    const paused = await run('jobs');
-    await run('resume', JOB);
-    expect(paused.output).toMatch(/Europe\/Berlin +paused by/);
-    expect((await run('jobs')).output).toMatch(/Europe\/Berlin +2099-/);
   });
 
   it('selects a job by the name of its @Cron', async () => {
