@@ -2,6 +2,7 @@
 import { parseArgs } from 'node:util';
 import { durationMs } from '../common/input/duration.js';
 import { errorMessage, quote, show } from '../common/errors/errors.js';
+import { hasUrlPassword } from './password-mask.js';
 
 /** The positional argument of each command. Only PREFIX is optional. */
 const SUBJECTS = {
@@ -159,6 +160,8 @@ export const USAGE = `nestjs-interlock <command> [options]
   -h, --help            Show this help
   -v, --version         Show the package version`;
 
+/** These write any name that they are given to the server, from which other commands and the console list it. */
+const STORES_SUBJECT: ReadonlySet<CommandName> = new Set(['lock', 'pause-queue']);
 const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['reject', 'retry-dead', 'delete-dead']);
 /** About one generated message ID in 64 starts with a dash. No option has this form. */
 const DASHED_MESSAGE_ID = /^-[\w-]{11}-[\da-z]+$/;
@@ -325,6 +328,10 @@ function checkSubject(command: CommandName, subject: string | undefined, more: r
   const wanted = SUBJECTS[command];
   if (!wanted && subject !== undefined) throw new UsageError(`${command} takes no arguments.`);
   if (wanted && wanted !== 'PREFIX' && !subject) throw new UsageError(`${command} needs a ${wanted}.`);
+  if (STORES_SUBJECT.has(command) && hasUrlPassword(subject ?? ''))
+    throw new UsageError(
+      `${command} needs a ${wanted}, not a URL with a password; pass the server as --url.`,
+    );
   if (TAKES_MESSAGE_ID.has(command)) {
     if (more.length !== 1) throw new UsageError(`${command} needs a QUEUE and one ID.`);
   } else if (more.length > 0)

@@ -5,6 +5,10 @@ const PASSWORD_PATTERNS = [/(:\/\/[^:/]*:)(.+)@/s, /:\/\/.*?([?&;]\w*(?:password
 
 export type Mask = (text: string) => string;
 
+export function hasUrlPassword(arg: string): boolean {
+  return PASSWORD_PATTERNS.some((pattern) => pattern.test(arg));
+}
+
 /** A message may quote an argument, truncate it or show a part of it, so the mask covers any beginning of a password. */
 export function passwordMaskOf(args: readonly (string | undefined)[]): Mask {
   const matches = args

@@ -56,6 +56,7 @@ describe('a URL in place of an argument', () => {
     'reschedule URL --reset',
     'lock URL --for 0',
     'lock k -- URL',
+    'queues',
   ];
 
   it.each([
