@@ -48,7 +48,7 @@ describe('a flag that a command ignores', () => {
 
 describe('a URL in place of an argument', () => {
   const COMMANDS = [
-    ...'ls inspect release inspect-once clear-once schedules runs trigger pause resume cancel show rerun remove messages pause-queue resume-queue dead redrive sql'
+    ...'ls inspect release inspect-once clear-once schedules runs trigger pause resume cancel show rerun remove messages resume-queue dead redrive sql'
       .split(' ')
       .map((command) => `${command} URL`),
     ...['reject', 'retry-dead', 'delete-dead'].flatMap((command) => [`${command} URL 1`, `${command} q URL`]),
@@ -56,6 +56,7 @@ describe('a URL in place of an argument', () => {
     'reschedule URL --reset',
     'lock URL --for 0',
     'lock k -- URL',
+    'pause-queue URL',
     'queues',
   ];
 
