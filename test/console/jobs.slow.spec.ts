@@ -136,17 +136,3 @@ describe('the console of an application with jobs', () => {
     await expect(queues.inspect('mail')).resolves.toMatchObject({ waiting: 1, dead: 0 });
   });
 });
-
-it('sends no next tick for a paused job', async () => {
-  const app = await shop();
-  await app.app.get(JobService).pause('Reports.yearly');
-  const state = await stateWhen(
-    app,
-    ({ jobs = [] }) => jobs.length === 2 && jobs.some(({ paused }) => paused),
-  );
-  const page = (await (await app.ask('/jobs', { staff: 'reader' })).json()) as { rows: ConsoleState['jobs'] };
-  for (const rows of [state.jobs, page.rows])
-    expect(rows?.filter(({ nextMs }) => nextMs !== undefined).map(({ job }) => job)).toEqual([
-      'Reports.import',
-    ]);
-});

@@ -199,7 +199,7 @@ export class JobPages {
       job: name,
       ...scheduleRowOf(plan),
       ...(handler !== undefined && { handler }),
-      ...(nextMs !== undefined && !paused && { nextMs }),
+      ...(nextMs !== undefined && { nextMs }),
       ...(paused && { pausedBy: ellipsize(paused.by), pausedMs: Math.round(paused.atMs) }),
       conditions,
       history: runs.slice(-LIST_POINTS).map((run) => this.pointOf(run)),

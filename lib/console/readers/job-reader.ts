@@ -211,7 +211,7 @@ export class JobReader {
       ),
       ...(orders.length > 0 && { pending: pendingRowsOf(state).slice(0, MAX_PENDING) }),
       ...(timeZone !== undefined && { timeZone: ellipsize(timeZone) }),
-      ...(nextMs !== undefined && !paused && { nextMs }),
+      ...(nextMs !== undefined && { nextMs }),
       ...(paused && { pausedBy: ellipsize(paused.by), pausedMs: Math.round(paused.atMs) }),
     };
   }

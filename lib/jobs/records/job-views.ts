@@ -69,7 +69,7 @@ export interface JobInfo {
   readonly pattern: string;
   /** Undefined if the job uses the system time zone. */
   readonly timeZone: string | undefined;
-  /** Undefined for paused and non-cron jobs. A time in the past means that the tick is due and has not started yet. */
+  /** Undefined for non-cron jobs. A time in the past means that the tick has not started yet, or the job is paused. */
   readonly nextTick: Date | undefined;
   /** The user who set the schedule with `reschedule`; absent if the declared schedule applies. */
   readonly rescheduledBy?: string;
@@ -109,7 +109,7 @@ export function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): 
       job,
       pattern,
       timeZone,
-      nextTick: nextMs === undefined || paused ? undefined : new Date(nextMs),
+      nextTick: nextMs === undefined ? undefined : new Date(nextMs),
       ...(plan.rescheduledBy !== undefined && { rescheduledBy: plan.rescheduledBy }),
       paused: paused !== undefined,
       pausedBy: paused?.by,

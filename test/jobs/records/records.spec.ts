@@ -64,16 +64,6 @@ describe('job records', () => {
     ]);
   });
 
-  it('list no next tick for a paused job', async () => {
-    const jobs = jobsOf(await apps.start(Reports));
-    const nextTick = async () => (await jobs.list()).find(({ job }) => job === 'Reports.hourly')?.nextTick;
-    await jobs.pause('Reports.hourly');
-    expect(await nextTick()).toBeUndefined();
-    await jobs.resume('Reports.hourly');
-    await apps.pass(15_000);
-    expect(await nextTick()).toBeDefined();
-  });
-
   it('list all jobs with their replicas and next tick', async () => {
     const one = await apps.start(Reports);
     await apps.start(Reports);
