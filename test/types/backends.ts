@@ -79,3 +79,12 @@ export const withUntypedOptions = [
   redis(setting<Record<string, unknown>>('redis')),
   postgres(setting<Record<string, string>>('postgres')),
 ];
+
+export const withOtherObject = [
+  // @ts-expect-error -- it must be called
+  redis(() => options),
+  // @ts-expect-error -- a ConfigService
+  redis(setting<{ get(name: string): string }>('config')),
+  // @ts-expect-error -- a Prisma client
+  postgres(setting<{ $connect(): Promise<void> }>('prisma')),
+];

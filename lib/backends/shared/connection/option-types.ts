@@ -4,15 +4,21 @@
  */
 export type WithStringPort<Options> = {
   [Name in keyof Options]: Name extends 'port' ? number | string | undefined : WithDriverTypes<Options>[Name];
-} & NotPromiseOrList;
+} & NoOtherObject;
 
 /** Connection options with the further values that the drivers' types allow: undefined, and the TLS profiles of ioredis. */
 export type WithDriverTypes<Options> = {
   [Name in keyof Options]: Options[Name] | undefined | (Name extends 'tls' ? `RedisCloud${string}` : never);
-} & NotPromiseOrList;
+} & NoOtherObject;
 
-/** The index signature of the options accepts any object, so a forgotten `await` would select the default server. */
-interface NotPromiseOrList {
+/**
+ * The index signature of the options accepts any object. A Promise, list, function, `ConfigService` or Prisma client has
+ * no address, and would select the driver's default server.
+ */
+interface NoOtherObject {
   readonly then?: never;
   readonly [Symbol.iterator]?: never;
+  readonly call?: never;
+  readonly get?: never;
+  readonly $connect?: never;
 }
