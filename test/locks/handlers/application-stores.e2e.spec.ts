@@ -14,7 +14,7 @@ import {
   OncePerKey,
   OncePerKeyInterceptor,
 } from 'nestjs-interlock';
-import { defer, lastValueFrom, Observable, of } from 'rxjs';
+import { defer, lastValueFrom, map, Observable, of } from 'rxjs';
 import { closeLater } from '../../support/apps/http-app.js';
 import { Gate } from '../../support/gate.js';
 import { until } from '../../support/until.js';
@@ -120,6 +120,14 @@ describe('an Observable that is subscribed elsewhere', () => {
       const { api } = await start(guard, echo);
       const result = tenants.run('caller', () => api.declared());
       expect(await tenants.run('subscriber', () => lastValueFrom(result))).toBe('caller, then subscriber');
+    },
+  );
+
+  test.each(Object.entries(DECORATORS))(
+    'keeps a store that it enters inside defer(), with %s',
+    async (_, guard) => {
+      const { api } = await start(guard, () => (tenants.enterWith('entered'), echo('')));
+      expect(await lastValueFrom(api.declared().pipe(map(tenant)))).toBe('entered');
     },
   );
 
