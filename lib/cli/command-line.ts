@@ -313,6 +313,12 @@ function parse(args: readonly string[]): Parsed {
   try {
     return parseArgs({ args: withIdsLast(args), options: OPTIONS, allowPositionals: true, tokens: true });
   } catch (error) {
+    // The flag may belong to the user's command, for which the parser's advice would be wrong.
+    const isUnknown = (error as NodeJS.ErrnoException).code === 'ERR_PARSE_ARGS_UNKNOWN_OPTION';
+    if (isUnknown && args.includes('lock') && !args.includes('--'))
+      throw new UsageError(
+        `${errorMessage(error).split('. ')[0]}; put -- before the command to run, if any.`,
+      );
     throw new UsageError(errorMessage(error));
   }
 }

@@ -1,7 +1,13 @@
 /** Keeps the password of a URL that was typed in place of a key, name or ID out of the output. */
 
-/** Each captures the text before a password, and the password. An unescaped one may contain any character. */
-const PASSWORD_PATTERNS = [/(:\/\/[^:/]*:)(.+)@/s, /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is];
+/**
+ * Each captures the text before a password, and the password. An unescaped one may contain any character, but the port
+ * and path of a web address in a key, as in `https://host:8443/@shop`, are no password.
+ */
+const PASSWORD_PATTERNS = [
+  /(?!(?<=https?):\/\/[^:/]*:\d+\/)(:\/\/[^:/]*:)(.+)@/s,
+  /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is,
+];
 
 export type Mask = (text: string) => string;
 

@@ -42,7 +42,7 @@ describe('a flag that a command ignores', () => {
     'lock k --for 0 --wait 1s --ttl 9s --create',
     'lock k -- true --force',
   ])('is not reported for "%s"', async (args) => {
-    expect((await run(args)).notes).not.toContain('ignores');
+    expect((await run(args)).notes).not.toMatch(/ignores|Unknown option/);
   });
 });
 
@@ -63,6 +63,7 @@ describe('a URL in place of an argument', () => {
   it.each([
     ['a password', 'redis://app:s3cret@127.0.0.1:1'],
     ['unescaped characters', 'redis://:s3cret"/@\\s3cret@127.0.0.1'],
+    ['a web address', 'https://app:12s3cret/@127.0.0.1:1'],
     ['a long token', `rediss://app:${'s3cret'.repeat(60)}@127.0.0.1`],
     ['a parameter', 'postgres://127.0.0.1/shop?password=s3cret'],
   ])('is printed without its secret: %s', async (_, url) => {
@@ -74,10 +75,11 @@ describe('a URL in place of an argument', () => {
     expect(leaks).toEqual([]);
   });
 
-  it.each(['user:a@example.com:12', 'page:https://example.com/@shop'])(
-    'leaves the key %s unchanged',
-    async (key) => {
-      expect(JSON.parse((await run(`release ${key} --json`)).output)).toEqual({ key, released: false });
-    },
-  );
+  it.each([
+    'user:a@example.com:12',
+    'page:https://example.com/@shop',
+    'page:https://example.com:8443/u/a@b.c',
+  ])('leaves the key %s unchanged', async (key) => {
+    expect(JSON.parse((await run(`release ${key} --json`)).output)).toEqual({ key, released: false });
+  });
 });

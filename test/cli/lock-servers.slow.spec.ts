@@ -6,6 +6,7 @@ import { postgres } from '../../lib/backends/postgres/index.js';
 import { zookeeper } from '../../lib/backends/zookeeper/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
 import { EtcdServer } from '../support/servers/etcd-server.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { MongodbServer } from '../support/servers/mongodb-server.js';
@@ -38,10 +39,9 @@ async function expectSameLock(backend: LockBackend, url: string, ...flags: strin
   const application = new Locks(backend, { identity: 'web-1', callTimeout: '10s' });
   try {
     const lease = await application.acquire('Seat 12');
-    expect(await lock(url, ...flags, '--wait', '1s')).toMatchObject({
-      code: 75,
-      notes: expect.stringMatching(/^Waiting .*held by .*web-1.*\nCould not lock .*\n$/),
-    });
+    const { code, notes } = await lock(url, ...flags, '--wait', '1s');
+    expect(code).toBe(75);
+    checkTiming(() => expect(notes).toMatch(/^Waiting .*held by .*web-1.*\nCould not lock .*\n$/));
     await lease.release();
     expect(await lock(url, ...flags)).toMatchObject({ code: 0 });
     await application.acquire('Seat 12');

@@ -74,9 +74,10 @@ describe('lock without a command', () => {
   });
 
   it('exits with 1 when the lock is lost', async () => {
-    const running = run('--ttl', '3s');
-    await until(() => locks.forceRelease(key), 'it is evicted');
-    expect(await running).toMatchObject({ code: 1, notes: expect.stringContaining('Lost the lock') });
+    await using cli = start('--ttl', '3s');
+    await cli.prints('Holding');
+    await locks.forceRelease(key);
+    expect([await cli.exitCode, cli.notes]).toEqual([1, expect.stringContaining('Lost the lock')]);
   });
 });
 
@@ -131,6 +132,7 @@ describe('lock with a command', () => {
 
   it.each([
     ['k psql -h db', 'put -- before the command'],
+    ['k psql -U app', 'put -- before the command'],
     ['k --', 'needs a command after --'],
     ['-- true', 'needs a KEY'],
     ['k --wait soon', '--wait is "soon"'],
@@ -170,6 +172,14 @@ describe('a signal to lock', () => {
     expect(await isHeld()).toBe(true);
     cli.type('\n');
     expect([await cli.exitCode, await isHeld()]).toEqual([143, false]);
+  });
+
+  it('leaves a command behind nohup running under the lock', async () => {
+    await using cli = start('--', 'nohup', 'sh', '-c', 'echo ready; sleep 1; echo done');
+    await cli.prints('ready');
+    cli.child.kill('SIGHUP');
+    await cli.prints('done');
+    await cli.prints('Releasing');
   });
 
   it('does not wait for a child that nothing reaps, as under PID 1 of a container', async () => {

@@ -3,6 +3,7 @@ import { chmod, mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import pg from 'pg';
+import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
 import { ShellProcess } from '../cli/shell-process.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
@@ -96,7 +97,8 @@ describe('the check that holds the key', () => {
     { fault: 'a second writer without the lock', routes: ['correct', 'unlocked'] },
     { fault: 'locks in memory', routes: ['memory', 'memory'] },
   ])('fails with a response before the release for $fault', async ({ routes }) => {
-    expect((await check(routes))[0]).toContain('201');
+    const [beforeRelease] = await check(routes);
+    checkTiming(() => expect(beforeRelease).toContain('201'));
   });
 
   test('fails with two successes for a check in a pipe', async () => {
