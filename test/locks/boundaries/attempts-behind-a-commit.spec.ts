@@ -14,7 +14,10 @@ import { recordLog } from '../../support/apps/log-recorder.js';
 const SKIP = { wait: 0, onBusy: 'skip' } as const;
 const log = recordLog();
 const apps = new LeaderApps();
-const sleep = (ms: number) => new Promise<void>((resolve) => void apps.clock.setTimer(resolve, ms));
+const sleep = (ms: number) =>
+  new Promise<void>((resolve) => {
+    apps.clock.setTimer(resolve, ms);
+  });
 
 enableManualTransactions();
 afterEach(() => apps.close());
