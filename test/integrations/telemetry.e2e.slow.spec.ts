@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { context, trace, type Attributes } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { DataPointType, MeterProvider, type Histogram, type MetricData } from '@opentelemetry/sdk-metrics';
@@ -556,4 +556,25 @@ it('makes a locked method and its Observable children of the hold span', async (
   await asRequest(() => lastValueFrom(app.get(Seats).sell())).finally(() => app.close());
   const hold = idOf(byName('lock hold seat'));
   expect(['method', 'subscription'].map(byName).map(parentOf)).toEqual([hold, hold]);
+});
+
+it("passes a method's tags to its Observable, if each context forks them as with Sentry", async () => {
+  const TAGS = Symbol('tags');
+  const tagsOf = (active = context.active()) => (active.getValue(TAGS) ?? []) as string[];
+  @Injectable()
+  class Seats {
+    @Locked('seat')
+    sell(): Observable<string[]> {
+      tagsOf().push('method');
+      return defer(() => of(tagsOf()));
+    }
+  }
+  const imports = [LockModule.forRoot(), LockTelemetryModule.forRoot({ tracerProvider, meterProvider })];
+  const app = await (await Test.createTestingModule({ imports, providers: [Seats] }).compile()).init();
+  const enter = context.with.bind(context);
+  const forking = jest
+    .spyOn(context, 'with')
+    .mockImplementation((given, work) => enter(given.setValue(TAGS, [...tagsOf(given)]), work));
+  const tags = await lastValueFrom(app.get(Seats).sell()).finally(() => (forking.mockRestore(), app.close()));
+  expect(tags).toEqual(['method']);
 });

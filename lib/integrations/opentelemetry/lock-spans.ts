@@ -67,7 +67,12 @@ export class LockSpans implements LockTracer {
 
   holding<T>(lease: Lease, run: () => T): T {
     const inside = this.contexts.get(lease);
-    return inside ? context.with(inside, run) : run();
+    if (!inside) return run();
+    return context.with(inside, () => {
+      // Sentry forks its scope here. A method's Observable enters the span again, and must find the tags of that fork.
+      this.contexts.set(lease, context.active());
+      return run();
+    });
   }
 
   /** Ends a hold span when its last key is released or lost. */
