@@ -80,11 +80,20 @@ export const withUntypedOptions = [
   postgres(setting<Record<string, string>>('postgres')),
 ];
 
+interface Config {
+  get(name: string): string;
+}
+interface Prisma {
+  $connect(): Promise<void>;
+}
+
+export const withMethodInLiteral = redis({ host: 'localhost', get: () => 1 });
+
 export const withOtherObject = [
   // @ts-expect-error -- it must be called
   redis(() => options),
   // @ts-expect-error -- a ConfigService
-  redis(setting<{ get(name: string): string }>('config')),
+  redis(setting<Config>('config')),
   // @ts-expect-error -- a Prisma client
-  postgres(setting<{ $connect(): Promise<void> }>('prisma')),
+  postgres(setting<Prisma>('prisma')),
 ];
