@@ -574,7 +574,7 @@ it("passes a method's tags to its Observable, if each context forks them as with
   const enter = context.with.bind(context);
   const forking = jest
     .spyOn(context, 'with')
-    .mockImplementation((given, work) => enter(given.setValue(TAGS, [...tagsOf(given)]), work));
+    .mockImplementation((given, work): unknown => enter(given.setValue(TAGS, [...tagsOf(given)]), work));
   const tags = await lastValueFrom(app.get(Seats).sell()).finally(() => (forking.mockRestore(), app.close()));
   expect(tags).toEqual(['method']);
 });
