@@ -117,6 +117,7 @@ const PREREQUISITES = {
   'mikro-orm-7': packagesOf('test/mikro-orm-7'),
   brokers: packagesOf('test/brokers'),
   companions: packagesOf('test/companions'),
+  mutation: packagesOf('test/mutation'),
   site: packagesOf('site'),
 };
 

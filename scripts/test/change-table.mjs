@@ -93,4 +93,5 @@ export const TABLE = [
   { paths: 'test/package/**', tests: ['test/package/*'], scripts: ['smoke'] },
   // the static checks cover these
   { paths: 'test/{types/**,models/README.md}', tests: [] },
+  { paths: '{scripts/test/mutate.mjs,test/mutation/**}', tests: [] },
 ];
