@@ -1,12 +1,19 @@
 import { describe, expect, it } from '@jest/globals';
 import { contractCases, describeLockBackend, ManualClock } from 'nestjs-interlock/testing';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 import { leaseMutants } from './mutants/lease-mutants.js';
 import { queueMutants } from './mutants/queue-mutants.js';
 import { lockDelayMutants } from './mutants/lock-delay-mutants.js';
-import type { Mutant } from './mutants/mutant.js';
+import type { Mutant, Mutation } from './mutants/mutant.js';
+import {
+  applyEntry,
+  batching,
+  optionalMemberMutants,
+  withMembers,
+} from './mutants/optional-member-mutants.js';
 import { ownershipMutants } from './mutants/ownership-mutants.js';
 import { stayMutants } from './mutants/stay-mutants.js';
 
@@ -16,6 +23,7 @@ const mutants: readonly Mutant[] = [
   ...queueMutants,
   ...lockDelayMutants,
   ...stayMutants,
+  ...optionalMemberMutants,
 ];
 
 /** The ids of the selected cases that fail. */
@@ -51,6 +59,24 @@ function idOf(name: string): string {
 describe('the contract suite', () => {
   it('passes an unmodified backend', async () => {
     expect(await failures((inner) => inner, {})).toEqual([]);
+  });
+
+  it.each<[string, Mutation]>([
+    ['lacks the optional members', withMembers(() => ({}))],
+    ['applies batches', batching(applyEntry)],
+    ['skips every entry of a batch', batching(async () => 'skipped')],
+    ['denies every batch', batching(() => Promise.reject(new BackendError('no', 'denied')))],
+    [
+      'inherits a tryBatch that the core never calls',
+      (inner) => {
+        const base = batching(async () => 'released')(inner);
+        return Object.assign(Object.create(base) as LockBackend, { claim: inner.claim.bind(inner) });
+      },
+    ],
+  ])('passes a backend that %s', async (_, wrap) => {
+    const ids = contractCases.filter(({ theme }) => theme === 'optional members').map(({ id }) => id);
+    expect(ids).toContain('batch');
+    expect(await failures(wrap, {}, (id) => ids.includes(id))).toEqual([]);
   });
 
   it.each(mutants.map((mutant) => [mutant.bug, mutant] as const))('catches: %s', async (_, mutant) => {

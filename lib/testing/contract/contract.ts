@@ -7,6 +7,7 @@ import { fences } from './cases/fences.js';
 import { lease } from './cases/lease.js';
 import { lingering } from './cases/lingering.js';
 import { lockDelay } from './cases/lock-delay.js';
+import { optionalMembers } from './cases/optional-members.js';
 import { order } from './cases/order.js';
 import { ownership } from './cases/ownership.js';
 import { permits } from './cases/permits.js';
@@ -33,6 +34,7 @@ const runnable: readonly RunnableCase[] = [
   ...sharing,
   ...permits,
   ...fences,
+  ...optionalMembers,
 ];
 
 /** All cases of the contract, so that a test can check that each was run or ruled out. */

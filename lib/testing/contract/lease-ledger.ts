@@ -4,6 +4,8 @@ import type { Claim, Grant } from '../../spi/lock-backend.js';
 /** Allows for rounding and clock drift on the server. */
 const MARGIN_MS = 20;
 
+type ClaimId = Pick<Claim, 'key' | 'owner'>;
+
 interface Lease {
   readonly claim: Claim;
   readonly fence: bigint;
@@ -52,13 +54,14 @@ export class LeaseLedger {
   }
 
   /**
-   * Call before a release, an abandon or a stop of the backend. The server may end the claim's lease at any time from
-   * then on, so the ledger forgets it at once: granting the key to another owner is no longer a violation.
+   * Call before a release, an abandon, the holder's eviction or a stop of the backend. The server may end the claim's
+   * lease at any time from then on, so the ledger forgets it at once: granting the key to another owner is no longer a
+   * violation.
    *
    * @returns a callback for the outcome of a release. It records a violation if the server reports the lease as `gone`
    * although its TTL has not expired.
    */
-  ending(claim: Claim): (outcome: string) => void {
+  ending(claim: ClaimId): (outcome: string) => void {
     const lease = this.leaseOf(claim);
     this.leases.get(claim.key)?.delete(claim.owner);
     this.countEnding(claim.owner);
@@ -90,7 +93,7 @@ export class LeaseLedger {
       this.violation ??= `the lease of ${claim.owner} on ${claim.key} was gone before its TTL had expired`;
   }
 
-  private leaseOf({ key, owner }: Claim): Lease | undefined {
+  private leaseOf({ key, owner }: ClaimId): Lease | undefined {
     return this.leases.get(key)?.get(owner);
   }
 

@@ -3,8 +3,11 @@ import {
   isGrant,
   type BackendContext,
   type BackendTraits,
+  type BatchEntry,
+  type BatchResult,
   type Claim,
   type Grant,
+  type HolderId,
   type LockBackend,
   type LockSnapshot,
   type NodeHealth,
@@ -13,6 +16,7 @@ import {
 } from '../../spi/lock-backend.js';
 import { heartbeatOf } from '../../spi/renamed-members.js';
 import type { Clock } from '../../common/time/clock.js';
+import { supportsBatches } from '../../core/requests/group-commit.js';
 import type { LeaseLedger } from './lease-ledger.js';
 import type { OverloadDetector } from './overload-detector.js';
 
@@ -31,6 +35,9 @@ export class TrackedBackend implements LockBackend {
   readonly traits: BackendTraits;
   readonly heartbeatWaiters?: (claims: readonly Claim[], nextMs?: number) => Promise<readonly boolean[]>;
   readonly reserve?: (grant: Grant, count: number) => Promise<bigint | undefined>;
+  readonly evictHolder?: (key: string, holder: HolderId) => Promise<boolean>;
+  /** Absent if the core would not call it. */
+  readonly tryBatch?: (entries: readonly BatchEntry[]) => Promise<readonly BatchResult[]>;
   /** The number of claims awaiting a response. */
   inFlight = 0;
   /**
@@ -44,9 +51,12 @@ export class TrackedBackend implements LockBackend {
   private batch: Claim[] = [];
   private heartbeat: Promise<readonly boolean[]> | undefined;
 
-  /** @param open the claims of all clients of a test, by key and owner */
+  /**
+   * @param inner the backend under test, whose read-only members a case may call directly
+   * @param open the claims of all clients of a test, by key and owner
+   */
   constructor(
-    private readonly inner: LockBackend,
+    readonly inner: LockBackend,
     private readonly open: Map<string, Claim>,
     private readonly overload: OverloadDetector,
     private readonly ledger: LeaseLedger,
@@ -56,6 +66,13 @@ export class TrackedBackend implements LockBackend {
       this.heartbeatWaiters = async (claims, nextMs) =>
         await overload.timed(heartbeatOf(inner)?.(claims, nextMs) ?? Promise.resolve([]));
     if (inner.reserve) this.reserve = async (grant, count) => inner.reserve?.(grant, count);
+    if (supportsBatches(inner)) this.tryBatch = (entries) => this.sendBatch(entries);
+    const evictHolder = inner.evictHolder?.bind(inner);
+    if (evictHolder)
+      this.evictHolder = (key, holder) => {
+        ledger.ending({ key, owner: holder.owner });
+        return overload.timed(evictHolder(key, holder));
+      };
   }
 
   start(context: BackendContext): Promise<void> {
@@ -123,11 +140,7 @@ export class TrackedBackend implements LockBackend {
     claim: Claim,
     send: () => Promise<Grant | PendingClaim>,
   ): Promise<Grant | PendingClaim> {
-    this.open.set(nameOf(claim), claim);
-    this.claims.add(claim);
-    this.noteLifetime(claim.ttlMs);
-    if (claim.queue) this.noteLifetime(MAX_MISSED_HEARTBEATS * this.traits.pollMs);
-    const report = this.clock && this.ledger.claiming(claim, this.clock);
+    const report = this.noteClaim(claim);
     this.inFlight++;
     try {
       const answer = await this.overload.timed(send());
@@ -136,6 +149,25 @@ export class TrackedBackend implements LockBackend {
     } finally {
       this.inFlight--;
     }
+  }
+
+  private async sendBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    for (const entry of entries) if (entry.type === 'release') this.ledger.ending(entry.grant.claim);
+    const reports = entries.map((entry) =>
+      entry.type === 'claim' ? this.noteClaim(entry.claim) : undefined,
+    );
+    const results = await this.overload.timed(this.inner.tryBatch?.(entries) ?? Promise.resolve([]));
+    for (const [nth, result] of results.entries()) if (typeof result === 'object') reports[nth]?.(result);
+    return results;
+  }
+
+  /** Call before sending a claim, and pass its grant to the result. */
+  private noteClaim(claim: Claim): ((grant: Grant) => void) | undefined {
+    this.open.set(nameOf(claim), claim);
+    this.claims.add(claim);
+    this.noteLifetime(claim.ttlMs);
+    if (claim.queue) this.noteLifetime(MAX_MISSED_HEARTBEATS * this.traits.pollMs);
+    return this.clock && this.ledger.claiming(claim, this.clock);
   }
 
   private noteLifetime(ms: number): void {
