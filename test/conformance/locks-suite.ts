@@ -751,22 +751,28 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
 
 function order(scenario: Scenario): void {
   scenario('first come, first served, inside a service and across services', async (fixture) => {
+    const { locks } = await fixture.service();
     const services = await fixture.all(3);
-    const lease = await services[0]!.acquire('k', { ttl: '30s' });
+    const lease = await locks.acquire('k', { ttl: '30s' });
+    const untilQueued = (count: number): Promise<void> =>
+      until(async () => ((await locks.inspect('k'))?.waiting ?? 0) >= count, `${count} queue entries`);
+    const callers = Array.from({ length: 12 }, (_, n) => n);
     const order: number[] = [];
+    const hold = async (n: number): Promise<void> => {
+      // A service has one entry in the server's queue, and adds the next after its release. Each holder waits for the
+      // entries of the other services, so that their order does not depend on speed.
+      order.push(n);
+      const waiting = callers.filter((other) => other % 3 !== n % 3 && !order.includes(other));
+      await untilQueued(new Set(waiting.map((other) => other % 3)).size);
+    };
     const work: Promise<void>[] = [];
-    for (let n = 0; n < 60; n++) {
-      work.push(fixture.using(services[n % 3]!, 'k', { wait: '20s', ttl: '30s' }, () => order.push(n)));
-      await sleep(3);
+    for (const n of callers) {
+      work.push(fixture.using(services[n % 3]!, 'k', { wait: '20s', ttl: '30s' }, () => hold(n)));
+      if (n < 3) await untilQueued(n + 1);
     }
     await lease.release();
     await Promise.all(work);
-    for (const own of [0, 1, 2]) {
-      const ofOne = order.filter((n) => n % 3 === own);
-      expect(ofOne).toEqual([...ofOne].sort((a, b) => a - b));
-    }
-    // No waiter is overtaken more than once by each of the others.
-    order.forEach((n, place) => checkTiming(() => expect(Math.abs(n - place)).toBeLessThanOrEqual(3)));
+    expect(order).toEqual(callers);
   });
 
   scenario('a waiter that left or crashed delays the others by at most a second', async (fixture) => {

@@ -4,13 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigurationError } from 'nestjs-interlock';
 import { etcd, type EtcdOptions } from 'nestjs-interlock/etcd';
 import { Locks } from '../../../lib/core/locks.js';
+import type { BackendError } from '../../../lib/spi/backend-error.js';
 import type { Grant, LockBackend, PendingClaim } from '../../../lib/spi/lock-backend.js';
 import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { freePort } from '../../support/network/ports.js';
-import { until } from '../../support/until.js';
+import { reportRetry } from '../../support/report-retry.js';
+import { until, untilReady } from '../../support/until.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
   const fixture = new BackendFixture();
@@ -170,25 +172,33 @@ describe('three members', () => {
     const failures: unknown[] = [];
     // A busy machine can cause an election before the claim is sent, and the new leader then rightly grants it.
     for (let attempt = 0; attempt < 3 && failures.length === 0; attempt++) {
+      if (attempt > 0)
+        reportRetry(`${expect.getState().currentTestName}: an earlier election let etcd grant the claim`);
       const leader = await cluster.leader();
       const follower = cluster.servers.find((server) => server !== leader);
       const { backend } = await fixture.start(etcd(follower!.url));
-      await backend.release(granted(await backend.claim(fixture.claim({ key: 'passed-on' }))));
+      const earlier = granted(await backend.claim(fixture.claim({ key: 'passed-on' })));
+      expect(await backend.release(earlier)).toBe('released');
       await leader.freeze();
       const claim = fixture.claim({ key: 'passed-on' });
-      const answer = await backend.claim(claim).catch((error: unknown) => {
+      const answer = await backend.claim(claim).catch(async (error: unknown) => {
         failures.push(error);
+        await untilReady(
+          async () => (await backend.nodes()).some(({ state }) => state === 'up'),
+          'a new leader',
+        );
         return backend.claim(claim);
       });
-      await backend.release(granted(answer));
+      expect(await backend.release(granted(answer))).toBe('released');
       await leader.thaw();
       await cluster.untilUp();
     }
     await fixture.stopAll();
-    expect(failures[0]).toMatchObject({
-      certainty: 'unknown',
-      message: expect.stringContaining('the leader changed during the request'),
-    });
+    // A member that is already in an election rejects the claim instead of forwarding it.
+    const { certainty, message } = Object(failures[0]) as Partial<BackendError>;
+    expect(`${certainty}: ${message}`).toMatch(
+      /^unknown: .*the leader changed during the request|is electing a leader/,
+    );
   });
 
   it('grant no lock without a quorum, report the cause, and report no lock as lost', async () => {
