@@ -185,6 +185,20 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
     },
   );
 
+  it('leaves its entries to single requests if every batch is denied', async () => {
+    const { locks, sizes } = await service(() => Promise.reject(new BackendError('no batches', 'denied')));
+    const leases = await Promise.all(times(20, () => locks.acquire(name, READ)));
+    expect(await Promise.all(leases.map((lease) => lease.release()))).toEqual(leases.map(() => true));
+    expect(sizes.reduce((sum, size) => sum + size)).toBeLessThanOrEqual(2 * leases.length);
+  });
+
+  it('keeps the minHold of readers that release together', async () => {
+    const { locks } = await service();
+    const leases = await Promise.all(times(20, () => locks.acquire(name, { ...READ, minHold: '4m' })));
+    await Promise.all(leases.map((lease) => lease.release()));
+    expect((await holders()).map(({ state }) => state)).toEqual(leases.map(() => 'lingering'));
+  });
+
   it('fails and cleans up only the caller that aborts in flight, and serves the others in order', async () => {
     const controller = new AbortController();
     const { locks } = await service((send) => {

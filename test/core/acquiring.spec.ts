@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import type { Claim } from '../../lib/spi/lock-backend.js';
 import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
@@ -160,4 +160,12 @@ describe('acquiring', () => {
     expect(lease.expiresInMs).toBe(1_000 - 400 - 12);
     await lease.release();
   });
+});
+
+it('asks the backend for a full ttl only if the lease is not renewed', async () => {
+  const { locks, backend } = setUp();
+  const claim = jest.spyOn(backend, 'claim');
+  await locks.acquire('a', { renew: false });
+  await locks.acquire('b');
+  expect(claim.mock.calls.map(([{ firm }]) => firm)).toEqual([true, false]);
 });

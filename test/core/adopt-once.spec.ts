@@ -20,4 +20,18 @@ describe('adopting a handle once', () => {
       await rig.clock.advance(60_000);
     },
   );
+
+  it('refuses a second adopter as a duplicate for as long as the first one works', async () => {
+    const rig = setUp({ ttl: 1_000 });
+    const handle = (await rig.locks.acquire('k', { renew: false })).handle();
+    const adopted = await rig.replica({ ttl: 1_000 }).locks.adopt(handle, { once: true });
+    await rig.clock.advance(5_000);
+    await expect(rig.locks.adopt(handle, { once: true })).rejects.toMatchObject({
+      name: 'LockTimeoutError',
+      key: 'k',
+    });
+    expect(adopted.signal.aborted).toBe(false);
+    await adopted.release();
+    await rig.clock.advance(2_000);
+  });
 });

@@ -1,4 +1,5 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
+import type { Claim } from '../../lib/spi/lock-backend.js';
 import { CleanupQueue } from '../../lib/core/lease/cleanup-queue.js';
 import { LockEvents, type LockEvent } from '../../lib/core/telemetry/events.js';
 import { RequestLimiters } from '../../lib/core/requests/request-limiters.js';
@@ -380,4 +381,22 @@ it('a release with a non-retryable error fails at once, and is not sent again', 
   expect(await rig.failure(0, lease.release())).toMatchObject({ name: 'LockUnavailableError', cause });
   await rig.clock.advance(10_000);
   expect(count(rig.backend, 'release')).toBe(1);
+});
+
+it('the late claim of a lost lock with minHold is denied', async () => {
+  const claims: Claim[] = [];
+  const rig = setUp({
+    plan: { method: 'claim', call: 1, fault: 'after' },
+    between: (inner) =>
+      changed(inner, {
+        claim(claim) {
+          claims.push(claim);
+          return inner.claim(claim);
+        },
+      }),
+  });
+  await rig.within(1_000, rig.locks.acquire('k', { minHold: 5_000 }));
+  await rig.locks.forceRelease('k');
+  await rig.clock.advance(100);
+  await expect(rig.backend.claim(claims[0]!)).rejects.toMatchObject({ certainty: 'denied' });
 });

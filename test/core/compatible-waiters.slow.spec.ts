@@ -251,3 +251,15 @@ describe('order of calls', () => {
     },
   );
 });
+
+it('a waiter that has returned its early permits still times out', async () => {
+  const rig = new Rig();
+  const holder = await rig.replica().locks.acquire('k', { permits: 3, take: 2 });
+  const { locks } = distant(rig, { requestMs: (nth) => (nth === 0 ? 50 : 1) });
+  const head = locks.using('k', { permits: 3, take: 2 }, () => undefined);
+  expect(await rig.failure(250, locks.acquire('k', { permits: 3, wait: 200 }))).toBeInstanceOf(
+    LockTimeoutError,
+  );
+  await holder.release();
+  await rig.within(1_000, head);
+});

@@ -159,4 +159,26 @@ describe('group commit', () => {
     const released = await rig.within(1_000, Promise.all(calls.map(({ value }) => value!.release())));
     expect([released.every(Boolean), server.peak]).toEqual([true, 2]);
   });
+
+  it('never batches the release of a shared lock', async () => {
+    const { rig, server, acquire } = await setUp(1);
+    const calls = acquire(5, { mode: 'shared' });
+    await rig.clock.advance(10 * LATENCY_MS);
+    await rig.within(1_000, Promise.all(calls.map(({ value }) => value!.release())));
+    expect(server.batches).toEqual([]);
+  });
+
+  it('reports no loss after a lost response to releases that the server does not remember', async () => {
+    const { rig, server, acquire } = await setUp(1);
+    const calls = acquire(5);
+    await rig.clock.advance(10 * LATENCY_MS);
+    server.respond = async (_, entries) => {
+      for (const entry of entries) if (entry.type === 'release') rig.server.abandon(entry.grant.claim);
+      throw new BackendError('lost', 'unknown');
+    };
+    expect(await rig.within(1_000, Promise.all(calls.map(({ value }) => value!.release())))).toEqual(
+      calls.map(() => true),
+    );
+    expect(server.batches).toHaveLength(2);
+  });
 });

@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { LockConfigurationError, LockLostError } from '../../lib/common/errors/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
@@ -247,6 +248,33 @@ describe('a handle', () => {
       new LockConfigurationError('There is no option "ttl" of adopt; expected one of: renew, once.'),
     );
     await lease.release();
+  });
+
+  it('is not reported as lost if the server could not check it', async () => {
+    const rig = setUp();
+    const unsure = rig.replica({ between: (inner) => changed(inner, { renew: async () => ['unknown'] }) });
+    const lease = await rig.locks.acquire('k');
+    await expect(unsure.locks.adopt(lease.handle())).rejects.toMatchObject({ name: 'LockUnavailableError' });
+  });
+
+  it("carries the backend's ticket to the adopter", async () => {
+    const between = (inner: LockBackend) =>
+      changed(inner, {
+        claim: async (claim) => ({ ...(await inner.claim(claim)), ticket: 7 }),
+        renew: async (grants) => (grants[0]?.ticket === 7 ? inner.renew(grants) : ['gone']),
+      });
+    const rig = setUp({ between });
+    const lease = await rig.locks.acquire('k');
+    expect((await rig.replica({ between }).locks.adopt(lease.handle())).fence).toBe(lease.fence);
+  });
+
+  it('that a nested call has issued still lets the outer call see the expiry', async () => {
+    const { locks, clock } = setUp();
+    await locks.using('k', { renew: false, ttl: 1_000 }, async ({ signal }) => {
+      await locks.using('k', (inner) => inner.handle());
+      await clock.advance(1_000);
+      expect(signal.aborted).toBe(true);
+    });
   });
 });
 

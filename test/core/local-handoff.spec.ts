@@ -275,3 +275,136 @@ describe('local handoffs (turns)', () => {
     );
   });
 });
+
+describe('a lock with local handoff', () => {
+  const terms = { localHandoff: '100ms', ttl: 3_000 } as const;
+
+  /** Releases the lease to a new local caller, and returns whether that one had to get its own grant from the server. */
+  async function passesThroughServer(
+    rig: Rig & Replica,
+    lease: Lease,
+    options: LockOptions = terms,
+  ): Promise<boolean> {
+    const owner = async () => (await rig.locks.inspect('k'))?.holders[0]?.owner;
+    const before = await owner();
+    const next = rig.locks.using('k', options, owner);
+    await rig.within(2_000, lease.release());
+    const after = await rig.within(2_000, next);
+    expect(after).toBeDefined();
+    return after !== before;
+  }
+
+  it('is handed off without the server, which counts as a successful release', async () => {
+    const rig = setUp();
+    const lease = await rig.locks.acquire('k', terms);
+    expect(await passesThroughServer(rig, lease)).toBe(false);
+    expect(await lease.release()).toBe(true);
+    expect(rig.events.find(({ type }) => type === 'released')).toMatchObject({ wasHeld: true });
+  });
+
+  it.each<[string, (rig: Rig & Replica, lease: Lease) => Promise<unknown>]>([
+    ['its window has ended', (rig) => rig.clock.advance(101)],
+    [
+      'a renewal is in flight',
+      async (rig, lease) => {
+        rig.backend.plan = { method: 'renew', call: 1, fault: 'hang' };
+        rig.watch(lease.extend(terms.ttl));
+      },
+    ],
+    [
+      'a renewal with an unknown outcome may still arrive',
+      async (rig, lease) => {
+        rig.backend.plan = { method: 'renew', call: 1, fault: 'after' };
+        await rig.failure(10, lease.extend(terms.ttl));
+      },
+    ],
+    ['it has had a longer ttl', (_, lease) => lease.extend(60_000).then(() => lease.extend(terms.ttl))],
+  ])('returns to the server if %s', async (_, prepare) => {
+    const rig = setUp();
+    const lease = await rig.locks.acquire('k', terms);
+    await prepare(rig, lease);
+    expect(await passesThroughServer(rig, lease)).toBe(true);
+  });
+
+  it('returns to the server if its renewal is overdue', async () => {
+    const rig = setUp();
+    const short = { ...terms, ttl: 150 };
+    const lease = await rig.locks.acquire('k', short);
+    rig.clock.skip(60);
+    expect(await passesThroughServer(rig, lease, short)).toBe(true);
+  });
+
+  it('is not handed off after the window, although tokens are left', async () => {
+    const rig = setUp();
+    const first = await rig.locks.acquire('k', terms);
+    const [second] = await Promise.all([rig.locks.acquire('k', terms), first.release()]);
+    await rig.clock.advance(101);
+    expect(await passesThroughServer(rig, second)).toBe(true);
+  });
+
+  it('stays busy for the minHold of a nested call', async () => {
+    const rig = setUp();
+    const first = rig.locks.using('k', terms, () =>
+      rig.locks.using('k', { minHold: 500 }, () => rig.clock.now()),
+    );
+    const second = rig.locks.using('k', terms, () => rig.clock.now());
+    expect((await rig.within(1_000, second)) - (await first)).toBeGreaterThanOrEqual(500);
+  });
+
+  it("gives the server's token to a waiter without the option", async () => {
+    const rig = setUp();
+    const first = rig.locks.using('k', terms, () => undefined);
+    const second = await rig.within(1_000, rig.locks.acquire('k', { ttl: terms.ttl }));
+    await first;
+    expect((await rig.locks.inspect('k'))?.holders).toMatchObject([{ fence: second.fence }]);
+  });
+
+  it('returns to the server if that reserves no tokens', async () => {
+    const rig = setUp({ between: (inner) => changed(inner, { reserve: async () => undefined }) });
+    expect(await passesThroughServer(rig, await rig.locks.acquire('k', terms))).toBe(true);
+  });
+
+  it('returns to the server if it is evicted while tokens are being reserved', async () => {
+    const rig: Rig & Replica = setUp({
+      between: (inner) =>
+        changed(inner, {
+          async reserve(grant, size) {
+            const first = await inner.reserve?.(grant, size);
+            await inner.evict(grant.claim.key);
+            await rig.sleep(1);
+            return first;
+          },
+        }),
+    });
+    expect(await passesThroughServer(rig, await rig.locks.acquire('k', terms))).toBe(true);
+  });
+
+  it('serves more callers than one window has tokens for', async () => {
+    const rig = setUp();
+    const calls = Array.from({ length: 250 }, () =>
+      rig.locks.using('k', { localHandoff: '1ms' }, ({ fence }) => fence),
+    );
+    expect(new Set(await rig.within(1_000, Promise.all(calls))).size).toBe(250);
+  });
+
+  it('is refused by fenceGuard, unlike a lock without the option and its handle', async () => {
+    const rig = setUp();
+    const [lease, plain] = [await rig.locks.acquire('k', terms), await rig.locks.acquire('plain')];
+    expect(() => fenceGuard(lease)).toThrow('localHandoff');
+    for (const one of [plain, await rig.replica().locks.adopt(plain.handle())])
+      expect(fenceGuard(one)).toContain(String(plain.fence));
+  });
+
+  it.each([
+    ['has an entry in the wait queue', []],
+    ['has a claim in flight', [{ method: 'claim', call: 2, fault: 'hang-after' }]],
+  ] as const)('returns to the server if the next caller already %s', async (_, plan) => {
+    const rig = setUp({ plan });
+    const lease = await rig.locks.acquire('k', terms);
+    const next = rig.locks.acquire('k', { ...terms, localHandoff: '1ms' });
+    await rig.clock.advance(10);
+    await lease.release();
+    const { fence } = await rig.within(2_000, next);
+    expect(await rig.locks.inspect('k')).toMatchObject({ holders: [{ fence }], waiting: 0 });
+  });
+});

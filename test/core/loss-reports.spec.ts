@@ -1,6 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
+import type { LegacyBackendContext } from '../../lib/spi/lock-backend.js';
+import type { Fault } from '../../lib/testing/faulty-backend.js';
 import type { Lease } from '../../lib/core/lease/lease.interface.js';
-import { setUp, type Replica } from '../support/apps/rig.js';
+import { changed, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 
 const lossesOf = ({ events }: Replica) => events.filter((event) => event.type === 'lost');
 
@@ -85,4 +87,63 @@ describe('no loss is reported', () => {
       expect(lossesOf(rig)).toEqual([]);
     },
   );
+});
+
+describe('a lock without renewal is reported as lost', () => {
+  /** A holder whose inspections take 10 ms to return. `revalidate` acts like a reconnect. */
+  async function hold() {
+    let context!: LegacyBackendContext;
+    const rig: Rig & Replica = setUp({
+      between: (inner) =>
+        changed(inner, {
+          start: (given) => inner.start((context = given)),
+          inspect: (key) => inner.inspect(key).finally(() => rig.sleep(10)),
+        }),
+    });
+    const lease = await rig.locks.acquire('k', { renew: false });
+    return { rig, lease, other: rig.replica().locks, revalidate: () => context.revalidate?.() };
+  }
+
+  it('if its key has another holder', async () => {
+    const { rig, lease, other, revalidate } = await hold();
+    await (await other.adopt(lease.handle())).release();
+    await other.acquire('k');
+    revalidate();
+    await rig.clock.advance(100);
+    expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
+  });
+
+  it('if it is evicted while an earlier check is in flight', async () => {
+    const { rig, lease, other, revalidate } = await hold();
+    revalidate();
+    await other.forceRelease('k');
+    await rig.clock.advance(100);
+    expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
+  });
+});
+
+describe('a release that is retried', () => {
+  it.each<[string, number, Fault[], boolean]>([
+    ['a denied attempt', 0, ['before'], false],
+    ['an unknown outcome within the lease', 0, ['after'], true],
+    ['an unknown outcome beyond the lease', 980, ['before', 'after'], false],
+  ])(
+    'and finds the lock gone reports a loss unless it may have released it: %s',
+    async (_, heldMs, faults, wasHeld) => {
+      const rig = setUp({
+        plan: ({ method, nOfMethod }) => (method === 'release' ? faults[nOfMethod - 1] : undefined),
+        between: (inner) => changed(inner, { release: (grant) => inner.release(grant).then(() => 'gone') }),
+      });
+      const lease = await rig.locks.acquire('k', { ttl: 1_000, renew: false });
+      await rig.clock.advance(heldMs);
+      expect(await rig.within(1_000, lease.release())).toBe(wasHeld);
+      expect(lossesOf(rig)).toHaveLength(wasHeld ? 0 : 1);
+    },
+  );
+
+  it('reports no loss of a shared lock when the retry fails too', async () => {
+    const rig = setUp({ plan: [1, 2].map((call) => ({ method: 'release', call, fault: 'before' })) });
+    const lease = await rig.locks.acquire('k', { mode: 'shared' });
+    expect(await rig.within(1_000, lease.release())).toBe(true);
+  });
 });

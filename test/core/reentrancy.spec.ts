@@ -315,4 +315,24 @@ describe('reentrancy', () => {
     });
     expect(currentLease()).toBeUndefined();
   });
+
+  it('reports a nested lease as held at its release, and leaves it no time', async () => {
+    const { locks } = setUp();
+    await locks.using('k', async () => {
+      const inner = await locks.acquire('k');
+      expect(await inner.release()).toBe(true);
+      expect(inner.expiresInMs).toBe(0);
+    });
+  });
+
+  it('does not abort a nested lease of another key when the outer one is lost', async () => {
+    const { locks, clock } = setUp();
+    await locks.using('a', (outer) =>
+      locks.using('b', async (inner) => {
+        await locks.forceRelease('a');
+        await clock.settle();
+        expect([outer.signal.aborted, inner.signal.aborted]).toEqual([true, false]);
+      }),
+    );
+  });
 });

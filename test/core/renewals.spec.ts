@@ -327,4 +327,17 @@ describe('renewals', () => {
     await rig.clock.advance(10_000);
     expect(leases.map(({ held }) => held)).toEqual(leases.map((_, n) => n % 10 !== 0));
   });
+
+  it.each(['gone', 'unknown'] as const)(
+    'do not extend the lease with a late response of %s',
+    async (outcome) => {
+      const rig: Rig & Replica = setUp({
+        between: (inner) => changed(inner, { renew: () => rig.sleep(300).then(() => [outcome]) }),
+      });
+      const lease = await rig.locks.acquire('k', { ttl: 1_000 });
+      await rig.clock.advance(1_000);
+      expect(lease.held).toBe(false);
+      await rig.clock.advance(300);
+    },
+  );
 });

@@ -243,4 +243,53 @@ describe('several keys', () => {
     expect(released.error).toMatchObject({ name: 'LockUnavailableError' });
     expect(released.atMs - startMs).toBeLessThanOrEqual(1_000 + DEADLINE_GRACE_MS);
   });
+
+  it('expire with the first of them', async () => {
+    const { locks } = setUp();
+    const leftMs = await locks.using('a', { ttl: 1_000 }, () =>
+      locks.using(['a', 'b'], { ttl: 60_000 }, (lease) => lease.expiresInMs),
+    );
+    expect(leftMs).toBeLessThanOrEqual(1_000);
+  });
+
+  it("throw with onLost: 'throw' if only the release reveals the loss of the second", async () => {
+    const { locks } = setUp({
+      between: (inner) =>
+        changed(inner, {
+          release: (grant) =>
+            inner.release(grant).then((outcome) => (grant.claim.key.endsWith('b') ? 'gone' : outcome)),
+        }),
+    });
+    await expect(locks.using(['a', 'b'], { onLost: 'throw' }, () => 1)).rejects.toMatchObject({ key: 'b' });
+  });
+
+  it('stop waiting if the caller aborts between two of them', async () => {
+    const rig = setUp();
+    await rig.replica().locks.acquire('b');
+    const controller = new AbortController();
+    rig.locks.events$.subscribe(({ type }) => type === 'acquired' && controller.abort());
+    expect(await rig.failure(100, rig.locks.acquire(['a', 'b'], { signal: controller.signal }))).toBe(
+      controller.signal.reason,
+    );
+  });
+
+  it('stop waiting if the service stops between two of them', async () => {
+    const rig = setUp();
+    await rig.replica().locks.acquire('b');
+    rig.locks.events$.subscribe(({ type }) => type === 'acquired' && void rig.locks.stop());
+    expect(await rig.failure(100, rig.locks.acquire(['a', 'b']))).toMatchObject({
+      name: 'LockUnavailableError',
+    });
+  });
+
+  it('are not granted if the first has expired while the event loop was blocked', async () => {
+    const rig = setUp();
+    rig.locks.events$.subscribe(
+      (event) => event.type === 'acquired' && event.key === 'a' && rig.clock.skip(2_000),
+    );
+    await expect(rig.locks.acquire(['a', 'b'], { ttl: 1_000 })).rejects.toMatchObject({
+      name: 'LockUnavailableError',
+      key: 'a',
+    });
+  });
 });

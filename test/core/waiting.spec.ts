@@ -709,4 +709,56 @@ describe('waiting', () => {
     // a second has about three polls
     expect(attempts).toBeLessThanOrEqual(10);
   });
+
+  it('keeps the order of local waiters while many other keys become idle', async () => {
+    const rig = setUp();
+    await rig.locks.using('k', () => undefined);
+    const lease = await rig.replica().locks.acquire('k');
+    const order: number[] = [];
+    const wait = (nth: number) => rig.locks.using('k', () => order.push(nth));
+    const calls = [wait(1), wait(2), wait(3)];
+    for (let nth = 0; nth < 100; nth++) await rig.locks.using(`other:${nth}`, () => undefined);
+    calls.push(wait(4));
+    await rig.clock.advance(10);
+    await lease.release();
+    await rig.within(2_000, Promise.all(calls), 20);
+    expect(order).toEqual([1, 2, 3, 4]);
+  });
+});
+
+describe('a caller behind another local waiter', () => {
+  it.each([
+    ['grants it', { value: { held: true } }],
+    ['finds the key busy', { error: { name: 'LockTimeoutError' } }],
+    ['denies it', { error: { name: 'LockUnavailableError' } }],
+    ['does not respond', { error: { name: 'LockUnavailableError' } }],
+  ])(
+    'settles in time if its first claim is in flight at the deadline, and the server %s',
+    async (server, outcome) => {
+      const rig = setUp();
+      const holder = await rig.replica().locks.acquire('k');
+      const claim = rig.backend.claim.bind(rig.backend);
+      rig.backend.claim = (request) => rig.sleep(100).then(() => claim(request));
+      rig.watch(rig.locks.acquire('k', { wait: 1_950 }));
+      const caller = rig.watch(rig.locks.acquire('k', { wait: 2_000 }));
+      await rig.clock.advance(2_000);
+      if (server === 'grants it') await holder.release();
+      if (server === 'denies it') rig.backend.plan = () => 'before';
+      if (server === 'does not respond') rig.backend.plan = () => 'hang';
+      await rig.clock.advance(DEADLINE_GRACE_MS);
+      expect(caller).toMatchObject(outcome);
+    },
+  );
+
+  it('waits through an outage, and does not mistake it for a busy key', async () => {
+    const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'before', onward: true } });
+    const first = rig.locks.using('k', () => 'first');
+    await rig.clock.advance(10);
+    const second = rig.locks.using('k', () => 'second');
+    expect(await rig.failure(200, rig.locks.acquire('k', { wait: 100 }))).toMatchObject({
+      name: 'LockUnavailableError',
+    });
+    rig.backend.plan = [];
+    expect(await rig.within(2_000, Promise.all([first, second]))).toEqual(['first', 'second']);
+  });
 });

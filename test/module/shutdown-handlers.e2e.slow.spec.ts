@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { Controller, Injectable, UseInterceptors, type ModuleMetadata } from '@nestjs/common';
 import { MessagePattern, ServerTCP } from '@nestjs/microservices';
 import { ScheduleModule } from '@nestjs/schedule';
@@ -14,6 +14,7 @@ import {
   trackTransaction,
 } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
+import { systemClock } from '../../lib/common/time/clock.js';
 import { failure } from '../support/failure.js';
 import { Gate, until } from '../support/gate.js';
 
@@ -167,6 +168,49 @@ describe('at shutdown', () => {
     await until(() => payments.steps.length > 0);
     hook.open();
     await clock.advance(TIMEOUT_MS - 1);
+    expect(losses).toEqual([]);
+    payments.gate.open();
+    await until(isClosed);
+  });
+
+  test('a new request is refused, and the wait ends as soon as the last handler has', async () => {
+    const { clock, payments, locks, send, close, isClosed } = await start();
+    const handled = send('@Locked');
+    await until(() => payments.steps.length > 0);
+    await close();
+    await expect(locks.scope(() => locks.using('free', () => 'ran'))).rejects.toMatchObject({
+      code: 'LOCK_UNAVAILABLE',
+    });
+    payments.gate.open();
+    await handled;
+    await clock.advance(1);
+    expect(isClosed()).toBe(true);
+  });
+
+  test('a request that closes the application waits for other handlers, but not for itself', async () => {
+    const { app, clock, payments, locks, losses, send } = await start();
+    const handled = send('@Locked');
+    await until(() => payments.steps.length > 0);
+    const closed = locks.scope(() => locks.acquire('own').then(() => app.close()));
+    await clock.advance(TIMEOUT_MS / 2);
+    payments.gate.open();
+    await handled;
+    await clock.advance(1);
+    expect(losses).toEqual(['own']);
+    await closed;
+  });
+
+  test('a handler keeps its lock beyond the check for a standstill if the clock moves', async () => {
+    const { clock, payments, losses, send, close, isClosed } = await start();
+    void send('@Locked');
+    await until(() => payments.steps.length > 0);
+    // The check uses real time, and now comes several times within the timeout.
+    const timers = jest
+      .spyOn(systemClock, 'setTimer')
+      .mockImplementation((check) => clock.setTimer(check, TIMEOUT_MS / 10));
+    await close();
+    await clock.advance(TIMEOUT_MS - 1);
+    timers.mockRestore();
     expect(losses).toEqual([]);
     payments.gate.open();
     await until(isClosed);

@@ -1,3 +1,4 @@
+import { Duplex } from 'node:stream';
 import { expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Locked, LockService } from 'nestjs-interlock';
@@ -13,6 +14,12 @@ class Worker {
   @Consumes('observable', { timeout: '2s' })
   observe() {
     return this.source;
+  }
+
+  @Consumes('connection', { timeout: '2s' })
+  connect(): Duplex {
+    this.runs++;
+    return new Duplex({ read() {} });
   }
 
   @Consumes('locked', { timeout: '2s' })
@@ -52,4 +59,20 @@ it("a handler's timeout cancels its wait for a lock", async () => {
   await queues.push('locked', 2);
   await clock.advance(1_000);
   expect(worker.runs).toBe(1);
+});
+
+it('a handler that returns an open connection is done, and does not time out', async () => {
+  const { clock, queues, worker } = await start();
+  await queues.push('connection', 1);
+  await clock.advance(3_000);
+  expect([worker.runs, await queues.inspect('connection')]).toMatchObject([1, { dead: 0 }]);
+});
+
+it('an acknowledged message is not reported as lost after its visibility timeout', async () => {
+  const { clock, queues } = await start();
+  await queues.push('manual', 1);
+  const message = await queues.take('manual');
+  await message?.ack();
+  await clock.advance(60_000);
+  expect(message?.signal.aborted).toBe(false);
 });

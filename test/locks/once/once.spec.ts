@@ -4,11 +4,13 @@ import {
   LockConfigurationError,
   LockDuplicateError,
   LockKeyError,
+  LockLostError,
   LockService,
   LockTimeoutError,
   LockUnavailableError,
   memory,
   trackTransaction,
+  type Lease,
   type LockEvent,
 } from 'nestjs-interlock';
 import { FAULTS } from 'nestjs-interlock/testing';
@@ -40,6 +42,19 @@ describe('after a call', () => {
     expect(await b.locks.once('other', hour, ran)).toBe('ran');
     await world.clock.advance(1);
     expect(await b.locks.once('k', hour, ran)).toBe('ran');
+  });
+
+  test.each<[string, (lease: Lease) => void]>([
+    ['held', (lease) => expect(lease.held).toBe(false)],
+    ['assertHeld', (lease) => expect(() => lease.assertHeld()).toThrow(LockLostError)],
+  ])('work that returns after %s has revealed a loss is not recorded', async (_, noticeLoss) => {
+    const { locks } = await world.start();
+    await locks.once('k', hour, async (lease) => {
+      await locks.clearOnce('k', { force: true });
+      await world.clock.settle();
+      noticeLoss(lease);
+    });
+    expect(await locks.once('k', hour, ran)).toBe('ran');
   });
 
   test('an error frees the key at once, and reaches the caller unchanged', async () => {
