@@ -3,6 +3,7 @@ import { afterEach, expect, it, jest } from '@jest/globals';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { LeaderOnly, LeaderService, LockModule, LockService, memory } from 'nestjs-interlock';
+import { ManualClock } from 'nestjs-interlock/testing';
 import { until } from '../support/until.js';
 
 class Prices {
@@ -42,4 +43,25 @@ it('warns of a direct call', async () => {
 
 it('does not warn of a tick', async () => {
   expect(await warningsAfter((_, skips) => until(() => skips.length > 0, 'a tick is skipped'))).toEqual([]);
+});
+
+it('does not make a call in onModuleInit wait for an election', async () => {
+  let isDone = false;
+  class EagerPrices {
+    @LeaderOnly()
+    async update(): Promise<void> {}
+
+    async onModuleInit(): Promise<void> {
+      await this.update();
+      isDone = true;
+    }
+  }
+  const clock = new ManualClock();
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ backend: memory({ clock }), clock })],
+    providers: [EagerPrices],
+  }).compile();
+  const started = app.init();
+  await until(() => isDone, 'the hook ends although the clock stands still');
+  await (await started).close();
 });

@@ -1,6 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { describe, expect, it } from '@jest/globals';
-import { currentLease, LockLostError, NotLeaderError, type Leadership } from 'nestjs-interlock';
+import { describe, expect, it, jest } from '@jest/globals';
+import { ExecutionContextHost } from '@nestjs/core/helpers/execution-context-host.js';
+import { currentLease, LeaderGuard, LockLostError, NotLeaderError, type Leadership } from 'nestjs-interlock';
+import { firstValueFrom } from 'rxjs';
+import type { Grant } from '../../lib/spi/lock-backend.js';
 import { failure } from '../support/failure.js';
 import { Gate } from '../support/gate.js';
 import { ElectionFixture, type Member } from '../support/apps/election-fixture.js';
@@ -560,5 +563,166 @@ describe('waiting for leadership', () => {
     expect(await failure(second.leaders.waitForLeadership(wrong))).toMatchObject({
       message: 'There is no option "grp" of waitForLeadership; expected one of: group, signal.',
     });
+  });
+});
+
+describe('a candidate', () => {
+  /** Makes its first grant as old as after a slow response. */
+  function ageFirstGrant({ backend }: Member, ageMs: number): void {
+    const claim = backend.claim.bind(backend);
+    jest.spyOn(backend, 'claim').mockImplementationOnce(async (request) => {
+      const grant = (await claim(request)) as Grant;
+      return { ...grant, sentAtMs: grant.sentAtMs - ageMs };
+    });
+  }
+
+  it.each([
+    ['the renew deadline', 2_500],
+    ['the ttl', 3_500],
+  ])(
+    'does not lead with a grant that is older than %s, and runs a waiting call in the next term',
+    async (_, ageMs) => {
+      const fixture = new ElectionFixture();
+      const member = await fixture.member(FAST);
+      ageFirstGrant(member, ageMs);
+      const events = recordEvents(member);
+      const call = member.leaders.wrap(() => 'ran')();
+      await fixture.clock.advance(1_000);
+      expect([await call, events]).toEqual(['ran', [`elected ${member.leaders.term()}`]]);
+    },
+  );
+
+  it('claims as a standby that needs its full ttl', async () => {
+    const { backend, leaders } = await new ElectionFixture().member();
+    const claim = jest.spyOn(backend, 'claim');
+    await leaders.waitForLeadership();
+    expect(claim.mock.calls).toMatchObject([[{ standby: true, firm: true }]]);
+  });
+
+  it('keeps leading with a renew deadline below a third of the ttl', async () => {
+    const fixture = new ElectionFixture();
+    const { leaders } = await fixture.member({ ttl: '30s', renewDeadline: '2s' });
+    const { signal } = await leaders.waitForLeadership();
+    await fixture.clock.advance(5_000);
+    expect(signal.aborted).toBe(false);
+  });
+
+  it.each([
+    [{}, true],
+    [{ ttl: '15s' }, false],
+    [{ renewDeadline: '10s' }, false],
+  ] as const)('outlasts a failover only with default durations: %j', async (settings, staysLeader) => {
+    const fixture = new ElectionFixture();
+    fixture.traits = { failoverMs: 30_000 };
+    const member = await fixture.member(settings);
+    await member.leaders.waitForLeadership();
+    fixture.cutOff(member);
+    await fixture.clock.advance(11_000);
+    expect(member.leaders.isLeader()).toBe(staysLeader);
+  });
+
+  it('lets a guarded request wait for the first election', async () => {
+    const { leaders } = await new ElectionFixture().member();
+    expect(await new LeaderGuard(leaders).canActivate(new ExecutionContextHost([]))).toBe(true);
+  });
+
+  it('keeps the signal in a copy of its leadership', async () => {
+    const { leaders } = await new ElectionFixture().member();
+    const copy = { ...(await leaders.waitForLeadership()) };
+    await leaders.resign();
+    expect(copy.signal.aborted).toBe(true);
+  });
+
+  it('stops waiting for a lock when its term ends', async () => {
+    const fixture = new ElectionFixture();
+    const { leaders, locks } = await fixture.member();
+    await locks.acquire('k');
+    const call = failure(leaders.wrap(() => locks.acquire('k', { wait: '1s' }))());
+    await fixture.clock.settle();
+    void leaders.resign();
+    await fixture.clock.advance(1_000);
+    expect(await call).toBeInstanceOf(NotLeaderError);
+  });
+
+  it('attributes the skip of a call to the shutdown that has ended its first election', async () => {
+    const fixture = new ElectionFixture();
+    const member = await fixture.member();
+    fixture.cutOff(member);
+    const call = member.leaders.wrap(() => 'ran')();
+    await fixture.clock.settle();
+    fixture.heal(member);
+    await fixture.shutDown(member);
+    expect(await call).toBeUndefined();
+    expect(member.events.find(({ type }) => type === 'skipped')).toMatchObject({
+      why: expect.stringMatching(/closing|shut/),
+    });
+  });
+
+  it('starts no wrapped call while it shuts down as the leader', async () => {
+    const { leaders, locks } = await new ElectionFixture().member();
+    await leaders.waitForLeadership();
+    const gate = new Gate();
+    const running = leaders.wrap(() => gate.opened)();
+    const closed = Promise.all([locks.onModuleDestroy(), leaders.onModuleDestroy()]);
+    const late = leaders.wrap(() => 'ran')();
+    gate.open();
+    await Promise.all([running, closed]);
+    expect(await late).toBeUndefined();
+  });
+});
+
+describe('a follower', () => {
+  async function start() {
+    const fixture = new ElectionFixture();
+    const [leader, follower] = (await candidates(fixture, 2)) as [Member, Member];
+    return { fixture, leader, follower };
+  }
+
+  it('has no term to resign from', async () => {
+    const { leaders } = (await start()).follower;
+    expect([await leaders.resign(), await leaders.resign('unknown')]).toEqual([false, false]);
+  });
+
+  it("rejects a wrapped call with onFollower: 'throw'", async () => {
+    const { leaders } = (await start()).follower;
+    await expect(leaders.wrap(() => 'ran', 'default', { onFollower: 'throw' })()).rejects.toThrow(
+      NotLeaderError,
+    );
+  });
+
+  it('does not wait for the leadership with a signal that has aborted', async () => {
+    const { leaders } = (await start()).follower;
+    const signal = AbortSignal.abort();
+    await expect(leaders.waitForLeadership({ signal })).rejects.toBe(signal.reason);
+  });
+
+  it('does not announce its predecessor again when a slow read returns', async () => {
+    const { fixture, leader, follower } = await start();
+    const gate = new Gate();
+    const inspect = follower.backend.inspect.bind(follower.backend);
+    follower.backend.inspect = (key) => inspect(key).finally(() => gate.opened);
+    const seen: unknown[] = [];
+    follower.leaders.leader$().subscribe((one) => seen.push(one?.identity));
+    await fixture.clock.settle();
+    await leader.leaders.resign();
+    await follower.leaders.waitForLeadership();
+    gate.open();
+    await fixture.clock.settle();
+    expect(seen).toEqual([follower.name]);
+  });
+
+  it('is announced to an observer as the next leader, after other subscribers have left', async () => {
+    const { fixture, leader, follower } = await start();
+    const changes = (await fixture.member(FAST)).leaders.leader$();
+    await firstValueFrom(changes);
+    await leader.leaders.resign();
+    await fixture.clock.advance(1_000);
+    const seen: unknown[] = [];
+    changes.subscribe((one) => seen.push(one?.identity));
+    await fixture.clock.settle();
+    changes.subscribe().unsubscribe();
+    await follower.leaders.resign();
+    await fixture.clock.advance(1_000);
+    expect(seen).toEqual([follower.name, leader.name]);
   });
 });

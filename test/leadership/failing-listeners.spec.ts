@@ -273,3 +273,10 @@ describe('@LeaderOnly', () => {
     expect(lines.warn).toHaveLength(1);
   });
 });
+
+it('stops passing the leadership around when the method fails on each of four instances', async () => {
+  const instances: Instance[] = [];
+  for (let n = 0; n < 4; n++) instances.push(await start(true, [fail]));
+  await apps.clock.advance(120_000);
+  expect(instances.flatMap(({ siblingCalls }) => siblingCalls)).toHaveLength(5);
+});

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
+import { LeaderOnly, LeaderService, Locked, OncePerTick, OnElected, Sharded } from 'nestjs-interlock';
 import type { Instance } from '../../models/jobs/cluster.js';
 import { ClusterFixture } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
@@ -244,4 +244,18 @@ it('a report of missed ticks does not call them consecutive if others between th
       ),
     },
   ]);
+});
+
+it.each([
+  ['resigns', false],
+  ['keeps leading for an @OnElected method', true],
+])('a leader whose only timer is stopped %s', async (_, hasListener) => {
+  const { app } = await fixture.start(() => [
+    providerWith([cron(), LeaderOnly()], () => undefined),
+    ...(hasListener ? [providerWith([OnElected()], () => undefined, 'Feed')] : []),
+  ]);
+  await start(cron(), LeaderOnly());
+  await app.get(SchedulerRegistry).getCronJob('timer').stop();
+  await fixture.pass(11_000);
+  expect(app.get(LeaderService).isLeader()).toBe(hasListener);
 });
