@@ -196,6 +196,26 @@ describe('a scheduled method that is also a handler', () => {
     expect(fixture.logged.filter((line) => line.includes("holds up the job's ticks"))).toHaveLength(count);
   });
 
+  it('rejects a request under @LeaderOnly on a follower', async () => {
+    const Job = providerWith([Post(), Cron('0 0 29 2 *'), LeaderOnly()], () => 'ran') as Job;
+    await fixture.start(() => [Job]);
+    const { app } = await fixture.start(() => [Job]);
+    expect(await fixture.cluster.finish(request(app, Job).catch((error: unknown) => error))).toMatchObject({
+      name: 'NotLeaderError',
+    });
+  });
+
+  it('rejects a request that still waits for an earlier one at shutdown', async () => {
+    const Job = providerWith([Post(), Cron('0 0 29 2 *'), OncePerTick({ overlap: 'skip' })], hang) as Job;
+    const one = await fixture.start(() => [Job]);
+    void request(one.app, Job);
+    await fixture.pass(1_000);
+    const waiting = request(one.app, Job).catch((error: unknown) => error);
+    await fixture.pass(1_000);
+    await fixture.cluster.stop(one);
+    expect(await waiting).toMatchObject({ name: 'LockUnavailableError' });
+  });
+
   it('takes a later call from the async context of a finished request for a tick', async () => {
     let inRequest: ReturnType<typeof AsyncLocalStorage.snapshot> | undefined;
     const Job = providerWith([Post(), Cron('0 0 29 2 *'), Locked('job')], () => {
