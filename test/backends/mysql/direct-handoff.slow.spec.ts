@@ -11,6 +11,7 @@ import {
   type PendingClaim,
 } from '../../../lib/spi/lock-backend.js';
 import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { contendedBatch } from '../../support/backends/batches.js';
 import { MysqlWakeupFixture } from '../../support/backends/mysql-wakeup-fixture.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
@@ -95,6 +96,30 @@ describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
       waiting: 1,
       holders: [{ owner: recipient.owner, fence: grant?.fence }],
     });
+  });
+
+  it.each(['the next claim', 'a batch'])(
+    'issues a greater token although the clock is behind, in a release with %s',
+    async (path) => {
+      const { bob, heir, held, passOn } = await round();
+      const ahead = held.fence + 3_600_000_000n;
+      await admin.query(`UPDATE interlock_lock SET fence = ${ahead}`);
+      await (path === 'a batch' ? contendedBatch(bob, [held]) : passOn());
+      const [holder] = (await holders(bob)) ?? [];
+      expect(holder?.owner).toBe(heir.owner);
+      expect(holder?.fence).toBeGreaterThan(ahead);
+    },
+  );
+
+  it.each([
+    ['has another holder', `owner = 'other'`],
+    ['is in its lockDelay', 'lease_until = 1'],
+  ])('does not follow the late release of a key that %s', async (_, change) => {
+    const { bob, held } = await round();
+    await admin.query(`UPDATE interlock_lock SET ${change}`);
+    const [outcome] = await Promise.all([bob.release(held, 0, true), busy(bob, trial.claimOf('bob'))]);
+    expect(outcome).toBe('gone');
+    expect(await holders(bob)).toMatchObject([{ fence: held.fence }]);
   });
 
   it('reaches a process that also waits for other keys', async () => {

@@ -142,6 +142,39 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     expect(BigInt(String(floor?.['fence']))).toBeGreaterThanOrEqual(newest - 2n * HOUR_US);
   });
 
+  it("do not give the holder's lease to a waiter that has lost its queue entry", async () => {
+    const { backend } = await trial.connect();
+    await granted((await trial.connect()).backend, trial.claim());
+    const place = await busy(backend, trial.claim({ queue: true }));
+    const listener = listenTo(place);
+    await trial.server.query('DELETE FROM interlock_waiter');
+    await until(() => listener.hints > 0, 'the poll');
+    expect(await place.retry()).toHaveProperty('busy');
+  });
+
+  it('keep the fencing token of a key that is used while a sweep is on its way to it', async () => {
+    const { backend } = await trial.connect();
+    await trial.server.query(
+      "INSERT INTO interlock_lock (`key`, fence) VALUES ('trial:a', 1), ('trial:key', 1)",
+    );
+    const blocker = await createConnection(trial.server.url);
+    try {
+      // Stops the sweep at its first key.
+      await blocker.query('BEGIN');
+      await blocker.query('SELECT 1 FROM interlock_floor FOR UPDATE');
+      const sweep = trial.server.query(`CALL interlock_sweep_v11('', 100)`);
+      const waits = `SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT INTO%floor%'`;
+      await until(async () => (await trial.server.query(waits)).length > 0, 'the sweep to wait');
+      const ahead = BigInt(Date.now()) * 1_000n + HOUR_US;
+      await blocker.query(`UPDATE interlock_lock AS l SET fence = ${ahead} WHERE l.key = 'trial:key'`);
+      await blocker.query('COMMIT');
+      await sweep;
+      expect((await granted(backend, trial.claim())).fence).toBeGreaterThan(ahead);
+    } finally {
+      await blocker.end();
+    }
+  });
+
   it('keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());

@@ -79,6 +79,31 @@ describe('lock rows on PostgreSQL', () => {
     expect(await backend.inspect('trial:key')).toBeNull();
   });
 
+  it('refuse a claim that found the key free just before it became busy for a minHold', async () => {
+    const [{ backend }, other] = [await trial.connect(), await trial.connect()];
+    await other.backend.release(await granted(other.backend, trial.claim()));
+    const rival = new pg.Client(trial.server.url);
+    await rival.connect();
+    try {
+      // The table lock stops the claim between its read and its update.
+      await rival.query(`BEGIN;
+        LOCK TABLE interlock_lock IN SHARE MODE;
+        SELECT interlock_claim_v8('trial:key', 'rival', 'e', 1, 1, 60000, 0, false, '');
+        SELECT interlock_release_v8('trial:key', 'rival', 60000)`);
+      const commit = async (): Promise<void> => {
+        await until(
+          async () => (await rival.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount !== 0,
+          'the claim to wait',
+        );
+        await rival.query('COMMIT');
+      };
+      const [result] = await Promise.all([backend.claim(trial.claim()), commit()]);
+      expect(result).toMatchObject({ busy: { holder: 'rival' } });
+    } finally {
+      await rival.end();
+    }
+  });
+
   it('commit synchronously for a handoff, but not for joining the wait queue', async () => {
     const { backend } = await trial.connect();
     const { claim } = await granted(backend, trial.claim());

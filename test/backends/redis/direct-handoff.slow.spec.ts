@@ -30,6 +30,17 @@ describe('a release with a remote waiter at the queue head', () => {
   afterEach(() => fixture.clear());
   afterAll(() => fixture.close());
 
+  it('does not hand off to a waiter whose heartbeat has expired', async () => {
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    await busy(backend, fixture.claim({ queue: true }));
+    const heartbeats = `${lockName(holder.claim.key)}:beat`;
+    const [entry = ''] = await fixture.admin.zrange(heartbeats, '0', '0');
+    await fixture.admin.zincrby(heartbeats, -60_000, entry);
+    await backend.release(holder);
+    expect((await backend.inspect(holder.claim.key))?.holders ?? []).toEqual([]);
+  });
+
   it('does not hand off to an abandoned owner that is still queued', async () => {
     const { backend: here } = await fixture.connect();
     const holder = await granted(here, fixture.claim());

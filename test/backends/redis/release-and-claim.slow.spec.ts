@@ -132,6 +132,17 @@ describe('a release directly followed by a claim of the same key', () => {
     expect(await waiter.retry()).toMatchObject({ fence: expect.any(BigInt) });
   });
 
+  it('does not overtake the remote waiter behind a claimant that was the queue head', async () => {
+    const [{ backend }, elsewhere] = [await fixture.connect(), await fixture.connect()];
+    const first = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
+    await busy(elsewhere.backend, fixture.claim({ queue: true }));
+    const [, second] = await Promise.all([backend.release(first, 0, true), place.retry()]);
+    const { released, next } = releaseAndClaim(backend, second as Grant, fixture.claim({ queue: true }));
+    expect(await released).toBe('released');
+    expect(await next).toHaveProperty('busy');
+  });
+
   it('dequeues the claimant if it is the queue head', async () => {
     const { backend } = await fixture.connect();
     const first = await granted(backend, fixture.claim());

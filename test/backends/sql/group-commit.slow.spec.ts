@@ -11,7 +11,14 @@ import { Locks } from '../../../lib/core/locks.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { faulty } from '../../../lib/testing/index.js';
-import { batch, countBatches, grantedInBatch, outcomes, times } from '../../support/backends/batches.js';
+import {
+  batch,
+  countBatches,
+  grantedInBatch,
+  outcomes,
+  SQL_BATCHES,
+  times,
+} from '../../support/backends/batches.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
@@ -142,31 +149,34 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
   }
   const isBatch = (names: readonly string[]): boolean => names.includes('interlock_batch_');
 
-  it('acquires new, released and expired keys and releases others, with results in entry order', async () => {
-    await other.release(await granted(other, claim('released')));
-    await granted(other, claim('expired', { ttlMs: 1 }));
-    const held = await granted(other, claim('held'));
-    await sleep(5);
-    const claims = ['released', 'new', 'NEW', 'expired', 'x'.repeat(506)].map((key) => claim(key));
-    const response = batch(backend, [held, ...claims]);
-    const calledAtMs = fixture.clock.now();
-    const [released, ...grants] = (await response) as [string, ...Grant[]];
-    expect([released, await other.inspect('trial:held')]).toEqual(['released', null]);
-    expect(grants.map((grant) => grant.claim)).toEqual(claims);
-    for (const {
-      claim: { key, owner },
-      fence,
-      sentAtMs,
-    } of grants) {
-      const [holder] = (await other.inspect(key))?.holders ?? [];
-      expect(holder).toMatchObject({ owner, fence });
-      expect(sentAtMs).toBeLessThanOrEqual(calledAtMs);
-      // The remaining time is rounded to whole milliseconds.
-      expect(holder?.expiresInMs).toBeGreaterThan(sentAtMs + 60_000 - fixture.clock.now() - 2);
-      expect(holder?.expiresInMs).toBeLessThanOrEqual(60_000);
-    }
-    expect(await other.renew(grants)).toEqual(grants.map(() => 'renewed'));
-  });
+  it.each(SQL_BATCHES)(
+    'acquires new, released and expired keys and releases others, with results in entry order ($method)',
+    async ({ send }) => {
+      await other.release(await granted(other, claim('released')));
+      await granted(other, claim('expired', { ttlMs: 1 }));
+      const held = await granted(other, claim('held'));
+      await sleep(5);
+      const claims = ['released', 'new', 'NEW', 'expired', 'x'.repeat(506)].map((key) => claim(key));
+      const response = send(backend, [held, ...claims]);
+      const calledAtMs = fixture.clock.now();
+      const [released, ...grants] = (await response) as [string, ...Grant[]];
+      expect([released, await other.inspect('trial:held')]).toEqual(['released', null]);
+      expect(grants.map((grant) => grant.claim)).toEqual(claims);
+      for (const {
+        claim: { key, owner },
+        fence,
+        sentAtMs,
+      } of grants) {
+        const [holder] = (await other.inspect(key))?.holders ?? [];
+        expect(holder).toMatchObject({ owner, fence });
+        expect(sentAtMs).toBeLessThanOrEqual(calledAtMs);
+        // The remaining time is rounded to whole milliseconds.
+        expect(holder?.expiresInMs).toBeGreaterThan(sentAtMs + 60_000 - fixture.clock.now() - 2);
+        expect(holder?.expiresInMs).toBeLessThanOrEqual(60_000);
+      }
+      expect(await other.renew(grants)).toEqual(grants.map(() => 'renewed'));
+    },
+  );
 
   it('skips claims of held, shared and lingering keys, and releases by anyone but the holder', async () => {
     const stale = await granted(other, claim('held', { ttlMs: 1 }));
@@ -223,16 +233,19 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(await outcomes(backend, [held, claim('d')])).toEqual(['released', 'granted']);
   });
 
-  it('locks rows in key order, whatever the order of the entries', async () => {
-    await fixture.server.query('ALTER TABLE interlock_lock ADD COLUMN nth SERIAL');
-    closers.push(() => fixture.server.query('ALTER TABLE interlock_lock DROP COLUMN nth'));
-    await batch(
-      backend,
-      ['c', 'a', 'Z', 'b'].map((key) => claim(key)),
-    );
-    const rows = await fixture.server.query('SELECT * FROM interlock_lock ORDER BY nth');
-    expect(rows.map(({ key }) => key)).toEqual(['trial:Z', 'trial:a', 'trial:b', 'trial:c']);
-  });
+  it.each(SQL_BATCHES)(
+    'locks rows in key order, whatever the order of the entries ($method)',
+    async ({ send }) => {
+      await fixture.server.query('ALTER TABLE interlock_lock ADD COLUMN nth SERIAL');
+      closers.push(() => fixture.server.query('ALTER TABLE interlock_lock DROP COLUMN nth'));
+      await send(
+        backend,
+        ['c', 'a', 'Z', 'b'].map((key) => claim(key)),
+      );
+      const rows = await fixture.server.query('SELECT * FROM interlock_lock ORDER BY nth');
+      expect(rows.map(({ key }) => key)).toEqual(['trial:Z', 'trial:a', 'trial:b', 'trial:c']);
+    },
+  );
 
   it('grants a key at most once to concurrent batches', async () => {
     let total = 0;
@@ -312,11 +325,14 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(tryBatch).toHaveBeenCalled();
   });
 
-  it('batches and inspects through a wrapper that inherits from the backend', async () => {
-    const { backend: wrapper } = await fixture.connect(Object.create(create(2)) as LockBackend);
-    const { fence } = await grantedInBatch(wrapper, claim('a'));
-    expect(await wrapper.inspect('trial:a')).toMatchObject({ holders: [{ fence }] });
-  });
+  it.each(SQL_BATCHES)(
+    'batches and inspects through a wrapper that inherits from the backend ($method)',
+    async ({ send }) => {
+      const { backend: wrapper } = await fixture.connect(Object.create(create(2)) as LockBackend);
+      const { fence } = await grantedInBatch(wrapper, claim('a'), send);
+      expect(await wrapper.inspect('trial:a')).toMatchObject({ holders: [{ fence }] });
+    },
+  );
 
   it('batches on a backend that is not wrapped', async () => {
     const plain = database.create(fixture.server.url, 2);
@@ -349,56 +365,75 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(counts.applied).toBeGreaterThan(150);
   });
 
-  it('ignores a claim that arrives after its abandon, even if the row was swept or deleted', async () => {
-    await other.release(await granted(other, claim('used')));
-    const late = [claim('used'), claim('new')];
-    for (const one of late) await other.abandon(one);
-    for (const sql of ['SELECT 1', database.sweep, 'DELETE FROM interlock_lock']) {
-      await fixture.server.query(sql);
-      expect(await batch(backend, late)).toEqual(['skipped', 'skipped']);
-    }
-  });
+  it.each(SQL_BATCHES)(
+    'ignores a claim that arrives after its abandon, even if the row was swept or deleted ($method)',
+    async ({ send }) => {
+      await other.release(await granted(other, claim('used')));
+      const late = [claim('used'), claim('new')];
+      for (const one of late) await other.abandon(one);
+      for (const sql of ['SELECT 1', database.sweep, 'DELETE FROM interlock_lock']) {
+        await fixture.server.query(sql);
+        expect(await send(backend, late)).toEqual(['skipped', 'skipped']);
+      }
+    },
+  );
 
-  it('leaves no lock when claims race with their abandons', async () => {
+  it.each(SQL_BATCHES)('leaves no lock when claims race with their abandons ($method)', async ({ send }) => {
     for (let round = 0; round < 10; round++) {
       const claims = times(6, (n) => claim(`${round}-${n}`));
       const abandons = claims.map((one) => other.abandon(one));
-      await Promise.all([...abandons, Promise.allSettled([batch(backend, claims)])]);
+      await Promise.all([...abandons, Promise.allSettled([send(backend, claims)])]);
       expect(await other.inspectAll?.(claims.map(({ key }) => key))).toEqual(claims.map(() => null));
     }
   });
 
-  it('keeps fencing tokens increasing across a sweep and a clock that is set back', async () => {
-    closers.push(() => fixture.server.query('UPDATE interlock_floor SET fence = 0'));
-    const first = await grantedInBatch(backend, claim('a'));
-    await batch(backend, [first]);
-    await fixture.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
-    await fixture.server.query(database.sweep);
-    await fixture.server.query(`UPDATE interlock_floor SET fence = fence + ${3n * HOUR_US}`);
-    const second = await grantedInBatch(backend, claim('a'));
-    expect(second.fence).toBe(first.fence + HOUR_US + 1n);
-    await batch(backend, [second]);
-    expect((await grantedInBatch(backend, claim('a'))).fence).toBe(second.fence + 1n);
-  });
+  it.each(SQL_BATCHES)(
+    'keeps fencing tokens increasing across a sweep and a clock that is set back ($method)',
+    async ({ send }) => {
+      closers.push(() => fixture.server.query('UPDATE interlock_floor SET fence = 0'));
+      const first = await grantedInBatch(backend, claim('a'), send);
+      await send(backend, [first]);
+      await fixture.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
+      await fixture.server.query(database.sweep);
+      await fixture.server.query(`UPDATE interlock_floor SET fence = fence + ${3n * HOUR_US}`);
+      const second = await grantedInBatch(backend, claim('a'), send);
+      expect(second.fence).toBe(first.fence + HOUR_US + 1n);
+      await send(backend, [second]);
+      expect((await grantedInBatch(backend, claim('a'), send)).fence).toBe(second.fence + 1n);
+    },
+  );
 
-  it('applies lockDelay after an expiry and not after a release', async () => {
-    const { backend: delayed } = await fixture.connect(database.create(fixture.server.url, 2, 60_000));
-    await batch(delayed, [await grantedInBatch(delayed, claim('used'))]);
-    for (const key of ['used', 'new']) {
-      await grantedInBatch(delayed, claim(key, { ttlMs: 1 }));
-      await sleep(5);
-      expect(await batch(backend, [claim(key)])).toEqual(['skipped']);
-      expect((await other.inspect(`trial:${key}`))?.holders).toMatchObject([{ state: 'delayed' }]);
-    }
-  });
+  it.each(SQL_BATCHES)(
+    'applies lockDelay after an expiry and not after a release ($method)',
+    async ({ send }) => {
+      const { backend: delayed } = await fixture.connect(database.create(fixture.server.url, 2, 60_000));
+      await send(delayed, [await grantedInBatch(delayed, claim('used'), send)]);
+      for (const key of ['used', 'new']) {
+        await grantedInBatch(delayed, claim(key, { ttlMs: 1 }), send);
+        await sleep(5);
+        expect(await send(backend, [claim(key)])).not.toHaveProperty('0.fence');
+        expect((await other.inspect(`trial:${key}`))?.holders).toMatchObject([{ state: 'delayed' }]);
+      }
+    },
+  );
 
-  it('is idempotent with a single retry of an entry', async () => {
-    const grant = await grantedInBatch(backend, claim('a'));
+  it.each(SQL_BATCHES)('is idempotent with a single retry of an entry ($method)', async ({ send }) => {
+    const grant = await grantedInBatch(backend, claim('a'), send);
     expect((await granted(backend, grant.claim)).fence).toBe(grant.fence);
-    expect([...(await batch(backend, [grant])), await backend.release(grant)]).toEqual([
+    expect([...(await send(backend, [grant])), await backend.release(grant)]).toEqual([
       'released',
       'released',
     ]);
+  });
+
+  it('keeps the floor of fencing tokens when a sweep removes a key with a lower one', async () => {
+    closers.push(() => fixture.server.query('UPDATE interlock_floor SET fence = 0'));
+    const first = await granted(other, claim('a'));
+    await other.release(first);
+    await fixture.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
+    await fixture.server.query(`UPDATE interlock_floor SET fence = ${first.fence + HOUR_US}`);
+    await fixture.server.query(database.sweep);
+    expect((await grantedInBatch(backend, claim('b'))).fence).toBeGreaterThan(first.fence + HOUR_US);
   });
 
   it('cleans up every entry after a lost response, and retries those that can wait', async () => {
@@ -489,10 +524,10 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
       expect(Math.max(...counts.map(({ applied }) => applied))).toBeGreaterThan(0);
     });
 
-    it('notifies the holder of an eviction', async () => {
+    it.each(SQL_BATCHES)('notifies the holder of an eviction ($method)', async ({ send }) => {
       const client = await fixture.connect();
       for (const one of [claim('a'), claim('a')]) {
-        await grantedInBatch(client.backend, one);
+        await grantedInBatch(client.backend, one, send);
         await other.evict(one.key);
         await until(() => client.doubts.includes(one.owner), 'the notification');
       }

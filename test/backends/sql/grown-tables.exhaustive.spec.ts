@@ -12,6 +12,7 @@ import type { SqlLink } from '../../../lib/spi/server-link.js';
 import type { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { busy, granted } from '../../support/backends/redis-fixture.js';
 import { SQL_DATABASES } from '../../support/backends/sql-databases.js';
+import { contendedBatch } from '../../support/backends/batches.js';
 
 const ROWS = 10_000;
 /** PostgreSQL caches a generic plan from a statement's sixth execution on. */
@@ -139,6 +140,8 @@ function locks(backend: LockBackend, link: SqlLink, trial: BackendFixture): Work
       backend.tryBatch?.([{ type: 'claim', claim: claim({ key: `${key}b` }) }]),
     );
     await backend.evict(`${key}b`);
+    await step('contended batch', () => contendedBatch(backend, [claim({ key: `${key}c` })]));
+    await backend.evict(`${key}c`);
     await step('sweep', () => link.ask({ what: '', text: sweep, values: [] }));
   };
 }

@@ -7,6 +7,8 @@ import { SQL_DATABASES, type SqlConnection } from '../../support/backends/sql-da
 import { beforeExpiry } from '../../support/before-expiry.js';
 import { until } from '../../support/until.js';
 
+const HOUR_MS = 3_600_000;
+
 describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) => {
   let trial: Awaited<ReturnType<typeof database.open>>;
   const closers: (() => Promise<unknown>)[] = [];
@@ -153,6 +155,95 @@ describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) =>
       await holder.release(grant);
     }
     expect(await waiters).toHaveLength(keys.length);
+  });
+
+  it.each([
+    ['exclusive', 'lock'],
+    ['shared', 'holder'],
+  ] as const)('do not let the cleanup of their own lease be confirmed: %s', async (mode, table) => {
+    const backend = await start();
+    const grant = await granted(backend, trial.claim({ mode }));
+    const connection = await guarded(grant);
+    // On PostgreSQL, this stronger row lock takes another path than that of `fenceGuard`.
+    if (database.kind === 'postgres') await connection.rows(`SELECT 1 FROM interlock_${table} FOR SHARE`);
+    await expect(backend.abandon(grant.claim)).rejects.toMatchObject({ name: 'BackendError' });
+  });
+
+  it('keep the key busy after a release with a short minHold', async () => {
+    const [holder, other] = [await start(), await start()];
+    const grant = await granted(holder, trial.claim());
+    await guarded(grant);
+    await Promise.allSettled([holder.release(grant, 1)]);
+    await sleep(5);
+    await busy(other, trial.claim());
+  });
+
+  it('let another reader leave, and keep their own lease', async () => {
+    const backend = await start();
+    const [own, leaving] = [
+      await granted(backend, trial.claim({ mode: 'shared' })),
+      await granted(backend, trial.claim({ mode: 'shared' })),
+    ];
+    const connection = await connect();
+    // At the default level, a guard also locks adjacent rows.
+    if (database.kind === 'mysql') await connection.rows('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+    await guard(connection, own);
+    await backend.abandon(leaving.claim);
+    expect((await backend.inspect(own.claim.key))?.holders).toMatchObject([{ fence: own.fence }]);
+  });
+
+  describe('with a renewal that waits for the row', () => {
+    const isPostgres = database.kind === 'postgres';
+    const waits = isPostgres
+      ? 'SELECT 1 FROM pg_locks WHERE NOT granted'
+      : `SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT lease_until INTO%UPDATE'`;
+    const past = isPostgres ? `now() - interval '1 second'` : '1';
+
+    /** Renews the lease for an hour, while a transaction commits a change of its row. */
+    async function renewDuring(
+      backend: LockBackend,
+      grant: Grant,
+      change: string,
+    ): Promise<string | undefined> {
+      const { mode, owner, key } = grant.claim;
+      const renew = async () =>
+        (await backend.renew([{ ...grant, claim: { ...grant.claim, ttlMs: HOUR_MS } }]))[0];
+      const connection = await connect();
+      await connection.rows('BEGIN');
+      await connection.rows(
+        `UPDATE interlock_${mode === 'shared' ? 'holder' : 'lock'} AS t SET ${change} WHERE t.key = '${key}' AND owner = '${owner}'`,
+      );
+      let hasEnded = false;
+      const renewal = renew().finally(() => (hasEnded = true));
+      await until(async () => hasEnded || (await connection.rows(waits)).length > 0, 'the renewal to wait');
+      await connection.rows('COMMIT');
+      // On a busy machine, the wait for the row can time out first.
+      return (await renewal) === 'unknown' ? renew() : renewal;
+    }
+
+    async function renewedOwners(backend: LockBackend): Promise<string[]> {
+      const holders = (await backend.inspect('trial:key'))?.holders ?? [];
+      return holders.filter(({ expiresInMs }) => expiresInMs > HOUR_MS / 2).map(({ owner }) => owner);
+    }
+
+    it.each([
+      ['exclusive', 'has expired', `lease_until = ${past}, closed_until = ${past}`],
+      ['shared', 'has expired', `lease_until = ${past}, closed_until = ${past}`],
+      ['exclusive', 'has another owner', `owner = 'successor'`],
+      ['shared', 'has another owner', `owner = 'successor'`],
+    ] as const)('report the %s lease as gone if it %s by then', async (mode, _, change) => {
+      const backend = await start();
+      expect(await renewDuring(backend, await granted(backend, trial.claim({ mode })), change)).toBe('gone');
+      expect(await renewedOwners(backend)).toEqual([]);
+    });
+
+    it('extend the lease of one reader only', async () => {
+      const backend = await start();
+      await granted(backend, trial.claim({ mode: 'shared' }));
+      const grant = await granted(backend, trial.claim({ mode: 'shared' }));
+      expect(await renewDuring(backend, grant, 'fence = fence')).toBe('renewed');
+      expect(await renewedOwners(backend)).toEqual([grant.claim.owner]);
+    });
   });
 
   if (database.kind === 'mysql')
