@@ -751,11 +751,14 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
 
 function order(scenario: Scenario): void {
   scenario('first come, first served, inside a service and across services', async (fixture) => {
-    const { locks } = await fixture.service();
+    const { locks, backend } = await fixture.service();
     const services = await fixture.all(3);
     const lease = await locks.acquire('k', { ttl: '30s' });
-    const untilQueued = (count: number): Promise<void> =>
-      until(async () => ((await locks.inspect('k'))?.waiting ?? 0) >= count, `${count} queue entries`);
+    const untilQueued = async (count: number): Promise<void> => {
+      await until(async () => ((await locks.inspect('k'))?.waiting ?? 0) >= count, `${count} queue entries`);
+      // Redlock orders its waiters by estimated times, which it backdates by up to 100 ms.
+      if (backend.traits.wakeUp !== 'queue') await sleep(150);
+    };
     const callers = Array.from({ length: 12 }, (_, n) => n);
     const order: number[] = [];
     const hold = async (n: number): Promise<void> => {
