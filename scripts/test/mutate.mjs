@@ -15,6 +15,8 @@ const STRYKER = 'test/mutation/node_modules/@stryker-mutator/core/bin/stryker.js
 const USAGE = 'Name source files in lib, as in `npm run mutate -- lib/core/lease/lease.ts:10-40`.';
 /** The quick specs of these folders always run, because much of the core is tested only through the features. */
 const FEATURES = ['core', 'locks', 'leadership', 'jobs', 'sharding'];
+/** Elsewhere, slow specs may need a fresh library, as for a warning that it logs only once. */
+const WITH_SLOW_SPECS = new Set(['core', 'leadership', 'jobs', 'sharding', 'queues']);
 /** Marks the specs that cannot share one copy of the library with others. */
 const NEEDS_OWN_MODULES = /unstable_mockModule|resetModules|isolateModules|await import\(/;
 
@@ -39,13 +41,15 @@ function specsIn(folder) {
  * @param {readonly string[]} targets
  */
 function selectSpecs(targets) {
-  const folders = targets.map((target) => target.split('/')[1]);
-  const own = folders.flatMap((folder) => [...specsIn(`lib/${folder}`), ...specsIn(`test/${folder}`)]);
-  const ofFeatures = FEATURES.flatMap((folder) => specsIn(`test/${folder}`)).filter(
-    (spec) => tierOf('nest-12', spec) === 'quick',
-  );
+  const own = targets.map((target) => target.split('/')[1] ?? '');
+  const specs = [...new Set([...own, ...FEATURES])].flatMap((folder) => {
+    const takesSlow = own.includes(folder) && WITH_SLOW_SPECS.has(folder);
+    return [...specsIn(`lib/${folder}`), ...specsIn(`test/${folder}`)].filter(
+      (spec) => takesSlow || tierOf('nest-12', spec) === 'quick',
+    );
+  });
   const durations = readCommittedDurations();
-  return [...new Set([...own, ...ofFeatures])]
+  return specs
     .filter((spec) => prerequisitesOf(spec).length === 0)
     .filter((spec) => !NEEDS_OWN_MODULES.test(readFileSync(join(root, spec), 'utf8')))
     .sort((a, b) => (durations[a] ?? 0) - (durations[b] ?? 0));

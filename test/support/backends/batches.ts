@@ -21,6 +21,10 @@ import { checkSafety } from '../before-expiry.js';
 /** A claim, the retry of a queued claim, or the release of a grant. */
 export type ContendedItem = Claim | { readonly claim: Claim; readonly place: PendingClaim } | Grant;
 
+type SendBatch = (
+  backend: LockBackend,
+  items: readonly (Claim | Grant)[],
+) => Promise<readonly ContendedResult[]>;
 type BatchMethod = 'tryContendedBatch' | 'tryKeyBatch';
 
 export function times<T>(length: number, create: (index: number) => T): T[] {
@@ -44,9 +48,14 @@ export async function outcomes(backend: LockBackend, items: readonly (Claim | Gr
   return (await batch(backend, items)).map((result) => (typeof result === 'string' ? result : 'granted'));
 }
 
-export async function grantedInBatch(backend: LockBackend, claim: Claim): Promise<Grant> {
-  const [result] = await batch(backend, [claim]);
+export async function grantedInBatch(
+  backend: LockBackend,
+  claim: Claim,
+  send: SendBatch = batch,
+): Promise<Grant> {
+  const [result] = await send(backend, [claim]);
   if (typeof result !== 'object') throw new Error(`The claim of ${claim.key} was ${result}.`);
+  if (!isGrant(result)) throw new Error(`The key ${claim.key} is busy.`);
   return result;
 }
 
@@ -82,6 +91,18 @@ export async function contendedOutcomes(
     return isGrant(result) ? 'granted' : 'busy';
   });
 }
+
+/**
+ * The two ways to send uncontended entries to an SQL backend. A service uses `tryBatch` only with the routines of an
+ * earlier release, or if that method is wrapped.
+ */
+export const SQL_BATCHES: readonly {
+  readonly method: string;
+  readonly send: SendBatch;
+}[] = [
+  { method: 'tryBatch', send: batch },
+  { method: 'tryContendedBatch', send: contendedBatch },
+];
 
 /** Counts the batches that a service sends through the backend. Call it before the service's first request. */
 export function countBatches(backend: LockBackend & Partial<ContendedBatching>): {
