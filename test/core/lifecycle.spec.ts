@@ -495,3 +495,19 @@ async function collectGarbage(): Promise<void> {
   const collect = runInNewContext('gc') as () => void;
   collect();
 }
+
+it('stop() lets a forced release that is in flight reach a remote server', async () => {
+  const rig = new Rig();
+  const lease = await rig.replica().locks.acquire('k');
+  const { locks } = rig.replica({
+    between: (inner) =>
+      changed(inner, {
+        traits: { ...inner.traits, remote: true },
+        evict: (key) => rig.sleep(100).then(() => inner.evict(key)),
+      }),
+  });
+  const release = rig.watch(locks.forceRelease('k'));
+  await rig.clock.settle();
+  await rig.within(1_000, locks.stop());
+  expect([release.value, lease.held]).toEqual([true, false]);
+});
