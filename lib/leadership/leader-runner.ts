@@ -138,7 +138,7 @@ export class LeaderRunner {
     if (onFollower === 'throw') throw await this.refusal(group);
     const { candidate } = this.elections.group(group);
     // the scheduler may start before the elections do, which is no mistake of the application
-    if (candidate?.isUndecided && (candidate.isStarted || !isTimed) && this.warned.admit(site)) {
+    if (candidate?.isUndecided && (candidate.isStarted || !isTimed) && this.warned.markIfNew(site)) {
       const cause = candidate.isStarted
         ? 'has no result yet. Check the connection to the lock server'
         : 'starts only at application bootstrap. Use @OnElected for startup work';
@@ -159,7 +159,7 @@ export class LeaderRunner {
   /** A skip is normal on a follower, but after the loss of the leader lock there may be no leader at all. */
   private warnIfLockLost(site: string, group: string): void {
     const term = this.elections.group(group).candidate?.lostTerm;
-    if (term === undefined || !this.elections.isOpen || !this.warnedAfterLoss.admit(`${site} ${term}`))
+    if (term === undefined || !this.elections.isOpen || !this.warnedAfterLoss.markIfNew(`${site} ${term}`))
       return;
     this.context.log.warn(
       `${site} was skipped: this instance has lost the leader lock of "${group}", and has not been elected again. If a test resets the lock server, await LeaderService.waitForLeadership({ group: '${group}' }) before the call.`,

@@ -65,7 +65,7 @@ export class GroupWork {
   }
 
   markReported(sites: readonly string[]): void {
-    for (const site of sites) this.reported.admit(site);
+    for (const site of sites) this.reported.markIfNew(site);
   }
 
   /** Counts a call of a guarded method until it settles. */

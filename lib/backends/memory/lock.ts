@@ -48,14 +48,14 @@ export class Lock {
     return holder && !holder.lingering && nowMs < holder.expiresAtMs ? holder : undefined;
   }
 
-  admits(claim: Claim): boolean {
-    if (this.queue.size === 0) return this.group.admits(claim);
+  canGrant(claim: Claim): boolean {
+    if (this.queue.size === 0) return this.group.canGrant(claim);
     const group = this.group.copy();
     for (const [owner, waiter] of this.queue) {
       if (owner === claim.owner) break;
       if (!group.tryAdd(waiter.claim)) return false;
     }
-    return group.admits(claim);
+    return group.canGrant(claim);
   }
 
   grant(claim: Claim, fence: bigint, delayMs: number, nowMs: number): Holder {
@@ -93,7 +93,7 @@ export class Lock {
     const waiter = this.queue.get(claim.owner);
     if (!waiter) return true;
     waiter.lastSeenMs = nowMs;
-    return this.group.admits(claim);
+    return this.group.canGrant(claim);
   }
 
   removeHolders(holders: Iterable<Holder>): void {
@@ -132,7 +132,7 @@ export class Lock {
     const ahead = this.ahead(claim.owner);
     const own = this.holders.get(claim.owner);
     if (own) return { expiresInMs: freeAtMs(own) - nowMs, ahead };
-    if (this.group.admits(claim)) return { expiresInMs: this.headSkippedInMs(nowMs), ahead };
+    if (this.group.canGrant(claim)) return { expiresInMs: this.headSkippedInMs(nowMs), ahead };
     const first = [...this.holders.values()].find((holder) => holder.lingering || nowMs < holder.expiresAtMs);
     const ends = [...this.holders.values()].map(freeAtMs);
     // The first returned permit may be enough. Other claims wait for the last holder.

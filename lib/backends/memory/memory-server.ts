@@ -79,7 +79,7 @@ export class MemoryServer {
       return held;
     }
     // `lockDelay` also applies to the owner whose lease expired.
-    if (!lock.holders.has(claim.owner) && lock.admits(claim)) {
+    if (!lock.holders.has(claim.owner) && lock.canGrant(claim)) {
       this.locks.set(claim.key, lock);
       return lock.grant(claim, ++this.lastFence, delayMs, nowMs);
     }

@@ -55,7 +55,7 @@ export function busyOf({ holders, queue, now }: LockDocument, claim: Claim): Bus
   const own = holders.find(({ owner }) => owner === claim.owner);
   if (own) return { expiresInMs: own.freeAt - now, ahead };
   const group = HolderGroup.of(holders);
-  if (group.admits(claim)) return { expiresInMs: (queue[0]?.expiresAt ?? now) - now, ahead };
+  if (group.canGrant(claim)) return { expiresInMs: (queue[0]?.expiresAt ?? now) - now, ahead };
   // The first returned permit may be enough. Other claims wait for the last holder.
   const pick = group.mode === claim.mode ? Math.min : Math.max;
   const freeAt = holders.map((holder) => holder.freeAt).reduce((a, b) => pick(a, b));

@@ -25,7 +25,7 @@ export class HolderGroup {
   }
 
   /** Whether this claim may hold the key together with all the others. */
-  admits(claim: Share): boolean {
+  canGrant(claim: Share): boolean {
     if (this.mode === undefined) return claim.mode !== 'permits' || claim.take <= claim.of;
     if (this.mode !== claim.mode) return false;
     if (claim.mode === 'permits') return this.taken + claim.take <= Math.min(this.of, claim.of);
@@ -40,7 +40,7 @@ export class HolderGroup {
 
   /** Adds the claim if it is compatible. */
   tryAdd(claim: Share): boolean {
-    if (!this.admits(claim)) return false;
+    if (!this.canGrant(claim)) return false;
     this.add(claim);
     return true;
   }

@@ -13,7 +13,7 @@ export class WarnOnce<Id = string> {
   constructor(private readonly whenFull: 'suppress-all' | 'forget-oldest' = 'suppress-all') {}
 
   /** Returns whether the caller should log this warning now, and suppresses it from then on. */
-  admit(id: Id): boolean {
+  markIfNew(id: Id): boolean {
     if (this.isSuppressed(id)) return false;
     this.ids.add(id);
     evictOldest(this.ids, MAX_IDS);

@@ -33,7 +33,7 @@ export class PayloadChecker {
       const problem = `In ${subject}, ${quote(`data${path}`)} is ${kind}, which JSON does not preserve`;
       if (isStrict || (path === '' && (json === '{}' || json === 'null')))
         throw new LockConfigurationError(`${problem}, so nothing was sent. ${REMEDY}`);
-      if (this.warned.admit(problem)) this.warn(`${problem}. ${REMEDY}`);
+      if (this.warned.markIfNew(problem)) this.warn(`${problem}. ${REMEDY}`);
     }
   }
 }

@@ -85,7 +85,7 @@ export class ConsoleRouter {
   /** Handles a request without writing to its response; pass the result to `send`. Never rejects. */
   async handle(call: ConsoleRequest): Promise<Reply> {
     try {
-      if (!this.responses.admit(call.response))
+      if (!this.responses.tryTrack(call.response))
         throw new HttpError(503, 'The console has too many open requests. Try again later.');
       return await this.route(call);
     } catch (error) {

@@ -14,7 +14,7 @@ export class OpenResponses {
   constructor(private readonly clock: Clock) {}
 
   /** Tracks the response until it closes. Returns false if too many are open. */
-  admit(response: ServerResponse): boolean {
+  tryTrack(response: ServerResponse): boolean {
     // without a listener, a failed write is an uncaught exception
     response.on('error', () => this.disconnect(response));
     if (response.destroyed || this.deadlines.size >= MAX_RESPONSES) return false;

@@ -40,7 +40,7 @@ export interface LocalWaiter {
   /** Makes it the head, which may contact the server after `delayMs`. */
   becomeHead(delayMs: number): void;
   /** Lets it contact the server ahead of its turn, if it is parked. */
-  admit(role: Exclude<WaiterRole, 'parked'>): void;
+  unpark(role: Exclude<WaiterRole, 'parked'>): void;
   /** Parks it if its probe is unsent or its grant is withheld. */
   recall(): void;
   /** Settles with the grant that it received as a follower, if any. */
@@ -100,7 +100,7 @@ export class LocalWaitQueues {
  *
  * Consecutive waiters that can hold the key together claim it concurrently, on arrival and after each grant:
  *
- * - Readers acquire in any order, since none can take another's place. Those that a grant admits join the server's
+ * - Readers acquire in any order, since none can take another's place. Those that a grant unparks join the server's
  *   queue if they are refused. Otherwise a steady stream of writers would let only one reader pass per write.
  * - Permit claims can reach the server out of order, so a later one may get the last permit. A follower therefore
  *   withholds its grant until it is the head, and returns it if the head has to wait.
@@ -180,7 +180,7 @@ export class LocalWaitQueue {
     this.claimants++;
   }
 
-  /** Appends a waiter, and returns its role. A parked one is resumed by `becomeHead` or `admit`. */
+  /** Appends a waiter, and returns its role. A parked one is resumed by `becomeHead` or `unpark`. */
   join(waiter: LocalWaiter): WaiterRole {
     if (!this.head) {
       this.head = waiter;
@@ -206,7 +206,7 @@ export class LocalWaitQueue {
 
   /** Call after a waiter has left and its caller has the result, so that callers resume in order. */
   proceed(previous: LocalWaiter, wasGranted: boolean): void {
-    if (wasGranted && this.head) this.admitFollowers(previous);
+    if (wasGranted && this.head) this.unparkFollowers(previous);
     this.head?.acceptWithheldGrant();
   }
 
@@ -252,12 +252,12 @@ export class LocalWaitQueue {
     return true;
   }
 
-  private admitFollowers({ mode, isBlocked }: LocalWaiter): void {
+  private unparkFollowers({ mode, isBlocked }: LocalWaiter): void {
     if (mode === 'exclusive') return;
     const window = (this.permitWindow ?? Infinity) + (isBlocked ? 0 : 1);
     this.permitWindow = Math.min(window, MAX_CONCURRENT_FOLLOWERS);
     for (const follower of this.compatibleFollowers())
-      follower.admit(follower.mode === 'shared' ? 'claiming' : 'probing');
+      follower.unpark(follower.mode === 'shared' ? 'claiming' : 'probing');
   }
 
   /** The leading followers that could hold the key together with the head and the local holders. */

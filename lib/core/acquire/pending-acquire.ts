@@ -213,7 +213,7 @@ export class PendingAcquire
   }
 
   /** Lets a parked waiter send a claim before its turn, because it could hold the key together with those ahead. */
-  admit(role: 'probing' | 'claiming'): void {
+  unpark(role: 'probing' | 'claiming'): void {
     if (this.role !== 'parked' || this.expireIfDue()) return;
     this.assume(role);
     this.attempt();

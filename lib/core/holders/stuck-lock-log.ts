@@ -48,7 +48,7 @@ export class StuckLockLog {
   addDeadlock(deadlock: Deadlock, nowMs: number): void {
     const methods = deadlock.cycle.map(({ details }) => details.site ?? '').sort();
     if (this.hasLogged(deadlock.cycle) || !this.takeLine(`deadlock ${methods.join()}`, nowMs)) return;
-    this.deadlocks.admit(idOf(deadlock.cycle));
+    this.deadlocks.markIfNew(idOf(deadlock.cycle));
     this.warn(
       `${describeDeadlock(deadlock)} It lasts until a wait times out or one of these locks is released. Acquire all keys in one call by passing an array.`,
     );

@@ -90,12 +90,12 @@ export class InputWarnings {
   /** Reports a template's literal text at startup, so that its calls need not. */
   warnOfTemplate(pattern: string | undefined, message: string): void {
     this.log.warn?.(message);
-    if (pattern !== undefined) this.logged.admit(idOf(pattern, { kind: 'placeholder', text: '' }));
+    if (pattern !== undefined) this.logged.markIfNew(idOf(pattern, { kind: 'placeholder', text: '' }));
   }
 
   /** @param id names the mistake; not derived from a call's values */
   once(id: string, message: () => string): void {
-    if (this.logged.admit(id)) this.log.warn?.(message());
+    if (this.logged.markIfNew(id)) this.log.warn?.(message());
   }
 }
 

@@ -8,6 +8,6 @@ export class UsageWarnings {
   constructor(private readonly events: LockEvents) {}
 
   once(id: string, message: string): void {
-    if (this.logged.admit(id)) this.events.log?.warn?.(message);
+    if (this.logged.markIfNew(id)) this.events.log?.warn?.(message);
   }
 }

@@ -48,7 +48,7 @@ function checkBegin(): void {
   const stack = String(new Error().stack).replaceAll('\\', '/');
   const [library, , client] =
     LIBRARY_FRAMES.find(([, folder]) => stack.includes(`/node_modules/${folder}/`)) ?? [];
-  if (library === undefined || tracked.has(library) || !warned.admit(library)) return;
+  if (library === undefined || tracked.has(library) || !warned.markIfNew(library)) return;
   nestLogSink('LockModule').warn(
     `${library} began a transaction on a client that LockModule has not found, so a lock inside it is released before the commit. Add trackTransactionsOf(${client}) where you create the client.`,
   );

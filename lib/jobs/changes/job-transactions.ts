@@ -130,7 +130,7 @@ export class JobTransactions {
   }
 
   private warnOfMissingOption(method: string, job: string): void {
-    if (!this.warned.admit(method)) return;
+    if (!this.warned.markIfNew(method)) return;
     this.context.log.warn(
       `JobService.${method}(${show(job)}) was called inside a transaction, but takes effect at once, so a rollback will not undo it. Pass transaction: true, or transaction: false if that is intended.`,
     );

@@ -39,7 +39,7 @@ export class DirectCallWarner {
 
   private warn(site: string, job: string, why: string): void {
     const { log, shutdown } = this.context;
-    if (shutdown.closing.aborted || !this.warned.admit(job)) return;
+    if (shutdown.closing.aborted || !this.warned.markIfNew(job)) return;
     log.warn(
       `${site} was called directly and did not run: ${why}. To run it now, call JobService.trigger(${quote(job)}).`,
     );

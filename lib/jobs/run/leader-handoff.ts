@@ -76,7 +76,7 @@ export class LeaderHandoff {
    */
   refusalOf(job: JobDefinition, tick: DueTick): Promise<string | undefined> | undefined {
     if (tick.tickMs === undefined) return undefined;
-    return this.jobs.get(job.name)?.admit(tick.tickMs, tick.isResumed === true);
+    return this.jobs.get(job.name)?.refusalOf(tick.tickMs, tick.isResumed === true);
   }
 }
 

@@ -39,7 +39,7 @@ export class LeaderJobTicks {
   }
 
   /** Resolves with the reason not to start a tick now. */
-  async admit(tickMs: number, isCaughtUp: boolean): Promise<string | undefined> {
+  async refusalOf(tickMs: number, isCaughtUp: boolean): Promise<string | undefined> {
     await this.reading;
     if (this.stopping.aborted && this.recorder) return 'it is left to the next leader';
     if (!isCaughtUp && (this.isCatchingUp || tickMs <= this.caughtUpMs))

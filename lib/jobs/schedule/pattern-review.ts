@@ -42,7 +42,7 @@ export class PatternWarnings {
   check(job: string, pattern: string, isInRow = false): void {
     if (this.warned.isSuppressed(pattern)) return;
     const warning = foreignPatternWarning(job, pattern) ?? (isInRow ? daysWarning(job, pattern) : undefined);
-    if (warning !== undefined && this.warned.admit(pattern)) this.warn(warning);
+    if (warning !== undefined && this.warned.markIfNew(pattern)) this.warn(warning);
   }
 }
 

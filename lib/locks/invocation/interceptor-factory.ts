@@ -105,7 +105,7 @@ export function createInterceptor(
     }
 
     private warnOnce(message: string): void {
-      if (this.warned.admit(message)) nestLogSink('LockService').warn(message);
+      if (this.warned.markIfNew(message)) nestLogSink('LockService').warn(message);
     }
   }
   recordLockInterceptor(ConfiguredLockInterceptor.prototype, lock);

@@ -82,7 +82,7 @@ export class RefusalHandler {
 
   /** @param id not derived from a call's values */
   warnOnce(id: string, message: () => string): void {
-    if (this.warned.admit(id)) this.context.log.warn(message());
+    if (this.warned.markIfNew(id)) this.context.log.warn(message());
   }
 
   /** @param place where the application should settle the message */

@@ -49,7 +49,7 @@ async function settle(
       return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
     }
     if (needsReader(result)) return finished(result.resume(), { writable: false });
-  } else if (needsReader(result) && warned.admit(method)) {
+  } else if (needsReader(result) && warned.markIfNew(method)) {
     nestLogSink('LockService').warn(
       `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
     );

@@ -14,7 +14,7 @@ const warned = new WarnOnce();
  * @param guard its usage, such as `@Locked('key')`
  */
 export function warnOfReturnedFunction(guard: string, site: string, result: unknown): void {
-  if (!needsCaller(result) || !warned.admit(site)) return;
+  if (!needsCaller(result) || !warned.markIfNew(site)) return;
   nestLogSink('LockService').warn(
     `The result of ${site} is a function, which ${guard.replace(/^(@\w+).*/, '$1')} does not call, so its work runs later without that guarantee, or never. ${RECIPE}`,
   );

@@ -113,7 +113,7 @@ export class ConnectionGate<Connection> {
   enter(checkout: Checkout<Connection>): void {
     if (this.waiting.length === 0 && this.mayCheckOut(checkout)) return this.checkOut(checkout);
     this.enqueue(checkout, isUrgent(checkout));
-    this.admit();
+    this.serveWaiters();
   }
 
   /**
@@ -124,7 +124,7 @@ export class ConnectionGate<Connection> {
     if (abandoned) this.abandoned.add(abandoned);
     this.active--;
     if (purpose === 'feature') this.activeFeatures--;
-    this.admit();
+    this.serveWaiters();
     if (this.shouldShrink && this.active === 0) this.shrink();
   }
 
@@ -146,14 +146,14 @@ export class ConnectionGate<Connection> {
     const onTimeout = (): void => {
       waiting.splice(waiting.indexOf(waiter), 1);
       checkout.onFailure(this.limit === Infinity ? noResponse(maxWaitMs) : this.refusal);
-      this.admit();
+      this.serveWaiters();
     };
     const waiter = { checkout, timer: setResponseTimer(this.clock, onTimeout, maxWaitMs) };
     if (isFirst) waiting.unshift(waiter);
     else waiting.push(waiter);
   }
 
-  private admit(): void {
+  private serveWaiters(): void {
     for (let next = this.takeNext(); next; next = this.takeNext()) {
       next.timer.clear();
       this.checkOut(next.checkout);
@@ -211,7 +211,7 @@ export class ConnectionGate<Connection> {
       next.timer.clear();
       this.checkOut(next.checkout);
     }
-    this.admit();
+    this.serveWaiters();
   };
 
   private shrink(): void {
@@ -228,7 +228,7 @@ export class ConnectionGate<Connection> {
     const delayMs = this.logins.delayMs(this.active);
     if (delayMs <= 0) return true;
     this.loginTimer?.clear();
-    if (delayMs !== Infinity) this.loginTimer = this.clock.setTimer(() => this.admit(), delayMs, true);
+    if (delayMs !== Infinity) this.loginTimer = this.clock.setTimer(() => this.serveWaiters(), delayMs, true);
     return false;
   }
 
@@ -243,7 +243,7 @@ export class ConnectionGate<Connection> {
         if (isAttempt) logins.onAttemptEnded();
         if (this.wasRefused) this.report('refused');
         checkout.onConnection(connection);
-        if (isAttempt) this.admit();
+        if (isAttempt) this.serveWaiters();
       },
       onFailure: (reason) => {
         if (isAttempt) logins.onAttemptEnded(reason);
@@ -279,7 +279,7 @@ export class ConnectionGate<Connection> {
     const { count } = this.abandoned;
     if (count >= this.maxFeatureSessions) this.report('blocked');
     if (count === 0) this.reported.delete('blocked');
-    this.admit();
+    this.serveWaiters();
   }
 
   private report(warning: keyof typeof WARNINGS): void {

@@ -69,7 +69,7 @@ export class ForeignLeaderDetector {
     if (lackingMs < OTHER_APPLICATION_MS || !membership.isSettled) return;
     if (lackingMs < DEPLOYMENT_MS && !(await this.declaresOtherJobs(candidates))) return;
     for (const job of lacking) {
-      this.warned.admit(job.name);
+      this.warned.markIfNew(job.name);
       this.host.context.log.warn(
         `${job.name} runs on no instance: ${leader} leads "${job.election}" and does not have this job. Unless a deployment is replacing that instance, two applications share the election; give each its own group name in @LeaderOnly, @OnElected and LeaderGuard. Or only some instances apply its schedule, as with a condition on a PM2 worker's ID; schedule it on all of them.`,
       );

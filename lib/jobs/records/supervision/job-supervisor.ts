@@ -169,7 +169,7 @@ export class JobSupervisor {
     const message = `Could not monitor ${what}; retrying: ${errorMessage(error)}`;
     const { log } = this.host.context;
     if (isOutage(error)) log.warn(message, error);
-    else if (this.logged.admit(message)) log.warn(message);
+    else if (this.logged.markIfNew(message)) log.warn(message);
   }
 
   /** Returns the delay until the next poll. */

@@ -105,7 +105,7 @@ export class PendingRuns {
     const catchUpEnds = runs.filter(isCatchUp).map(({ endedMs }) => endedMs ?? Infinity);
     const waitingSinceMs = Math.max(catchUp.dueMs, ...catchUpEnds);
     const overtaking = runs.filter(({ beganMs }) => beganMs > waitingSinceMs);
-    if (overtaking.length < MAX_OVERTAKING_RUNS || !this.starved.admit(catchUp.id)) return;
+    if (overtaking.length < MAX_OVERTAKING_RUNS || !this.starved.markIfNew(catchUp.id)) return;
     const ifPerTick = hasOverlapLock(job)
       ? ''
       : ' If each tick has a @Locked key of its own, include jobs.current.tick.toISOString() in that key.';
