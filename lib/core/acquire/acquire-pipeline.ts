@@ -26,9 +26,7 @@ import type { Refused } from './verdict.js';
  * steps, as far as they apply:
  *
  * 1. `applyLimits` ties the call to the time limit, leadership term or request around it.
- * 2. `trace` reports it to the tracer.
- * 3. `awaitStart` waits for the backend to start.
- * 4. `LeaseSharing` reuses the locks that the caller already holds.
+ * 2. `shareOrAcquire` reuses the locks that the caller already holds. A call during startup first takes `awaitStart`.
  */
 export class AcquirePipeline {
   tracer: LockTracer | undefined;
@@ -61,9 +59,9 @@ export class AcquirePipeline {
     const hasContext =
       hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
     const result =
-      hasContext || this.tracer || !this.isReady(options)
-        ? this.applyLimits(wanted, options, call)
-        : this.acquirer.acquire(wanted, options, call);
+      !hasContext && !this.tracer && this.isReady(options)
+        ? this.acquirer.acquire(wanted, options, call)
+        : this.applyLimits(wanted, options, call);
     if (!call.lasting) this.onAcquire?.(keys, result);
     return result;
   }
@@ -80,9 +78,8 @@ export class AcquirePipeline {
   }
 
   /**
-   * Ties the acquisition to the work around it, and passes it on to `trace`. Inside a leadership term or an `atMost`
-   * limit, both the wait and the new lease abort when that term or limit ends. If the enclosing request is abandoned,
-   * only the wait is cancelled.
+   * Ties the acquisition to the work around it. Inside a leadership term or an `atMost` limit, both the wait and the new
+   * lease abort when that term or limit ends. If the enclosing request is abandoned, only the wait is cancelled.
    */
   private applyLimits(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     const enclosing = limitedLeases();
@@ -90,27 +87,29 @@ export class AcquirePipeline {
     const signals = enclosing.map(internalSignalOf);
     const abandoned = call.lasting ? undefined : findRequestScope()?.signal;
     if (abandoned) signals.push(abandoned);
-    if (signals.length === 0) return this.trace(wanted, options, call);
+    if (signals.length === 0) return this.shareOrAcquire(wanted, options, call);
     // Limits that have already ended are ignored, so that cleanup code can still lock.
     const ends = signals.filter(({ aborted }) => !aborted);
     return withAnySignal([options.signal, ...ends], async (signal) => {
-      const result = await this.trace(wanted, { ...options, signal }, call);
+      const result = await this.shareOrAcquire(wanted, { ...options, signal }, call);
       if (result instanceof HeldLease) result.endWith(enclosing);
       return result;
     });
   }
 
-  /**
-   * Acquires the keys, inside the tracer's span if there is a tracer. The span names a server only if all keys share
-   * it.
-   */
-  private trace(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
+  /** Passes the call on to `LeaseSharing`, inside the tracer's span if there is a tracer. */
+  private shareOrAcquire(
+    wanted: KeyList,
+    options: ResolvedLockOptions,
+    call: LockCall,
+  ): Promise<AcquireResult> {
     const { tracer, backend, sharing } = this;
     const next = (): Promise<AcquireResult> =>
       this.isReady(options)
         ? sharing.shareOrAcquire(wanted, options, call)
         : this.awaitStart(wanted, options, call);
     if (!tracer) return next();
+    // The span names a server only if all keys share it.
     const [server, ...others] = new Set(wanted.map(({ key }) => backend.serverOf?.(key)));
     const subject = { mode: options.mode, pattern: options.pattern, call: call.record };
     return tracer.acquiring(wanted, subject, next, others.length === 0 ? server : undefined);
