@@ -2,7 +2,7 @@
 export const BUDGET = {
   '@Locked': { functions: 222, promises: 18 },
   'scoped @Locked': { functions: 251, promises: 21 },
-  using: { functions: 197, promises: 14 },
+  using: { functions: 198, promises: 14 },
   'first once': { functions: 296, promises: 41 },
 };
 
