@@ -93,25 +93,23 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);
       // A scheduled method can also be a handler. On a follower, its ticks are skipped but its requests fail.
       const isRequest = isHandler && !(schedule && isTickOf(property));
+      const invokeMethod = (): unknown => invoke({ decorator: DECORATOR, site, lazy }, method, self, args);
       const call: LeaderCall = {
         site,
         group,
         onFollower: onFollower ?? (isRequest ? 'throw' : 'skip'),
         hasTimeLimit: timeLimitTest(self, property),
-        body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
+        body: async () => {
+          const result = await invokeMethod();
+          // The work of an undeclared Observable starts only on subscription, so leadership is checked again then.
+          return isObservable(result) ? observe(result) : result;
+        },
       };
-      if (observable) {
-        const source = deferCall(() => flattened(call.body()));
-        return observe(self, locks, { ...call, body: () => source });
-      }
-      const body = async (): Promise<unknown> => {
-        const result = await call.body();
-        // The method has returned an Observable without declaring it. Its work starts only on subscription, so
-        // leadership is checked again then.
-        return isObservable(result) ? observe(self, locks, { ...call, body: () => result }) : result;
-      };
-      const scheduled = schedule && { site, self, property, guard: wrapper, schedule };
-      const result = run(self, locks, { ...call, body }, scheduled);
+      // Each subscription checks leadership and counts as work of the term until it ends.
+      const observe = (source: Observable<unknown>): Observable<unknown> =>
+        observeAsBoundary(() => leadersOf(self, locks, site).runner.observe({ ...call, body: () => source }));
+      if (observable) return observe(deferCall(() => flattened(invokeMethod())));
+      const result = run(self, locks, call, schedule && { site, self, property, guard: wrapper, schedule });
       // If the return type is unknown, the caller may await the result or subscribe to it, so it supports both.
       return observable === undefined ? lateObservable(result) : result;
     });
@@ -128,11 +126,6 @@ async function run(
 ): Promise<unknown> {
   const { runner } = leadersOf(self, locks, call.site);
   return scheduled ? runner.runJob({ ...call, scheduled }) : runner.run(call);
-}
-
-/** Each subscription checks leadership and counts as work of the term until it ends. */
-function observe(self: object, locks: string | undefined, call: LeaderCall): Observable<unknown> {
-  return observeAsBoundary(() => leadersOf(self, locks, call.site).runner.observe(call));
 }
 
 /**

@@ -113,18 +113,14 @@ export class LeaderRunner {
     return notLeader(group, (await this.elections.group(group).watcher.readCached()) ?? undefined);
   }
 
-  /** The admission policy of a leader-only job. */
+  /** The admission policy of a leader-only job. `steps.enter` records the run, and then calls the method. */
   private async admit(call: LeaderCall, steps: AdmissionSteps): Promise<unknown> {
     const { site, group, body } = call;
     const term = this.elections.term(group) ?? (await this.grantedTerm(group));
     if (!term) return this.handleOnFollower(call, steps);
-    return this.runIn(term, () =>
-      steps.enter({
-        body: () => this.hangs.watch(site, body, call.hasTimeLimit),
-        signals: [term.leaseSignal],
-        exclusiveKey: leaderKey(group),
-      }),
-    );
+    const callMethod = (): unknown => this.hangs.watch(site, body, call.hasTimeLimit);
+    const grant = { body: callMethod, signals: [term.leaseSignal], exclusiveKey: leaderKey(group) };
+    return this.runIn(term, () => steps.enter(grant));
   }
 
   private runIn(term: Term, body: () => unknown): Promise<unknown> {

@@ -93,7 +93,7 @@ export class RunPipeline {
     if (run.kind === 'handler') return admit({ enter: (grant) => handlerCalls.serve(run.job, grant) });
     const skip = (refusal: Refusal): undefined => this.skip(call, admission.key(), refusal);
     let hasEntered = false;
-    const enter = async (grant: RunGrant): Promise<unknown> => {
+    const recordAndExecute = async (grant: RunGrant): Promise<unknown> => {
       hasEntered = true;
       const handedOff = run.kind === 'tick' ? handoff.refusalOf(run.job, run.tick) : undefined;
       const why = handedOff && (await handedOff);
@@ -102,7 +102,8 @@ export class RunPipeline {
     try {
       const refusal = this.lifecycleRefusalOf(run) ?? this.duplicateRefusalOf(run) ?? timerRefusalOf(run);
       const onWrongInstance = run.kind === 'tick' ? undefined : this.directCalls.warningFor(call);
-      return refusal ? skip(refusal) : await admit({ ...this.stepsOf(run), enter, onWrongInstance });
+      if (refusal) return skip(refusal);
+      return await admit({ ...this.stepsOf(run), enter: recordAndExecute, onWrongInstance });
     } catch (error) {
       // Cancelling a run aborts its wait for an inner lock. The run then counts as skipped, not as failed.
       if (run.kind === 'inner' && !hasEntered && executor.skipIfRefused(run.scope, call)) return undefined;
