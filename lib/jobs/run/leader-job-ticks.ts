@@ -64,15 +64,18 @@ export class LeaderJobTicks {
     return recorder?.writer.isUnavailable || !this.job.isRecorded ? undefined : recorder;
   }
 
+  /** Starts to catch up the ticks that the previous leader has handed off in the job's log. */
   private async takeOver(): Promise<void> {
     await this.host.recording.opening;
     const { recorder, job } = this;
+    // Without records, there is no log to read.
     if (!recorder) return;
     await recorder.logs.readJobs([job.name]);
     const { handoff, plan = job.plan } = recorder.logs.job(job.name).data;
+    // After a crash or a long time without a leader, the audit reports the ticks as missed instead.
     if (!handoff || recorder.logs.nowMs - handoff.atMs > TAKEOVER_MS) return;
     this.afterMs = handoff.afterMs;
-    // without `@OncePerTick`, an instance follows its own timer, whatever schedule is on record
+    // The ticks belong to the schedule on record, but without `@OncePerTick` this instance follows only its own timer.
     if (!job.isOncePerTick && !isSameSchedule(plan, job.plan)) return;
     const start = (): void =>
       void this.host.scheduler.inBackground(() => this.catchUp(recorder, handoff.atMs + RESERVED_MS));

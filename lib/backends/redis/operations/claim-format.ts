@@ -17,7 +17,14 @@ export class ClaimFormat {
     this.exclusive = `e${this.delay}|${channel}`;
   }
 
-  /** Kind and channel. */
+  /**
+   * Encodes the mode, and the channel on which a waiter is woken. A lockDelay follows the mode, as in `e+5000|channel`.
+   *
+   * - `e|channel`: exclusive.
+   * - `e|=30000=channel`: exclusive, and a release may grant it directly, with that TTL.
+   * - `s|channel`: shared.
+   * - `p,2,5|channel`: two of five permits.
+   */
   kindOf(claim: Claim): string {
     const { mode, take, of } = claim;
     const { delay, channel } = this;
