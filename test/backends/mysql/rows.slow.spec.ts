@@ -175,6 +175,22 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     }
   });
 
+  it('keep a reader whose renewal commits just after a claim has found it expired', async () => {
+    const { server } = trial;
+    await granted((await trial.connect()).backend, trial.claim({ mode: 'shared' }));
+    await server.query('UPDATE interlock_holder SET closed_until = 1');
+    // Neither statement around this point can be made to wait, so a copy of the procedure renews there itself.
+    const [installed] = await server.query('SHOW CREATE PROCEDURE interlock_count_holders_v11');
+    await server.query(
+      String(installed?.['Create Procedure'])
+        .replace('interlock_count_holders_v11', 'count_during_renewal')
+        .replace('IF v_expired IS NOT NULL THEN', '$& UPDATE interlock_holder SET closed_until = v_now + 1;'),
+    );
+    await server.query("CALL count_during_renewal('trial:key', '', 'e', 1, 1, @a, @b, @c, @d, @e)");
+    await server.query('DROP PROCEDURE count_during_renewal');
+    expect(await server.query('SELECT 1 FROM interlock_holder WHERE closed_until > 1')).toHaveLength(1);
+  });
+
   it('keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
