@@ -160,6 +160,7 @@ export class RedisBackend implements LockBackend, KeyBatching, QueueEntryHost {
 
   release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
     const { claim } = grant;
+    // If a local waiter claims the key next, one script can do both.
     if (followed && claim.mode === 'exclusive' && lingerMs === 0)
       return this.releases.defer(claim, () => this.release(grant));
     return rejecting(() => this.opened.claims.release(grant, lingerMs));

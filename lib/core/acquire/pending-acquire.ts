@@ -406,7 +406,7 @@ export class PendingAcquire
     else if (state !== 'settled' && state !== 'withheld') this.submit(nowMs);
   }
 
-  /** Takes a grant that a notification has delivered, or else passes its claim to the limiter. */
+  /** Passes its claim to the limiter. A queued waiter instead takes a grant that a notification has delivered. */
   private submit(nowMs: number): void {
     const grant = this.place?.takeOver && takeDeliveredGrant(this.place);
     if (grant) {

@@ -333,9 +333,10 @@ export class JobLogClient {
       return response;
     };
     const split = store.split?.bind(store);
+    if (!split) return send(wanted, append);
     // only listing the logs takes a request
     const splitRoute = wanted === 'all' ? READS : 'unqueued';
-    const parts = split ? await this.access.ask(operation, () => split(wanted), splitRoute) : [wanted];
+    const parts = await this.access.ask(operation, () => split(wanted), splitRoute);
     for (const part of parts.slice(0, -1)) await send(part);
     return send(parts.at(-1) ?? [], append);
   }

@@ -157,7 +157,7 @@ export class RunExecutor {
     const end = (exit: RunExit): void => this.end(execution, execution.endingOf(exit));
     try {
       if (this.skipIfRefused(scope)) return end(execution.exitWith(undefined));
-      // If a shutdown or a lost lock has ended its wait for an earlier run, the run fails without calling its body.
+      // A shutdown (`isDropped`) or a lost lock (`interruption`) may have ended its wait for an earlier run.
       if (started.isDropped) {
         scope.cancelling.abort(shutdownErrorOf(job));
         return end({ failure: DROPPED });

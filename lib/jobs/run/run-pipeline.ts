@@ -97,7 +97,7 @@ export class RunPipeline {
       hasEntered = true;
       const handedOff = run.kind === 'tick' ? handoff.refusalOf(run.job, run.tick) : undefined;
       const why = handedOff && (await handedOff);
-      return why === undefined ? resultOf(await this.execute(run, grant), skip) : skip({ why });
+      return why === undefined ? resultOf(await this.runByKind(run, grant), skip) : skip({ why });
     };
     try {
       const refusal = this.lifecycleRefusalOf(run) ?? this.duplicateRefusalOf(run) ?? timerRefusalOf(run);
@@ -159,7 +159,7 @@ export class RunPipeline {
 
   /** Records and executes a call that a decorator of an older release has admitted. */
   async runAdmitted(call: ScheduledCall, body: () => unknown): Promise<unknown> {
-    const outcome = await this.execute(this.classifier.ofScheduled(call), { body });
+    const outcome = await this.runByKind(this.classifier.ofScheduled(call), { body });
     return resultOf(outcome, (refusal) => this.skip(call, call.site, refusal));
   }
 
@@ -246,18 +246,18 @@ export class RunPipeline {
   private async claim(run: Executable, call: TickCall, claim: TickClaim, refuse: Refuse): Promise<unknown> {
     const { claimer, grants } = this.parts;
     const outcome = await claimer.run(claim, (claimed) =>
-      this.execute(run, grants.of({ ...call, settings: claim.settings }, claim, claimed)),
+      this.runByKind(run, grants.of({ ...call, settings: claim.settings }, claim, claimed)),
     );
     return resultOf(outcome, refuse);
   }
 
   /** Runs an admitted call: as a new run, as part of the enclosing one, or without any. */
-  private execute(run: Executable, grant: RunGrant): Promise<RunOutcome> {
+  private runByKind(run: Executable, grant: RunGrant): Promise<RunOutcome> {
     const { executor, handlerCalls } = this.parts;
     switch (run.kind) {
       case 'tick':
       case 'direct':
-        return this.record(run, grant);
+        return this.runAsNew(run, grant);
       case 'requested':
       case 'inner':
         // If the job has not awaited this call, its run may have ended while the call waited for a lock.
@@ -276,7 +276,7 @@ export class RunPipeline {
    * Records the start of a run in the job's journal, then executes the run. If the job has been removed or the journal
    * refuses the start, returns the reason instead. Before bootstrap there is no journal, so the body runs unrecorded.
    */
-  private async record(run: Tick | Direct, grant: RunGrant): Promise<RunOutcome> {
+  private async runAsNew(run: Tick | Direct, grant: RunGrant): Promise<RunOutcome> {
     const { recording, executor } = this.parts;
     const { call, job, tick } = run;
     if (this.isRemoved(run)) return { why: REMOVED.error };
