@@ -86,6 +86,12 @@ interface Config {
 interface Prisma {
   $connect(): Promise<void>;
 }
+interface Drizzle {
+  $client: object;
+}
+interface DataSource {
+  createQueryRunner(): object;
+}
 
 export const withMethodInLiteral = redis({ host: 'localhost', get: () => 1 });
 
@@ -96,4 +102,8 @@ export const withOtherObject = [
   redis(setting<Config>('config')),
   // @ts-expect-error -- a Prisma client
   postgres(setting<Prisma>('prisma')),
+  // @ts-expect-error -- a Drizzle database
+  postgres(setting<Drizzle>('drizzle')),
+  // @ts-expect-error -- a DataSource of TypeORM
+  mysql(setting<DataSource>('typeorm')),
 ];

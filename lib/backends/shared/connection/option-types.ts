@@ -16,8 +16,8 @@ export type WithDriverTypes<Options> = {
 type DriverValue<Name, Value> = Value | undefined | (Name extends 'tls' ? `RedisCloud${string}` : never);
 
 /**
- * The index signature of the options accepts any object. A Promise, list, function, `ConfigService` or Prisma client has
- * no address, and would select the driver's default server. The type of an object literal is exempt.
+ * The index signature of the options accepts any object. A Promise, list, function, `ConfigService` or ORM client has no
+ * address, and would select the driver's default server. The type of an object literal is exempt.
  */
 interface NoOtherObject {
   readonly then?: never;
@@ -25,4 +25,6 @@ interface NoOtherObject {
   readonly call?: never;
   readonly get?: never;
   readonly $connect?: never;
+  readonly $client?: never;
+  readonly createQueryRunner?: never;
 }
