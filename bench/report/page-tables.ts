@@ -6,6 +6,8 @@ export interface PageTable {
   readonly columns: readonly [Column, ...Column[]];
   /** Display names of entries. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** Whether the rounds vary so much that only the leading digits of a figure mean anything. */
+  readonly isRounded?: boolean;
 }
 
 function latency(sequential: string, handoff: string): PageTable['columns'] {
@@ -58,8 +60,8 @@ function routes(heading: string, suffix: string): PageTable {
       ['Busy keys, requests/s', `route-busy${suffix}`, 'requests/s'],
       ['× better peer', `route-busy${suffix}`, '× better peer'],
       ['p99, ms', `route-busy${suffix}`, 'p99 ms'],
-      ['Other route, CPU µs', `route-unlocked${suffix}`, 'CPU µs/request'],
     ],
+    isRounded: true,
   };
 }
 

@@ -38,14 +38,23 @@ export function figureOf(results: StoredResults, scenario: string, entry: string
   return remark.startsWith('not finished') ? 'timed out' : remark.replace(/:.*/s, '');
 }
 
+/** Rounds a ratio to one decimal, and an integer to two significant digits. */
+export function rounded(figure: string): string {
+  const value = Number(figure);
+  if (Number.isNaN(value)) return figure;
+  return figure.includes('.') ? value.toFixed(1) : String(Number(value.toPrecision(2)));
+}
+
 function renderTable(results: StoredResults, name: string): string {
   const table = PAGE_TABLES[name];
   if (!table) throw new Error(`The template uses the unknown table "${name}". Add it to page-tables.ts.`);
-  const { heading, columns, labels } = table;
+  const { heading, columns, labels, isRounded } = table;
   const [[, firstScenario]] = columns;
   const rows = (results.scenarios[firstScenario]?.table.rows ?? []).map(([entry = '']) => [
     labels?.[entry] ?? entry,
-    ...columns.map(([, scenario, column]) => figureOf(results, scenario, entry, column)),
+    ...columns
+      .map(([, scenario, column]) => figureOf(results, scenario, entry, column))
+      .map((figure) => (isRounded ? rounded(figure) : figure)),
   ]);
   return [[heading, ...columns.map(([title]) => title)], ['---', ...columns.map(() => '---:')], ...rows]
     .map((cells) => `| ${cells.join(' | ')} |`)

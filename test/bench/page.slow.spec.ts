@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { expect, test } from '@jest/globals';
 import { scenarios } from '../../bench/scenarios/index.js';
 import { PAGE_TABLES } from '../../bench/report/page-tables.js';
-import { figureOf, PAGE_FILE, renderPage } from '../../bench/report/page.js';
+import { figureOf, PAGE_FILE, renderPage, rounded } from '../../bench/report/page.js';
 import { mergeResults, readResults, resultsOf } from '../../bench/report/stored-results.js';
 import { tableOf, withoutPadding } from '../docs/pages.js';
 
@@ -33,8 +33,15 @@ test('the README quotes the stored results', () => {
     ['route-busy-node-24', 'p99 ms'],
   ] as const;
   expect(rows).toEqual(
-    quoted.map(([scenario, column]) => libraries.map((name) => figureOf(stored, scenario, name, column))),
+    quoted.map(([scenario, column]) =>
+      libraries.map((name) => rounded(figureOf(stored, scenario, name, column))),
+    ),
   );
+});
+
+test('rounding keeps the leading digits of a figure, and a remark whole', () => {
+  const figures = ['5536', '199', '9', '1.06', '0.89', 'timed out', '–'];
+  expect(figures.map(rounded)).toEqual(['5500', '200', '9', '1.1', '0.9', 'timed out', '–']);
 });
 
 test('the capacity page quotes the stored idle results', () => {
