@@ -77,7 +77,8 @@ describe.each([true, false])(
     });
 
     it('causes one warning outside a request, which names the helper', async () => {
-      const { warnings, viaHelper, finish } = setUpManual({ notesStatements });
+      const { rig, warnings, viaHelper, finish } = setUpManual({ notesStatements });
+      await rig.locks.start();
       await finish(viaHelper('A'), viaHelper('B'));
       expect(warnings).toEqual([
         expect.stringMatching(/"k" was released before.*\(at [^,]*transactions.spec.*locks.scope/),

@@ -1,9 +1,11 @@
-/** Calls of a leader-only job between the start of the scheduler and that of the elections. */
+/** Calls of a leader-only job between the start of the scheduler and the result of the first election. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, expect, it, jest } from '@jest/globals';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { LeaderOnly, LeaderService, LockModule, LockService, memory } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
+import { Gate } from '../support/gate.js';
 import { until } from '../support/until.js';
 
 class Prices {
@@ -43,6 +45,31 @@ it('warns of a direct call', async () => {
 
 it('does not warn of a tick', async () => {
   expect(await warningsAfter((_, skips) => until(() => skips.length > 0, 'a tick is skipped'))).toEqual([]);
+});
+
+it('runs a job that is called during the first election, once that is won', async () => {
+  class Rates {
+    @Cron('0 0 1 1 *')
+    @LeaderOnly()
+    async update(): Promise<string> {
+      return 'ran';
+    }
+  }
+  const [backend, election] = [memory(), new Gate()];
+  const claim = backend.claim.bind(backend);
+  jest.spyOn(backend, 'claim').mockImplementation((one) => election.opened.then(() => claim(one)));
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ backend }), ScheduleModule.forRoot()],
+    providers: [Rates],
+  }).compile();
+  try {
+    const call = (await app.init()).get(Rates).update();
+    await nextTurn();
+    election.open();
+    expect(await call).toBe('ran');
+  } finally {
+    await app.close();
+  }
 });
 
 it('does not make a call in onModuleInit wait for an election', async () => {

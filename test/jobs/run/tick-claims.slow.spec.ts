@@ -100,6 +100,15 @@ describe('without records, the claim of a tick', () => {
     expect(ran).toEqual(['03:00:00', '03:00:10', '03:00:10']);
   });
 
+  it('is taken over when the rest of its lease has expired, by an instance whose timer was late', async () => {
+    const [crashing, late] = await start(job('0 3 * * *', { ...RETRY, work: hang }), job('0 3 * * *', RETRY));
+    await tickAt('03:00:00', crashing);
+    fixture.apps.cut(crashing);
+    await tickAt('03:00:02', late);
+    await fixture.until('03:00:04');
+    expect(ran).toEqual(['03:00:00', '03:00:00']);
+  });
+
   it('is not taken over by its own instance, on which the tick has fired twice', async () => {
     const gates = [new Gate(), new Gate()] as const;
     const [replica] = await start(job(EVERY_10_S, { ...RETRY, work: () => gates[ran.length - 1]?.opened }));
