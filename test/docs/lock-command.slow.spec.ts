@@ -1,6 +1,7 @@
 /** Runs the shell blocks that use the `lock` command, as they are printed. */
 import { chmod, mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
@@ -136,7 +137,8 @@ describe('three containers that migrate an empty database with TypeORM', () => {
       await gate.end();
       await Promise.all(containers.map(({ exitCode }) => exitCode));
     }
-    return containers.map(({ notes, output }) => notes + output);
+    // TypeORM colors its SQL when CI is set.
+    return containers.map(({ notes, output }) => stripVTControlCharacters(notes + output));
   }
 
   test('fail without the lock', async () => {
