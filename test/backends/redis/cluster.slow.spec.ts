@@ -281,10 +281,16 @@ describe('locks on a Redis cluster', () => {
         );
         expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
         expect(await listed(backend, `trial:${claimOptions.mode}:`)).toHaveLength(20);
-        const listeners: { hints: number }[] = [];
-        for (const key of keys)
-          listeners.push(listenTo(await busy(backend, fixture.claim({ key, queue: true }))));
-        await Promise.all(grants.map((grant) => backend.release(grant)));
+        // These waiters send no heartbeat, so each key is released before its queue entry can expire.
+        const listeners = await Promise.all(
+          grants.map(async (grant) => {
+            const listener = listenTo(
+              await busy(backend, fixture.claim({ key: grant.claim.key, queue: true })),
+            );
+            await backend.release(grant);
+            return listener;
+          }),
+        );
         await until(() => listeners.every(({ hints }) => hints > 0), 'all hints');
       }
       expect(reports).toEqual([]);
