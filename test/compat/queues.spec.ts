@@ -35,6 +35,8 @@ function outdatedWarning(name: string): unknown {
 describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => ({ release, ...server }))))(
   'queues shared with $release on $kind',
   ({ release, kind, start }) => {
+    // 0.11 installs the current SQL routines.
+    const isOutdated = !releasesFrom('0.11').includes(release);
     const trial = new BackendFixture();
     let server: Awaited<ReturnType<typeof start>>;
     let old: AppProcess<FeatureCommands>;
@@ -197,19 +199,19 @@ describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => 
         for (const statement of statements[kind]) await database.query(statement);
         const url = Object.assign(new URL(server.url), { username: 'app', password: 'app' }).href;
         const peer = await current('mail', 'restricted', true, url);
-        expect(peer.store.warning).toEqual(outdatedWarning('restricted'));
+        expect(peer.store.warning).toEqual(isOutdated ? outdatedWarning('restricted') : undefined);
         await peer.store.expectCommits!('mail');
         await peer.push('2');
         expect(await peer.data()).toBe('12');
       });
 
     if (kind !== 'redis')
-      it('works on the released schema with create: false, and warns that it is outdated', async () => {
+      it('works on the released schema with create: false, and warns if it is outdated', async () => {
         await using installed = await startOld('unmigrated');
         await installed.do('push', 'mail', 1, { key: 'k' });
         const peer = await current('mail', 'unmigrated', false);
         const { store } = peer;
-        expect(store.warning).toEqual(outdatedWarning('unmigrated'));
+        expect(store.warning).toEqual(isOutdated ? outdatedWarning('unmigrated') : undefined);
         await peer.push('2', { key: 'k', metadata });
         const first = await peer.take();
         expect(await peer.keep(first!, 60_000)).toBe('renewed');
@@ -218,7 +220,9 @@ describe.each(releasesFrom('0.1b').flatMap((release) => SERVERS.map((server) => 
         expect(await store.listDead('mail', { limit: 9, maxBytes: Infinity })).toMatchObject({
           letters: [{ data: '1' }],
         });
-        expect(() => store.checkReject!('reject')).toThrow(/schema is outdated.*nestjs-interlock sql/);
+        const checkReject = () => store.checkReject!('reject');
+        if (isOutdated) expect(checkReject).toThrow(/schema is outdated.*nestjs-interlock sql/);
+        else expect(checkReject).not.toThrow();
         const pushing = store.pushInTransaction!({ query: async () => undefined }, peer.rules(), []);
         if (release === '0.1b') {
           await expect(pushing).rejects.toThrow('schema is outdated');
