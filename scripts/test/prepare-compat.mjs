@@ -47,6 +47,7 @@ const CURRENT_PATHS = [
   'node_modules',
   'test/brokers/node_modules',
   'test/companions/node_modules',
+  'test/nest-10/node_modules',
   'test/nest-11/node_modules',
   'scripts/servers',
   'scripts/register-hooks.mjs',

@@ -11,10 +11,10 @@ import { AppProcess, identifier, type SharedServer } from './app-process.js';
 import { releasesFrom } from './releases/index.mjs';
 
 const TTL_MS = 1_000;
-/** The lock routines of PostgreSQL have not changed since 0.4. */
+/** The lock routines of PostgreSQL have not changed since 0.4, and those of MySQL since 0.11. */
 const WITH_CURRENT_ROUTINES: Readonly<Record<SqlDatabase['kind'], readonly string[]>> = {
   postgres: releasesFrom('0.4'),
-  mysql: [],
+  mysql: releasesFrom('0.11'),
 };
 
 /**
