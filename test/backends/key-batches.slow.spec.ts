@@ -13,12 +13,18 @@ import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { fenceRegressions, overlapsOf, type PerceivedHold } from '../faults/checkers/overlaps.js';
 import { Random } from '../models/simulator/random.js';
 import { contendedBatch, contendedOutcomes, times, type ContendedItem } from '../support/backends/batches.js';
-import { busy, granted, listenTo, RedisFixture, until } from '../support/backends/redis-fixture.js';
+import {
+  busy,
+  ENTRY_TTL_MS,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+  untilWoken,
+} from '../support/backends/redis-fixture.js';
 import { SQL_DATABASES, type SqlDatabase } from '../support/backends/sql-databases.js';
 import { beforeExpiry } from '../support/before-expiry.js';
 
-/** How long a queue entry lives without a heartbeat. */
-const ENTRY_TTL_MS = 1_000;
 const READ = { mode: 'shared' } as const;
 const permits = (of: number, take = 1): Partial<Claim> => ({ mode: 'permits', of, take });
 
@@ -141,7 +147,7 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
       const readers = claims(2, { ...READ, queue: true });
       expect(await grantsOf(readers)).toMatchObject([{ busy: { ahead: 1 } }, { busy: { ahead: 2 } }]);
       expect(await outcomesOf([...grants, ...claims(2, READ)])).toBe('released,released,released,busy,busy');
-      await until(() => listener.hints > 0, 'the wake-up');
+      await untilWoken(listener);
       await other.release((await writer.retry()) as Grant);
       await busy(other, claim({ queue: true }));
       expect(await outcomesOf([...readers, claim({ ...READ, queue: true })])).toBe('granted,granted,busy');

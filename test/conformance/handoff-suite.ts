@@ -5,7 +5,7 @@ import type { Duration } from '../../lib/common/input/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { checkTiming, retryOnOverload, timingFailure } from '../../lib/testing/contract/overload-detector.js';
 import type { BackendFixture } from '../support/backends/backend-fixture.js';
-import { busy, granted, listenTo, until, waitFor } from '../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, until, untilWoken, waitFor } from '../support/backends/redis-fixture.js';
 
 /** How long a queue entry survives its last heartbeat. */
 const SILENCE_MS = 1_000;
@@ -67,7 +67,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     async function release(holder: Grant, place: PendingClaim): Promise<Grant | undefined> {
       const ear = listenTo(place);
       await here.release(holder);
-      await until(() => ear.hints > 0, 'the hint');
+      await untilWoken(ear);
       return place.takeOver?.();
     }
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { createClient, createClientPool, createSentinel, RESP_TYPES } from 'redis';
 import { redis } from '../../lib/backends/redis/index.js';
+import { checkLockCycle } from '../support/backends/lock-cycle.js';
 import {
   busy,
   failureOf,
@@ -10,6 +11,7 @@ import {
   listenTo,
   RedisFixture,
   until,
+  untilWoken,
 } from '../support/backends/redis-fixture.js';
 import { FaultProxy } from '../support/network/fault-proxy.js';
 
@@ -60,22 +62,7 @@ describe('user-supplied node-redis clients', () => {
     { what: 'that hands over buffers', options: { commandOptions: { typeMapping: asBuffers } } },
   ])('include one $what', async ({ options }) => {
     const { backend, reports } = await fixture.connect(redis(await connected(options)));
-    for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, fixture.claim({ mode }));
-      const place = await busy(backend, fixture.claim({ mode: 'exclusive', queue: true }));
-      expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
-      const ear = listenTo(place);
-      expect(await backend.renew([grant])).toEqual(['renewed']);
-      expect(await backend.inspect('trial:key')).toMatchObject({
-        mode,
-        holders: [{ fence: grant.fence }],
-        waiting: 1,
-      });
-      expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
-      expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
-      expect(await backend.evict('trial:key')).toBe(true);
-    }
+    await checkLockCycle(fixture, backend);
     expect(await backend.nodes()).toEqual([
       {
         node: fixture.server.address,
@@ -149,7 +136,7 @@ describe('user-supplied node-redis clients', () => {
     const holder = await granted(backend, fixture.claim());
     const ear = listenTo(await busy(backend, fixture.claim({ queue: true })));
     await backend.release(holder);
-    await until(() => ear.hints > 0, 'the hint');
+    await untilWoken(ear);
     expect(heard).toEqual([]);
   });
 

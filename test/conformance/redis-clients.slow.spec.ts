@@ -7,6 +7,7 @@ import type { PendingClaim } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { messagesShareAConnection } from '../support/backends/ioredis-version.js';
+import { checkLockCycle } from '../support/backends/lock-cycle.js';
 import {
   busy,
   failureOf,
@@ -14,6 +15,7 @@ import {
   listenTo,
   RedisFixture,
   until,
+  untilWoken,
 } from '../support/backends/redis-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { FaultProxy } from '../support/network/fault-proxy.js';
@@ -61,23 +63,7 @@ describe('ioredis clients', () => {
 
   it.each(cases)('include $what', async ({ target }) => {
     const { backend, reports } = await fixture.connect(target());
-    for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, fixture.claim({ mode }));
-      const place = await busy(backend, fixture.claim({ mode: 'exclusive', queue: true }));
-      expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
-      const ear = listenTo(place);
-      expect(await backend.renew([grant])).toEqual(['renewed']);
-      expect(await backend.inspect('trial:key')).toMatchObject({
-        mode,
-        holders: [{ fence: grant.fence }],
-        waiting: 1,
-      });
-      expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
-      const next = await place.retry();
-      expect(next).toMatchObject({ fence: expect.any(BigInt) });
-      expect(await backend.evict('trial:key')).toBe(true);
-    }
+    await checkLockCycle(fixture, backend);
     expect(await backend.nodes()).toEqual([
       {
         node: expect.stringMatching(/^(127\.0\.0\.1|localhost):\d+$/),
@@ -217,7 +203,7 @@ describe('ioredis clients', () => {
     const holder = await granted(backend, fixture.claim());
     const ear = listenTo(await busy(backend, fixture.claim({ queue: true })));
     await backend.release(holder);
-    await until(() => ear.hints > 0, 'the hint');
+    await untilWoken(ear);
     expect(heard).toEqual(['news']);
   });
 

@@ -19,6 +19,7 @@ const RETRIED = {
   'a missed deadline in an assert call': `it('x', () => checkTiming(() => assert(!isFirst)));`,
   'a renewal that timed out': `it('x', () => { if (isFirst) lost('silent'); });`,
   'a failure after an expiry': `it('x', () => beforeExpiry(0, async () => expect(isFirst).toBe(false)));`,
+  'no hint for a waiter that may have expired': `it('x', () => untilWoken({ hints: isFirst ? 0 : 1, queuedAtMs: performance.now() - 1_000 }, 10));`,
   'a request that timed out in a poll': `it('x', () => until(() => !isFirst || unavailable('it did not respond within 1 ms'), 'x'));`,
 };
 const NOT_RETRIED = {
@@ -30,6 +31,7 @@ const NOT_RETRIED = {
   'a failure before an expiry': `it('x', () => beforeExpiry(60_000, async () => expect(isFirst).toBe(false)));`,
   'a safety violation after an expiry': `it('x', () => beforeExpiry(0, async () => checkSafety(() => expect(isFirst).toBe(false))));`,
   'a poll that gave up': `it('x', () => until(() => !isFirst, 'one delivery', 10));`,
+  'no hint for a live waiter': `it('x', () => untilWoken({ hints: isFirst ? 0 : 1, queuedAtMs: Infinity }, 10));`,
   'a timeout during a poll': `withServer(); it('x', () => until(() => !isFirst, 'one delivery', 500), 50);`,
   'a timeout during a poll on every tick': `withServer(); let isOver = !isFirst; afterAll(() => { isOver = true; });
     it('x', () => untilTick(() => isOver), 50);`,
@@ -53,6 +55,7 @@ function runInCi(bodies: Record<string, string>): { status: number | null; stdou
     import { existsSync, writeFileSync } from 'node:fs';
     import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
     import { checkTiming, retryOnOverload } from '../../lib/testing/contract/overload-detector.js';
+    import { untilWoken } from '../../test/support/backends/redis-fixture.js';
     import { beforeExpiry, checkSafety } from '../../test/support/before-expiry.js';
     import { until as untilTick } from '../../test/support/gate.js';
     import { GuardedProcess } from '../../test/support/processes/guarded-process.js';
@@ -97,7 +100,7 @@ describe('CI', () => {
       );
     expect(stdout).toContain('passed only on retry: 9C: late\n');
     expect(stdout).toMatch(/^passed only on retry: .*stalled.spec.ts: x: .*too late$/m);
-    expect(stdout).toMatch(/^11 passed, 0 failed, 0 skipped\n$/m);
+    expect(stdout).toMatch(/^12 passed, 0 failed, 0 skipped\n$/m);
     expect(stderr).not.toContain('Ran all test suites');
     expect(status).toBe(0);
   });

@@ -7,12 +7,9 @@ import { Locks } from '../../../lib/core/locks.js';
 import type { Claim, Grant, LockBackend, PendingClaim } from '../../../lib/spi/lock-backend.js';
 import { contendedBatch, contendedOutcomes, countBatches, times } from '../../support/backends/batches.js';
 import { MysqlWakeupFixture } from '../../support/backends/mysql-wakeup-fixture.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { busy, ENTRY_TTL_MS, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 import { beforeExpiry } from '../../support/before-expiry.js';
 import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
-
-/** How long a queue entry lives without a heartbeat. */
-const ENTRY_TTL_MS = 1_000;
 
 // handoff-procedures.slow.spec.ts compares single entries with `claim` and `release`, in every state of a key.
 describe.each(MYSQL_FLAVORS)('a batch of contended keys on $name', (flavor) => {

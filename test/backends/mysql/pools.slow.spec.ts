@@ -10,7 +10,15 @@ import { MysqlRequest } from '../../../lib/backends/mysql/mysql-request.js';
 import { systemClock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { checkLockCycle } from '../../support/backends/lock-cycle.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  until,
+  untilWoken,
+} from '../../support/backends/redis-fixture.js';
 import { coreOf } from '../../../lib/backends/mysql/driver-internals.js';
 import { DeadConnections } from '../../../lib/backends/shared/sql/dead-connections.js';
 
@@ -89,22 +97,7 @@ describe('MariaDB pools', () => {
     { what: 'a pool with nested rows', target: () => mysql(pool(2, { nestTables: true })) },
   ])('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
-    for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, trial.claim({ mode }));
-      const place = await busy(backend, trial.claim({ queue: true }));
-      expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
-      const listener = listenTo(place);
-      expect(await backend.renew([grant])).toEqual(['renewed']);
-      expect(await backend.inspect('trial:key')).toMatchObject({
-        mode,
-        holders: [{ fence: grant.fence }],
-        waiting: 1,
-      });
-      expect(await backend.release(grant)).toBe('released');
-      await until(() => listener.hints === 1, 'the hint');
-      expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
-      expect(await backend.evict('trial:key')).toBe(true);
-    }
+    await checkLockCycle(trial, backend);
     expect(await backend.nodes()).toEqual([
       {
         node: `127.0.0.1:${trial.server.port}`,
@@ -299,7 +292,7 @@ describe('MariaDB pools', () => {
     expect(await isOpen()).toBe(0);
     const listener = listenTo(await busy(backend, trial.claim({ queue: true })));
     await another.release(grant);
-    await until(() => listener.hints === 1, 'the hint');
+    expect(await untilWoken(listener)).toBe(1);
     expect(await isOpen()).toBe(0);
   });
 

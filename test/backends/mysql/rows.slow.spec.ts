@@ -7,7 +7,15 @@ import { fenceGuard, mysql } from '../../../lib/backends/mysql/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
-import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  until,
+  untilWoken,
+  waitFor,
+} from '../../support/backends/redis-fixture.js';
 
 const HOUR_US = 3_600_000_000n;
 
@@ -99,7 +107,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
     expect(await backend.renew([grant])).toEqual(['renewed']);
     await backend.release(grant);
-    await until(() => ear.hints === 1, 'the hint');
+    expect(await untilWoken(ear)).toBe(1);
     expect(await longest()).toEqual(before);
     await pool.end();
   });

@@ -8,7 +8,7 @@ import { Gate } from '../../support/gate.js';
 import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlWakeupFixture, NoPollingClock } from '../../support/backends/mysql-wakeup-fixture.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
-import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, until, untilWoken, waitFor } from '../../support/backends/redis-fixture.js';
 
 describe.each(MYSQL_FLAVORS)('waiters on $name', ({ start }) => {
   let trial: MysqlWakeupFixture;
@@ -277,7 +277,7 @@ describe.each(MYSQL_FLAVORS)('waiters on $name', ({ start }) => {
     const place = await busy(waiter, trial.claimOf('waiter'));
     const listener = listenTo(place);
     await holder.release(held);
-    await until(() => listener.hints > 0, 'the hint');
+    await untilWoken(listener);
     expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
     expect(reports).toEqual([]);
   });

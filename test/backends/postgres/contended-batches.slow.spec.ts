@@ -13,13 +13,10 @@ import {
 } from '../../../lib/spi/lock-backend.js';
 import { contendedBatch, contendedOutcomes, countBatches, times } from '../../support/backends/batches.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { busy, ENTRY_TTL_MS, granted, listenTo, untilWoken } from '../../support/backends/redis-fixture.js';
 import { beforeExpiry, checkSafety } from '../../support/before-expiry.js';
 import { FaultProxy } from '../../support/network/fault-proxy.js';
 import { PostgresProxyConnection } from '../../support/network/sql-protocol.js';
-
-/** How long a queue entry lives without a heartbeat. */
-const ENTRY_TTL_MS = 1_000;
 
 describe('a PostgreSQL batch of contended keys', () => {
   const closers: (() => unknown)[] = [];
@@ -77,7 +74,7 @@ describe('a PostgreSQL batch of contended keys', () => {
       for (const [nth, place] of places.entries()) {
         const listener = listenTo(place);
         expect(await contendedOutcomes(nth % 2 ? backend : other, [holder])).toEqual(['released']);
-        await until(() => listener.hints > 0, 'the handoff');
+        await untilWoken(listener);
         const next = place.takeOver?.() as Grant;
         expect(next.claim).toEqual(claims[nth]);
         checkSafety(() => expect(next.fence).toBeGreaterThan(holder.fence));
@@ -107,7 +104,7 @@ describe('a PostgreSQL batch of contended keys', () => {
       const [place, later] = [await busy(backend, first), await busy(backend, second)];
       const listener = listenTo(place);
       await contendedBatch(other, [held]);
-      await until(() => listener.hints > 0, 'the wake-up');
+      await untilWoken(listener);
       const entries = [
         { claim: second, place: later },
         claim('a', { queue: false }),
@@ -237,7 +234,7 @@ describe('a PostgreSQL batch of contended keys', () => {
         { fence: expect.any(BigInt) },
       ]);
       expect(await handoff).toBe('released');
-      await until(() => listener.hints > 0, 'the notification');
+      await untilWoken(listener);
     });
   });
 

@@ -5,7 +5,7 @@ import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { handoffSuite } from '../../conformance/handoff-suite.js';
 import { checkTiming, retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, untilWoken } from '../../support/backends/redis-fixture.js';
 import { beforeExpiry } from '../../support/before-expiry.js';
 import { untilReady } from '../../support/until.js';
 
@@ -34,7 +34,7 @@ describe('on PostgreSQL', () => {
       for (const [nth, place] of places.entries()) {
         const ear = listenTo(place);
         await (nth === 0 ? here : there).release(holder);
-        await until(() => ear.hints > 0, 'the hint');
+        await untilWoken(ear);
         const next = place.takeOver?.() as Grant;
         // A queue entry expires after a second without heartbeats.
         checkTiming(() => expect(next).toBeDefined());

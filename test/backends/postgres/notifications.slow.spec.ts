@@ -3,7 +3,7 @@ import pg from 'pg';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, until, untilWoken } from '../../support/backends/redis-fixture.js';
 
 describe('notifications on PostgreSQL', () => {
   let trial: PostgresFixture;
@@ -60,7 +60,7 @@ describe('notifications on PostgreSQL', () => {
     await trial.server.query(`UPDATE interlock_waiter SET seen_at = now() + interval '900 ms'`);
     await backend.release(grant);
     await backend.stop();
-    await until(() => ear.hints === 1, 'the notification');
+    expect(await untilWoken(ear)).toBe(1);
   });
 
   it('cost no statement until something waits for them', async () => {

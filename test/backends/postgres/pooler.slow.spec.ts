@@ -7,7 +7,7 @@ import { Locks } from '../../../lib/core/locks.js';
 import { systemClock } from '../../../lib/common/time/clock.js';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, until, untilWoken } from '../../support/backends/redis-fixture.js';
 
 /** Expects a notification long before the waiter would poll. */
 async function wakesAtOnce(trial: PostgresFixture, url: string, settings = {}): Promise<void> {
@@ -16,7 +16,7 @@ async function wakesAtOnce(trial: PostgresFixture, url: string, settings = {}): 
   const place = await busy(backend, trial.claim({ queue: true }));
   const ear = listenTo(place);
   await backend.release(grant);
-  await until(() => ear.hints === 1, 'the hint');
+  expect(await untilWoken(ear)).toBe(1);
   expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
   expect(reports).toEqual([]);
 }

@@ -7,6 +7,7 @@ import type { Clock } from '../../../lib/common/time/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { expectEveryFeatureToWork } from '../../storage/every-feature.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { checkLockCycle } from '../../support/backends/lock-cycle.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('PostgreSQL pools', () => {
@@ -62,22 +63,7 @@ describe('PostgreSQL pools', () => {
 
   it.each(cases)('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
-    for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, trial.claim({ mode }));
-      const place = await busy(backend, trial.claim({ queue: true }));
-      expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
-      const ear = listenTo(place);
-      expect(await backend.renew([grant])).toEqual(['renewed']);
-      expect(await backend.inspect('trial:key')).toMatchObject({
-        mode,
-        holders: [{ fence: grant.fence }],
-        waiting: 1,
-      });
-      expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
-      expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
-      expect(await backend.evict('trial:key')).toBe(true);
-    }
+    await checkLockCycle(trial, backend);
     expect(await backend.nodes()).toEqual([
       {
         node: `127.0.0.1:${trial.server.port}`,

@@ -6,7 +6,15 @@ import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  until,
+  untilWoken,
+  waitFor,
+} from '../../support/backends/redis-fixture.js';
 
 const HOUR_US = 3_600_000_000n;
 
@@ -148,7 +156,7 @@ describe('lock rows on PostgreSQL', () => {
     const silence = `UPDATE interlock_waiter SET seen_at = seen_at - interval '2 seconds' WHERE owner = $1`;
     await trial.server.query(silence, [dead.owner]);
     await backend.release(holder);
-    await until(() => listener.hints === 1, 'the hint');
+    expect(await untilWoken(listener)).toBe(1);
   });
 
   it('are swept after an idle hour unless held or awaited', async () => {

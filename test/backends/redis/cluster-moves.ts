@@ -4,7 +4,7 @@ import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js
 import type { BackendFixture, Client } from '../../support/backends/backend-fixture.js';
 import type { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
+import { busy, granted, listenTo, until, untilWoken, waitFor } from '../../support/backends/redis-fixture.js';
 
 export const modes = [
   { mode: 'exclusive' },
@@ -38,7 +38,7 @@ export function testMoves(
       const listener = listenTo(place);
       await move();
       expect(await backend.release(grant)).toBe('released');
-      await until(() => listener.hints > 0, 'the hint');
+      await untilWoken(listener);
       const next = (await place.retry()) as Grant;
       expect(next.fence).toBeGreaterThan(grant.fence);
       await move();

@@ -13,6 +13,7 @@ import {
   listenTo,
   RedisFixture,
   until,
+  untilWoken,
   waitFor,
 } from '../../support/backends/redis-fixture.js';
 import { FaultProxy } from '../../support/network/fault-proxy.js';
@@ -65,7 +66,7 @@ describe('a faulty Redis server', () => {
       const listener = listenTo(await busy(backend, next));
       await starve();
       for (const grant of grants) expect(await backend.release(grant)).toBe('released');
-      await until(() => listener.hints === 1, 'the hint');
+      expect(await untilWoken(listener)).toBe(1);
       expect((await backend.inspect('trial:key'))?.holders).toMatchObject([{ owner: next.owner }]);
     });
 

@@ -9,7 +9,7 @@ import {
   granted,
   listenTo,
   RedisFixture,
-  until,
+  untilWoken,
 } from '../../support/backends/redis-fixture.js';
 
 describe('a release directly followed by a claim of the same key', () => {
@@ -128,7 +128,7 @@ describe('a release directly followed by a claim of the same key', () => {
     const { released, next } = releaseAndClaim(here.backend, first, fixture.claim({ queue: true }));
     expect(await released).toBe('released');
     expect(await next).toMatchObject({ busy: { holder: claim.owner } });
-    await until(() => listener.hints === 1, 'the hint');
+    expect(await untilWoken(listener)).toBe(1);
     expect(await waiter.retry()).toMatchObject({ fence: expect.any(BigInt) });
   });
 

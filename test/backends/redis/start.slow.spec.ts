@@ -18,6 +18,7 @@ import {
   listenTo,
   RedisFixture,
   until,
+  untilWoken,
 } from '../../support/backends/redis-fixture.js';
 import { Tunnel } from '../../support/network/tunnel.js';
 import { freePort } from '../../support/network/ports.js';
@@ -105,7 +106,7 @@ describe('starting on a Redis server', () => {
       const listener = listenTo(place);
       expect(await backend.renew([holder])).toEqual(['renewed']);
       expect(await backend.release(holder)).toBe('released');
-      await until(() => listener.hints === 1, 'the hint');
+      expect(await untilWoken(listener)).toBe(1);
       expect(await place.retry()).toHaveProperty('fence');
       expect(await backend.evict('trial:key')).toBe(true);
     }

@@ -7,6 +7,7 @@ import {
   listenTo,
   RedisFixture,
   until,
+  untilWoken,
   waitFor,
   type Client,
 } from '../../support/backends/redis-fixture.js';
@@ -186,7 +187,7 @@ describe('the Redis wait queue', () => {
     await backend.release(holder);
     await sleep(50);
     const listener = listenTo(place);
-    await until(() => listener.hints === 1, 'the hint');
+    expect(await untilWoken(listener)).toBe(1);
   });
 
   it('keeps notifying other waiters when one gives up', async () => {
@@ -198,7 +199,7 @@ describe('the Redis wait queue', () => {
     await backend.abandon(leaver);
     expect(listener.hints).toBe(0);
     await backend.release(holder);
-    await until(() => listener.hints === 1, 'the hint');
+    expect(await untilWoken(listener)).toBe(1);
     expect(gone.hints).toBe(0);
   });
 

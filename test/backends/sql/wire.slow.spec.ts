@@ -4,7 +4,14 @@ import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  until,
+  untilWoken,
+} from '../../support/backends/redis-fixture.js';
 import { MysqlProxyConnection, PostgresProxyConnection } from '../../support/network/sql-protocol.js';
 import { nth, FaultProxy, type ProxyProtocol } from '../../support/network/fault-proxy.js';
 
@@ -82,7 +89,7 @@ describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open
     const before = wire.commands;
     expect(await far.release(grant)).toBe('released');
     expect(wire.commands - before).toBe(2);
-    await until(() => ear.hints > 0, 'the hint');
+    await untilWoken(ear);
   });
 
   it('sees two statements for the first claim of a held key, and one for each later claim', async () => {

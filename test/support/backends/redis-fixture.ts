@@ -10,6 +10,7 @@ import {
 import { redis } from '../../../lib/backends/redis/index.js';
 import { BackendFixture, type Client } from './backend-fixture.js';
 import { RedisServer } from '../servers/redis-server.js';
+import { until, untilReady } from '../until.js';
 
 export type { Client } from './backend-fixture.js';
 export { until } from '../until.js';
@@ -77,17 +78,39 @@ export async function granted(backend: LockBackend, claim: Claim): Promise<Grant
   return answer;
 }
 
+/** On Redis and the SQL servers, a queue entry expires after this long without a heartbeat. */
+export const ENTRY_TTL_MS = 1_000;
+const claimTimes = new WeakMap<PendingClaim, number>();
+
 export async function busy(backend: LockBackend, claim: Claim): Promise<PendingClaim> {
+  const sentAtMs = performance.now();
   const answer = await backend.claim(claim);
   assert(!isGrant(answer), 'it has to wait');
+  claimTimes.set(answer, sentAtMs);
   return answer;
 }
 
+interface HintCounter {
+  hints: number;
+  readonly queuedAtMs: number;
+}
+
 /** Counts wake-up notifications. */
-export function listenTo(place: PendingClaim): { hints: number } {
-  const counter = { hints: 0 };
+export function listenTo(place: PendingClaim): HintCounter {
+  const counter = { hints: 0, queuedAtMs: claimTimes.get(place) ?? performance.now() };
   place.onHint(() => void counter.hints++);
   return counter;
+}
+
+/**
+ * Waits until the preceding release has woken a waiter that sends no heartbeats, and returns its count of notifications.
+ * If the machine has stalled, the waiter may have expired before the release, so only then may CI retry the timeout.
+ */
+export async function untilWoken(counter: HintCounter, limitMs?: number): Promise<number> {
+  if (performance.now() - counter.queuedAtMs < ENTRY_TTL_MS)
+    await until(() => counter.hints > 0, 'the hint', limitMs);
+  else await untilReady(() => counter.hints > 0, 'the hint for a waiter that may have expired', limitMs);
+  return counter.hints;
 }
 
 /** Waits as the core does: retries on each notification and poll. */
