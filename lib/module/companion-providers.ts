@@ -54,13 +54,14 @@ export function companionProviders(
   const providers: Provider[] = [
     {
       provide: Symbol.for('nestjs-interlock.handlers'),
-      inject: [ExternalContextCreator, ModulesContainer, source, locks],
+      inject: [ExternalContextCreator, ApplicationConfig, ModulesContainer, source, locks],
       useFactory: (
         creator: ExternalContextCreator,
+        config: ApplicationConfig,
         modules: ModulesContainer,
         settings: CompanionSettings,
         service: LockService,
-      ) => new HandlerHook(creator, new NestProviders(modules), scopedRequests(settings, service)),
+      ) => new HandlerHook(creator, config, new NestProviders(modules), scopedRequests(settings, service)),
     },
     {
       provide: Symbol.for('nestjs-interlock.gateway-filter'),

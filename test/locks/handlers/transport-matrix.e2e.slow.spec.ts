@@ -9,6 +9,7 @@ import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { lastValueFrom } from 'rxjs';
 import { LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
+import { interceptIfRequired } from '../../support/apps/gateways.js';
 import { closeLater } from '../../support/apps/http-app.js';
 import { expectedOf, hostOf, Rival, SHAPES } from '../../support/apps/lock-shapes.js';
 import { freePort } from '../../support/network/ports.js';
@@ -98,6 +99,8 @@ describe.each(Object.entries(CARRIERS).map(([name, carrier], index) => ({ name, 
         const rival = new Rival();
         const host: Type = hostOf(shape, rival, scope, [carrier.decorator]);
         (carrier.isGateway ? WebSocketGateway() : Controller({ scope }))(host);
+        if (carrier.isGateway && shape.interceptors.length === 0 && shape.handler !== 'Locked')
+          interceptIfRequired(host);
         const module = await Test.createTestingModule({
           imports: [LockModule.forRoot({ strict })],
           [carrier.isGateway ? 'providers' : 'controllers']: [host],

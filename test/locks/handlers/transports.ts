@@ -24,6 +24,7 @@ import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websock
 import { endWith, lastValueFrom, materialize, toArray } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Gate } from '../../support/gate.js';
+import { interceptIfRequired } from '../../support/apps/gateways.js';
 import { freePort } from '../../support/network/ports.js';
 import { INPUT, type Call, type Server, type Transport } from './transport.js';
 
@@ -123,7 +124,7 @@ export const GATEWAY: Transport = {
   features: ['results', 'empty', 'values'],
   input: MessageBody(),
   route: SubscribeMessage,
-  declare: (host) => (WebSocketGateway()(host), { providers: [host] }),
+  declare: (host) => (WebSocketGateway()(host), interceptIfRequired(host), { providers: [host] }),
   async start(module) {
     const app = module.createNestApplication(OPTIONS);
     await app.useWebSocketAdapter(new ReportingAdapter(app)).listen(0, '127.0.0.1');

@@ -11,6 +11,7 @@ import { lastValueFrom, Observable } from 'rxjs';
 import { LockModule, LockService, memory, MemoryServer, type LockModuleOptions } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { WebSocket } from 'ws';
+import { interceptIfRequired } from '../../support/apps/gateways.js';
 import { closeLater } from '../../support/apps/http-app.js';
 import { freePort } from '../../support/network/ports.js';
 
@@ -165,7 +166,7 @@ export const EVENT: Carrier = {
 export const GATEWAY: Carrier = {
   name: 'a gateway',
   decorator: SubscribeMessage('run'),
-  declare: (host) => (WebSocketGateway()(host), { providers: [host] }),
+  declare: (host) => (WebSocketGateway()(host), interceptIfRequired(host), { providers: [host] }),
   async connect(module) {
     const app = module.createNestApplication(OPTIONS);
     const server = await listen(app.useWebSocketAdapter(new WsAdapter(app)));
