@@ -18,6 +18,7 @@ import { followedByInterceptor, trackHandler } from '../requests/handler-trackin
 import { runAsRoute } from '../requests/route-calls.js';
 import { ScopedRequest } from '../requests/scoped-request.js';
 import { shielded } from '../requests/shielded-interceptors.js';
+import { thenInSameTick } from '../requests/then-in-same-tick.js';
 import { isHandlerMethod } from './handler-metadata.js';
 import { methodOf, scheduleOf } from './schedule.js';
 import { nestLogSink } from '../logging/log-sink.js';
@@ -275,19 +276,4 @@ function observeRequests(intercept: Consumer['intercept'], hosts: Hosts): Consum
     };
     return request ? request.start(handler, follow) : confine(() => follow(interceptors, handler));
   };
-}
-
-/**
- * Like `promise.then(onResult, onError)`, but adds no microtask before the result is delivered. It returns a bare
- * thenable: when Nest's async `intercept` returns that, `onResult` runs in the same microtask that resolves the Promise
- * of `intercept`. With a chained Promise, Nest could subscribe too late to a hot Observable, such as that of `emit()`.
- */
-function thenInSameTick(
-  promise: Promise<unknown>,
-  onResult: (value: unknown) => unknown,
-  onError?: (error: unknown) => Promise<never>,
-): Promise<unknown> {
-  const then = (resolve: (value: unknown) => void, reject: (error: unknown) => void): Promise<void> =>
-    promise.then((value) => resolve(onResult(value)), onError).catch(reject);
-  return { then } as Promise<unknown>;
 }

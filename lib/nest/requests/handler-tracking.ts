@@ -5,6 +5,7 @@ import { LockError, quote } from '../../common/errors/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { FollowedSource } from '../invocation/followed-source.js';
 import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { thenInSameTick } from './then-in-same-tick.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -51,7 +52,7 @@ function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserve
   });
   for (const observer of observers) observer.onHandler(success);
   const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
-  return result.then((value) => {
+  return thenInSameTick(result, (value) => {
     if (!needsSubscriber(value)) succeed();
     return isObservable(value) ? reportEnd(value, succeed, fail) : value;
   });

@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     difference: 'subscribed after',
     patches: [
       {
-        file: 'nest/internals/handler-hook.ts',
+        file: 'nest/requests/then-in-same-tick.ts',
         find: 'return { then } as Promise<unknown>;',
         replace: 'return promise.then(onResult, onError);',
       },

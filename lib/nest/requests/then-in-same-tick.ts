@@ -1,0 +1,15 @@
+/**
+ * Like `promise.then(onResult, onError)`, but adds no microtask before the result is delivered. It returns a bare
+ * thenable: when Nest's async `intercept` returns that, `onResult` runs in the same microtask that resolves the Promise
+ * of `intercept`. With a chained Promise, Nest could subscribe too late to a hot Observable, such as that of `emit()`.
+ * Unlike a Promise, it calls `onResult` once for each call of `then`.
+ */
+export function thenInSameTick(
+  promise: Promise<unknown>,
+  onResult: (value: unknown) => unknown,
+  onError?: (error: unknown) => Promise<never>,
+): Promise<unknown> {
+  const then = (resolve: (value: unknown) => void, reject: (error: unknown) => void): Promise<void> =>
+    promise.then((value) => resolve(onResult(value)), onError).catch(reject);
+  return { then } as Promise<unknown>;
+}
