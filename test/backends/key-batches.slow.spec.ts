@@ -166,6 +166,11 @@ describe.each(SERVERS)('a batch of one key on $name', (server) => {
     expect(await holders()).toHaveLength(5);
   });
 
+  it('grants its readers although other claims of the key were abandoned', async () => {
+    for (const abandoned of claims(2, READ)) await other.abandon(abandoned);
+    expect(await outcomesOf(claims(3, READ))).toBe('granted,granted,granted');
+  });
+
   it.each([0, 60_000])(
     'does not report an expired lease as released, with a lockDelay of %d ms',
     async (lockDelay) => {

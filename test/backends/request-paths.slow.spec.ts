@@ -175,6 +175,14 @@ describe.each(SERVERS)('the requests on $name', (server) => {
       await other.release(holder);
       await expectHeld(await send(waiter), last);
     });
+
+    it('is refused as the first waiter while the key is busy for a minHold', async () => {
+      const holder = await granted(other, claim());
+      const waiter = claim({ queue: true });
+      await busy(backend, waiter);
+      await other.release(holder, TTL_MS);
+      expect(await send(waiter)).toHaveProperty('busy');
+    });
   });
 
   describe.each(releasePaths)('a release that is sent %s', (_, send) => {
@@ -218,6 +226,26 @@ describe.each(SERVERS)('the requests on $name', (server) => {
       { reason: { certainty: 'denied' } },
     ]);
     expect(await other.inspect(key)).toBeNull();
+  });
+
+  it('deny an abandoned claim that is sent with a release to another waiter', async () => {
+    const [holder, late] = [await granted(other, claim()), claim({ queue: true })];
+    await other.abandon(late);
+    await busy(other, claim({ queue: true }));
+    expect(await Promise.allSettled([backend.release(holder, 0, true), backend.claim(late)])).toMatchObject([
+      { value: 'released' },
+      { reason: { certainty: 'denied' } },
+    ]);
+  });
+
+  it('grant a claim that is sent with the release of its key, although another was abandoned', async () => {
+    const holder = await granted(other, claim());
+    await other.abandon(claim());
+    const [, next] = await Promise.all([
+      backend.release(holder, 0, true),
+      backend.claim(claim({ queue: true })),
+    ]);
+    await expectHeld(next, holder.fence);
   });
 
   it('refuse the first waiter if its retry is sent with the release of a lost lock', async () => {

@@ -200,6 +200,15 @@ describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
     expect(handed).toMatchObject([{ fence: (await grantOf(place)).fence }]);
   });
 
+  it('gives a greater token to a waiter whose handed-off lease has expired', async () => {
+    const { ann, bob, heir, passOn } = await round();
+    await passOn();
+    const [missed] = (await holders(bob)) ?? [];
+    await admin.query('UPDATE interlock_lock SET lease_until = 1, closed_until = 1');
+    await admin.query('DELETE FROM interlock_waiter');
+    expect((await granted(ann, heir)).fence).toBeGreaterThan(missed!.fence);
+  });
+
   it('frees the lock when its recipient abandons the claim', async () => {
     const { ann, heir: recipient, passOn } = await round();
     const next = await passOn();

@@ -199,6 +199,26 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     expect(await server.query('SELECT 1 FROM interlock_holder WHERE closed_until > 1')).toHaveLength(1);
   });
 
+  it('keep fencing tokens increasing if a later sweep deletes an older key, and the clock is set back', async () => {
+    const { backend } = await trial.connect();
+    const ahead = BigInt(Date.now()) * 1_000n + HOUR_US;
+    await trial.server.query(`UPDATE interlock_floor SET fence = ${ahead}`);
+    await trial.server.query("INSERT INTO interlock_lock (`key`, fence) VALUES ('trial:older', 1)");
+    await trial.server.query("CALL interlock_sweep_v11('', 100)");
+    const { fence } = await granted(backend, trial.claim());
+    await trial.server.query('UPDATE interlock_floor SET fence = 0');
+    expect(await count('lock')).toBe(1);
+    expect(fence).toBeGreaterThan(ahead);
+  });
+
+  it('confirm a repeated release although a sweep has run in between', async () => {
+    const { backend } = await trial.connect();
+    const grant = await granted(backend, trial.claim());
+    await backend.release(grant);
+    await trial.server.query("CALL interlock_sweep_v11('', 100)");
+    expect(await backend.release(grant)).toBe('released');
+  });
+
   it('keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());

@@ -169,6 +169,32 @@ describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) =>
     await expect(backend.abandon(grant.claim)).rejects.toMatchObject({ name: 'BackendError' });
   });
 
+  it.each(['exclusive', 'shared'] as const)(
+    'let an earlier waiter leave, also under the row lock of an older release: %s',
+    async (mode) => {
+      const backend = await start();
+      const grant = await granted(backend, trial.claim({ mode }));
+      const waiter = trial.claim({ queue: true });
+      await busy(backend, waiter);
+      const connection = await guarded(grant);
+      if (database.kind === 'postgres') await connection.rows('SELECT 1 FROM interlock_lock FOR SHARE');
+      await backend.abandon(waiter);
+      expect(await backend.inspect(grant.claim.key)).toMatchObject({
+        holders: [{ fence: grant.fence }],
+        waiting: 0,
+      });
+    },
+  );
+
+  if (database.kind === 'postgres')
+    it('do not keep an earlier holder from learning that its lease is gone', async () => {
+      const backend = await start();
+      const stale = await granted(backend, trial.claim());
+      await backend.evict(stale.claim.key);
+      await guarded(await granted(backend, trial.claim()));
+      expect(await backend.release(stale)).toBe('gone');
+    });
+
   it('keep the key busy after a release with a short minHold', async () => {
     const [holder, other] = [await start(), await start()];
     const grant = await granted(holder, trial.claim());
