@@ -1,16 +1,20 @@
 /**
  * From 12.8 on, `@nestjs/websockets` calls a handler that has no interceptor directly, and so bypasses `HandlerHook`.
- * The module does not add one itself: the result would become a cold Observable, and behind a custom adapter that does
- * not subscribe, the handler would never run.
+ * The module does not add one itself, because Nest would then start the handler only if its adapter subscribes.
  */
 import nodeModule from 'node:module';
-import { MetadataScanner, type ApplicationConfig } from '@nestjs/core';
+import type { ApplicationConfig } from '@nestjs/core';
+import { Observable } from 'rxjs';
+import { guardsOf } from '../discovery/guard-record.js';
+import { methodLabel } from '../discovery/method-label.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
-import { prototypesReaching } from '../requests/boundary-demand.js';
 import { interceptorsOf, isGateway } from './enhancer-metadata.js';
 import { isGatewayHandler } from './handler-metadata.js';
 
-/** One warning for each gateway that can reach a lock, and has such a handler. */
+const REMEDY =
+  'Add @UseInterceptors({ intercept: (_, next) => next.handle() }) to it. As behind any interceptor, Nest then skips the handler if its client leaves during an asynchronous guard, or if a custom adapter does not subscribe to its result.';
+
+/** One warning for each such handler whose own decorators need the hook. */
 export function* unobservedGatewayWarnings(
   providers: NestProviders,
   config: ApplicationConfig,
@@ -19,25 +23,35 @@ export function* unobservedGatewayWarnings(
   if (!config.getIoAdapter() || hasGlobalInterceptor(config)) return;
   const version = websocketsVersion();
   if (version === undefined || version.localeCompare('12.8', 'en', { numeric: true }) < 0) return;
-  for (const prototype of prototypesReaching('any-lock', providers.modules)) {
-    if (!prototype?.constructor || !isGateway(prototype.constructor)) continue;
-    const { name } = prototype.constructor;
-    const handlers = handlersWithoutInterceptor(prototype).map((method) => `${name}.${method}`);
-    if (handlers.length > 0)
-      yield `Could not observe ${handlers.join(', ')}, because @nestjs/websockets ${version} hides the messages of a handler that has no interceptor. There, holdUntil: 'request' fails, and a guarded Observable is released as soon as its client leaves, although its work may continue. Add @UseInterceptors({ intercept: (_, next) => next.handle() }) to ${name}.`;
-  }
+  for (const prototype of new Set(providers.decorated().flatMap((provider) => provider.prototype ?? [])))
+    for (const property of new Set(guardsOf(prototype).map((guard) => guard.property))) {
+      const effects = isBareHandler(prototype, property) ? effectsOn(prototype, property) : [];
+      if (effects.length > 0)
+        yield `Could not observe ${methodLabel(prototype, property)}, because @nestjs/websockets ${version} hides the messages of a handler that has no interceptor. ${effects.join(' ')} ${REMEDY}`;
+    }
 }
 
 function hasGlobalInterceptor(config: ApplicationConfig): boolean {
   return config.getGlobalInterceptors().length + config.getGlobalRequestInterceptors().length > 0;
 }
 
-function handlersWithoutInterceptor(prototype: object): string[] {
-  if (interceptorsOf(prototype.constructor).length > 0) return [];
-  return new MetadataScanner().getAllMethodNames(prototype).filter((name) => {
-    const method = Reflect.get(prototype, name) as object;
-    return isGatewayHandler(method) && interceptorsOf(method).length === 0;
-  });
+/** Whether the method handles the messages of a gateway, and neither it nor its class has an interceptor. */
+function isBareHandler(prototype: object, property: string | symbol): boolean {
+  const [type, method] = [prototype.constructor, Reflect.get(prototype, property) as object];
+  return isGateway(type) && isGatewayHandler(method) && [type, method].flatMap(interceptorsOf).length === 0;
+}
+
+/** Describes what the handler's decorators lose without the hook. */
+function effectsOn(prototype: object, property: string | symbol): string[] {
+  const guards = guardsOf(prototype).filter((guard) => guard.property === property && guard.lock);
+  const effects: string[] = [];
+  if (guards.some(({ lock }) => lock?.holdUntil === 'request'))
+    effects.push("Its holdUntil: 'request' fails.");
+  if (guards.some(({ kind }) => kind === 'once-per-key'))
+    effects.push('If it returns an Error instead of throwing it, @OncePerKey records it as done.');
+  if (guards.length > 0 && Reflect.getMetadata('design:returntype', prototype, property) === Observable)
+    effects.push('If its client leaves, its key is freed at once, although remote work may continue.');
+  return effects;
 }
 
 /** No object in the application shows the change, and the version of `@nestjs/core` can differ. */
@@ -48,7 +62,7 @@ function websocketsVersion(): string | undefined {
     const requireAsNest = createRequire(createRequire(import.meta.url).resolve('@nestjs/core'));
     return (requireAsNest('@nestjs/websockets/package.json') as { version: string }).version;
   } catch {
-    // A bundle has no package.json.
+    // A bundle may have no package.json.
     return undefined;
   }
 }

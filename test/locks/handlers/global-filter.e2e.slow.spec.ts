@@ -114,7 +114,7 @@ describe('a gateway', () => {
       event: 'exception',
       data: { statusCode: 409 },
     });
-    expect(warnings.filter((line) => !line.startsWith('Could not observe Gateway.run,'))).toEqual([
+    expect(warnings).toEqual([
       expect.stringContaining('is retried only if its broker or sender delivers it again'),
     ]);
   });

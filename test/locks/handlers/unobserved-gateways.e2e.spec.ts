@@ -4,7 +4,6 @@ import '@nestjs/core';
 import { once } from 'node:events';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import {
-  Injectable,
   Module,
   Scope,
   type CallHandler,
@@ -12,11 +11,12 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
-import { APP_INTERCEPTOR, NestFactory } from '@nestjs/core';
+import { APP_INTERCEPTOR, ModuleRef, NestFactory } from '@nestjs/core';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { Locked, LockModule, OncePerKey, type LockModuleOptions } from 'nestjs-interlock';
+import { LeaderOnly, Locked, LockModule, OncePerKey, type LockModuleOptions } from 'nestjs-interlock';
+import { Observable, of } from 'rxjs';
 import { WebSocket } from 'ws';
 import { passThroughInterceptor } from '../../support/apps/gateways.js';
 import { closeLater } from '../../support/apps/http-app.js';
@@ -24,25 +24,23 @@ import { recordLog } from '../../support/apps/log-recorder.js';
 
 const MANIFEST = '@nestjs/websockets/package.json';
 const log = recordLog();
+const HOLD = { holdUntil: 'request' } as const;
 
-@Injectable()
-class Seats {
-  @Locked('seat', { holdUntil: 'request' }) async reserve(): Promise<string> {
+@WebSocketGateway()
+class SeatGateway {
+  @SubscribeMessage('reserve') @Locked('seat', HOLD) async reserve(): Promise<string> {
     return 'reserved';
   }
 }
 
 @WebSocketGateway()
-class SeatGateway {
-  constructor(private readonly seats: Seats) {}
-
-  @SubscribeMessage('reserve') reserve(): Promise<string> {
-    return this.seats.reserve().catch((error: Error) => error.name);
+class InterceptedHandler {
+  @SubscribeMessage('reserve')
+  @passThroughInterceptor
+  @Locked('seat', HOLD)
+  async reserve(): Promise<string> {
+    return 'reserved';
   }
-
-  @SubscribeMessage('ping') @passThroughInterceptor ping(): void {}
-
-  handleConnection(): void {}
 }
 
 @passThroughInterceptor
@@ -62,7 +60,7 @@ async function start(
 ): Promise<INestApplication> {
   const module = await Test.createTestingModule({
     imports: options.map((one) => LockModule.forRoot(one)),
-    providers: [Seats, ...providers],
+    providers,
   }).compile();
   const app = closeLater(module.createNestApplication({ logger: false, forceCloseConnections: true }));
   configure?.(app);
@@ -79,16 +77,19 @@ async function replyOf(gateway: Type): Promise<unknown> {
 }
 
 describe('on the installed Nest', () => {
-  test('a gateway without an interceptor gets a warning if, and only if, its request is not observed', async () => {
+  test('a handler without an interceptor gets a warning if, and only if, its request is not observed', async () => {
     expect([await replyOf(SeatGateway), log.warn]).toEqual(
       log.warn.length === 0
         ? ['reserved', []]
-        : ['LockConfigurationError', [expect.stringContaining('Could not observe SeatGateway.reserve,')]],
+        : [
+            expect.objectContaining({ event: 'exception' }),
+            [expect.stringContaining('Could not observe SeatGateway.reserve,')],
+          ],
     );
   });
 
-  test('a gateway that follows the advice is observed', async () => {
-    expect([await replyOf(InterceptedGateway), log.warn]).toEqual(['reserved', []]);
+  test('a handler that follows the advice is observed', async () => {
+    expect([await replyOf(InterceptedHandler), log.warn]).toEqual(['reserved', []]);
   });
 });
 
@@ -106,33 +107,61 @@ describe('the startup warning', () => {
   afterEach(() => void jest.dontMock(MANIFEST));
 
   test.each(['12.8.0', '12.10.1', '13.0.0-next.1'])(
-    'names the handlers and the remedy on %s',
+    'names the handler and the remedy on %s',
     async (version) => {
       versionOf = () => version;
       await start([SeatGateway]);
       expect(log.warn).toEqual([
         expect.stringMatching(
-          `^Could not observe SeatGateway.reserve, because @nestjs/websockets ${version} .* Add @UseInterceptors.* to SeatGateway.$`,
+          `^Could not observe SeatGateway.reserve, because @nestjs/websockets ${version} .* Its holdUntil: 'request' fails. Add @UseInterceptors`,
         ),
       ]);
     },
   );
 
-  test('appears once for a gateway that guards its own handler, with strict and two lock modules', async () => {
+  test('appears once for each handler that needs the hook, also with an alias and two lock modules', async () => {
     @WebSocketGateway()
     class MailGateway {
-      @SubscribeMessage('send') @OncePerKey('mail', { within: '1h' }) async send(): Promise<void> {}
+      @SubscribeMessage('send')
+      @Locked('mail')
+      @OncePerKey('mail', { within: '1h' })
+      async send(): Promise<void> {}
+
+      @SubscribeMessage('fetch') @Locked('mail') fetch(): Observable<string> {
+        return of('mail');
+      }
+
+      @SubscribeMessage('save') @Locked('mail') async save(): Promise<void> {}
     }
-    await start([MailGateway], [{ strict: true }, { strict: true, name: 'other', prefix: 'other' }]);
-    expect(log.warn).toEqual([expect.stringContaining('Could not observe MailGateway.send,')]);
+    await start(
+      [MailGateway, { provide: 'alias', useExisting: MailGateway }],
+      [{ strict: true }, { strict: true, name: 'other', prefix: 'other' }],
+    );
+    expect(log.warn).toEqual([
+      expect.stringMatching(/^Could not observe MailGateway.send,.* @OncePerKey records it as done\. Add/),
+      expect.stringMatching(/^Could not observe MailGateway.fetch,.* remote work may continue\. Add/),
+    ]);
   });
 
   @WebSocketGateway()
   class ChatGateway {
-    @SubscribeMessage('say') say(): void {}
+    constructor(readonly modules: ModuleRef) {}
+
+    @SubscribeMessage('say') @Locked('room') async say(): Promise<void> {}
+
+    @SubscribeMessage('watch') @LeaderOnly() watch(): Observable<string> {
+      return of('news');
+    }
+
+    @OncePerKey('digest', { within: '1h' }) async sendDigest(): Promise<void> {}
+  }
+
+  class UnservedHandlers {
+    @SubscribeMessage('reserve') @Locked('seat', HOLD) async reserve(): Promise<void> {}
   }
 
   test.each<[string, () => Promise<unknown>]>([
+    ['an interceptor on the handler', () => start([InterceptedHandler])],
     ['an interceptor on the class', () => start([InterceptedGateway])],
     [
       'a global interceptor',
@@ -142,13 +171,13 @@ describe('the startup warning', () => {
       'a request-scoped global interceptor',
       () => start([SeatGateway, { provide: APP_INTERCEPTOR, useClass: PassThrough, scope: Scope.REQUEST }]),
     ],
-    ['a gateway that reaches no lock', () => start([ChatGateway])],
-    ['an application without a gateway', () => start([])],
+    ['handlers that do not need the hook', () => start([ChatGateway])],
+    ['a class that is no gateway', () => start([UnservedHandlers])],
     ['requestScope: false', () => start([SeatGateway], [{ requestScope: false }])],
     [
       'a standalone application, which serves no gateway',
       async () => {
-        @Module({ imports: [LockModule.forRoot()], providers: [Seats, SeatGateway] })
+        @Module({ imports: [LockModule.forRoot()], providers: [SeatGateway] })
         class Worker {}
         closeLater(await NestFactory.createApplicationContext(Worker, { logger: false }));
       },
