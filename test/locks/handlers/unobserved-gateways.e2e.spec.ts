@@ -1,6 +1,6 @@
 /** From 12.8 on, `@nestjs/websockets` bypasses the request hook for a handler that has no interceptor. */
 // Under Jest, Nest 11.2.16 serves no gateway if another of its packages is the first to load the core.
-import '@nestjs/core';
+import { APP_INTERCEPTOR, ModuleRef, NestFactory } from '@nestjs/core';
 import { once } from 'node:events';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import {
@@ -11,11 +11,10 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
-import { APP_INTERCEPTOR, ModuleRef, NestFactory } from '@nestjs/core';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { LeaderOnly, Locked, LockModule, OncePerKey, type LockModuleOptions } from 'nestjs-interlock';
+import { LeaderOnly, Locked, LockModule, OncePerKey } from 'nestjs-interlock';
 import { Observable, of } from 'rxjs';
 import { WebSocket } from 'ws';
 import { passThroughInterceptor } from '../../support/apps/gateways.js';
@@ -55,7 +54,7 @@ class PassThrough {
 
 async function start(
   providers: Provider[],
-  options: LockModuleOptions[] = [{}],
+  options: Parameters<typeof LockModule.forRoot>[0][] = [{}],
   configure?: (app: INestApplication) => unknown,
 ): Promise<INestApplication> {
   const module = await Test.createTestingModule({
