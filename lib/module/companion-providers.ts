@@ -54,14 +54,13 @@ export function companionProviders(
   const providers: Provider[] = [
     {
       provide: Symbol.for('nestjs-interlock.handlers'),
-      inject: [ExternalContextCreator, ApplicationConfig, ModulesContainer, source, locks],
+      inject: [ExternalContextCreator, ModulesContainer, source, locks],
       useFactory: (
         creator: ExternalContextCreator,
-        config: ApplicationConfig,
         modules: ModulesContainer,
         settings: CompanionSettings,
         service: LockService,
-      ) => new HandlerHook(creator, config, new NestProviders(modules), scopedRequests(settings, service)),
+      ) => new HandlerHook(creator, new NestProviders(modules), scopedRequests(settings, service)),
     },
     {
       provide: Symbol.for('nestjs-interlock.gateway-filter'),

@@ -1,6 +1,6 @@
 /** Observes handlers, and opens their request scopes, by patching Nest's private InterceptorsConsumer. */
 import { type ExecutionContext, type NestInterceptor } from '@nestjs/common';
-import type { ApplicationConfig, ExternalContextCreator, ModulesContainer } from '@nestjs/core';
+import type { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { isObservable } from 'rxjs';
 import { tracksManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { confine } from '../../core/context/scope-storage.js';
@@ -25,7 +25,6 @@ import { nestLogSink } from '../logging/log-sink.js';
 import { PATCHES } from '../patching/patches.js';
 import { holdBackUndefined } from './rpc-replies.js';
 import { watchRpcServers } from './rpc-servers.js';
-import { unobservedGatewayWarnings } from './unobserved-gateways.js';
 
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');
 const OBSERVED = Symbol.for('nestjs-interlock.observed-context');
@@ -55,8 +54,6 @@ interface Consumer {
 
 /** The applications in which some lock module wants scopes for the `reachable` requests. */
 const selective = new WeakSet<ModulesContainer>();
-/** The applications whose gateways some lock module has checked. */
-const checked = new WeakSet<ModulesContainer>();
 /** The prototypes whose requests can reach any lock. They need a scope to find the transactions that helpers begin. */
 const lockUsers = new WeakSet<object>();
 /** The prototypes for which `lockUsers` has been determined. Any other may reach a lock. */
@@ -79,7 +76,6 @@ export class HandlerHook {
 
   constructor(
     private readonly creator: ExternalContextCreator,
-    private readonly config: ApplicationConfig,
     private readonly providers: NestProviders,
     private readonly scoped: ScopedRequests,
   ) {
@@ -96,7 +92,8 @@ export class HandlerHook {
    */
   onModuleInit(): void {
     this.install();
-    for (const warning of this.unobservedHandlerWarnings()) nestLogSink('LockService').warn(warning);
+    if (!this.hosts && !PATCHES.requests.isRefused && this.isNeeded)
+      nestLogSink('LockService').warn(UNSUPPORTED_NEST);
     const { modules } = this.providers;
     if (this.providers.decorated().some(({ prototype }) => hasPlacedJob(prototype)))
       for (const one of prototypesReaching('placed-job', modules)) if (one) jobCallers.add(one);
@@ -113,16 +110,6 @@ export class HandlerHook {
    */
   onApplicationBootstrap(): void {
     if (!this.hosts) this.install();
-  }
-
-  private *unobservedHandlerWarnings(): Iterable<string> {
-    const { providers } = this;
-    if (PATCHES.requests.isRefused || !this.isNeeded) return;
-    if (!this.hosts) yield UNSUPPORTED_NEST;
-    else if (!checked.has(providers.modules)) {
-      checked.add(providers.modules);
-      yield* unobservedGatewayWarnings(providers, this.config);
-    }
   }
 
   private get isNeeded(): boolean {

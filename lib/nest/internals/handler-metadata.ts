@@ -7,11 +7,6 @@ export function isHandlerMethod(method: unknown): boolean {
   return typeof method === 'function' && HANDLER_KEYS.some((key) => Reflect.hasMetadata(key, method));
 }
 
-/** Whether the method has `@SubscribeMessage`. */
-export function isGatewayHandler(method: object): boolean {
-  return Reflect.hasMetadata('websockets:message_mapping', method);
-}
-
 export function isSseHandler(method: object): boolean {
   return Reflect.getMetadata('__sse__', method) === true;
 }

@@ -23,6 +23,8 @@ export interface Transport {
   readonly features: readonly Feature[];
   /** Whether its handlers are declared as response streams, which end with their client. */
   readonly isStreaming?: boolean;
+  /** Whether Nest bypasses the request hook for a handler without an interceptor. */
+  readonly needsInterceptor?: boolean;
   /** Selects the client's input as the first parameter. */
   readonly input?: ParameterDecorator;
   route(name: string): MethodDecorator;

@@ -24,7 +24,7 @@ import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websock
 import { endWith, lastValueFrom, materialize, toArray } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Gate } from '../../support/gate.js';
-import { interceptIfRequired } from '../../support/apps/gateways.js';
+import { GATEWAYS_NEED_INTERCEPTOR } from '../../support/apps/gateways.js';
 import { freePort } from '../../support/network/ports.js';
 import { INPUT, type Call, type Server, type Transport } from './transport.js';
 
@@ -122,9 +122,10 @@ function gatewayCall(url: string, event: string): Call {
 export const GATEWAY: Transport = {
   name: 'a gateway',
   features: ['results', 'empty', 'values'],
+  needsInterceptor: GATEWAYS_NEED_INTERCEPTOR,
   input: MessageBody(),
   route: SubscribeMessage,
-  declare: (host) => (WebSocketGateway()(host), interceptIfRequired(host), { providers: [host] }),
+  declare: (host) => (WebSocketGateway()(host), { providers: [host] }),
   async start(module) {
     const app = module.createNestApplication(OPTIONS);
     await app.useWebSocketAdapter(new ReportingAdapter(app)).listen(0, '127.0.0.1');

@@ -2,12 +2,16 @@ import { createRequire } from 'node:module';
 import { UseInterceptors, type Type } from '@nestjs/common';
 
 const { version } = createRequire(import.meta.url)('@nestjs/websockets/package.json') as { version: string };
-const [major = 0, minor = 0] = version.split('.').map(Number);
 
-/** The decorator that the startup warning and `docs/operations/production.md` recommend. */
+/**
+ * Whether the installed Nest bypasses the request hook for a gateway handler without an interceptor.
+ * `docs/operations/production.md` lists the effects, and `unobserved-gateways.e2e` fails when this no longer holds.
+ */
+export const GATEWAYS_NEED_INTERCEPTOR = version.localeCompare('12.8', 'en', { numeric: true }) >= 0;
+
 export const passThroughInterceptor = UseInterceptors({ intercept: (_, next) => next.handle() });
 
-/** Follows that advice for all handlers, if the installed Nest needs it. `unobserved-gateways.e2e` tests the others. */
+/** Follows the manual's advice for those versions. */
 export function interceptIfRequired(gateway: Type): void {
-  if (major > 12 || (major === 12 && minor >= 8)) passThroughInterceptor(gateway);
+  if (GATEWAYS_NEED_INTERCEPTOR) passThroughInterceptor(gateway);
 }
