@@ -13,6 +13,7 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisQuorum } from '../support/servers/redis-quorum.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
+import { untilReady } from '../support/until.js';
 import { variants } from '../support/variants.js';
 import { runCli } from './run-cli.js';
 
@@ -79,5 +80,11 @@ it("lock observes the restart quarantine of Redlock, and then acquires an applic
   expect(refused).toMatchObject({ code: 75, notes: expect.stringContaining('may have lost its votes') });
   expect(refused.notes).not.toContain('--create');
   expect(await lock(url, '--ttl', '2s')).toMatchObject({ code: 0 });
+  // Uptime has whole seconds, so the next process may observe the quarantine for a second longer.
+  for (const server of quorum.servers)
+    await untilReady(
+      async () => Number(/uptime_in_seconds:(\d+)/.exec(String(await server.call('INFO')))?.[1]) > 2,
+      'the end of the quarantine',
+    );
   await expectSameLock(quorum.backend(), url, '--ttl', '2s');
 });
