@@ -5,6 +5,8 @@ import { mysql } from '../../../lib/backends/mysql/index.js';
 import { ProcedureCaller } from '../../../lib/backends/mysql/procedure-caller.js';
 import { isGrant, type Claim, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { Gate } from '../../support/gate.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
+import { MysqlProxyConnection } from '../../support/network/sql-protocol.js';
 import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
 import { MysqlWakeupFixture, NoPollingClock } from '../../support/backends/mysql-wakeup-fixture.js';
 import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
@@ -297,8 +299,10 @@ describe('after a server restart, which reuses connection IDs', () => {
   it('a release does not kill the query that has the old ID of a wake-up connection', async () => {
     const { server } = trial;
     if (!('restart' in server)) throw new Error('it cannot be restarted');
-    const { backend: holder } = await trial.connect();
-    const { backend: waiter } = await trial.connect();
+    await using proxy = await FaultProxy.to(server.port, Math.random, MysqlProxyConnection);
+    const url = server.url.replace(`:${server.port}/`, `:${proxy.port}/`);
+    const { backend: holder } = await trial.connect(mysql(url));
+    const { backend: waiter } = await trial.connect(mysql(url));
     const owner = (name: string): string => `trial~${name}-1`;
     const held = await granted(holder, trial.claim({ owner: owner('holder') }));
     const place = await busy(waiter, trial.claim({ owner: owner('waiter'), queue: true }));
@@ -306,6 +310,8 @@ describe('after a server restart, which reuses connection IDs', () => {
     const find = `SELECT id AS id FROM information_schema.processlist WHERE info LIKE '%until a lock comes free%' AND id <> CONNECTION_ID()`;
     await until(async () => (await server.query(find)).length === 1, 'the sleep');
     const [{ id: slept } = {}] = await server.query(find);
+    // The backends must not reconnect yet, or one of them could get the old ID itself.
+    await proxy.refuse();
     await server.restart();
     const theirs: Promise<unknown>[] = [];
     for (let id = 0; id < Number(slept); id = others.at(-1)?.threadId ?? 0) {
@@ -314,6 +320,7 @@ describe('after a server restart, which reuses connection IDs', () => {
       theirs.push(connection.query('SELECT SLEEP(1) AS ended').then(([rows]) => rows));
     }
     expect(others.map(({ threadId }) => threadId)).toContain(slept);
+    await proxy.accept();
     await until(
       () =>
         holder.release(held).then(
