@@ -106,7 +106,7 @@ export class RedisVoter implements Voter {
     });
     const ended = both.then(({ wasHeld }) => wasHeld);
     const vote = both.then((response) => response.vote);
-    this.abandonOnFailure(released, ended);
+    this.cleanUpOnFailure(released, ended);
     this.withdrawIfUnknown(attempt, vote);
     return { released: ended, vote };
   }
@@ -197,11 +197,18 @@ export class RedisVoter implements Voter {
 
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
     const args = [claim.owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
-    return this.end('release', claim, releaseScript, args, lingerMs > 0);
+    const send = (): Promise<boolean> => this.run('release', claim.key, releaseScript, args, isOne);
+    const ended = send();
+    // Abandoning would remove a vote that must linger, so that release is repeated instead.
+    this.cleanUpOnFailure(claim, ended, lingerMs > 0 ? send : undefined);
+    return ended;
   }
 
   abandon(claim: Claim): Promise<boolean> {
-    return this.end('abandon', claim, abandonScript, [claim.owner, this.channel, TOMBSTONE_TTL_MS], false);
+    const args = [claim.owner, this.channel, TOMBSTONE_TTL_MS];
+    const ended = this.run('abandon', claim.key, abandonScript, args, isOne);
+    this.cleanUpOnFailure(claim, ended);
+    return ended;
   }
 
   evict(key: string, owner?: string): Promise<boolean> {
@@ -239,23 +246,10 @@ export class RedisVoter implements Voter {
     await session?.connection.close();
   }
 
-  /** Releases or abandons a vote. After a failure, cleans up on reconnect unless the vote should linger. */
-  private end(
-    verb: string,
-    claim: Claim,
-    script: RedisScript,
-    args: string[],
-    lingers: boolean,
-  ): Promise<boolean> {
-    const ended = this.run(verb, claim.key, script, args, isOne);
-    if (lingers) ended.catch(() => undefined);
-    else this.abandonOnFailure(claim, ended);
-    return ended;
-  }
-
-  private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {
+  /** A node that missed the end of a claim would keep its vote for the whole TTL, so this cleans up on reconnect. */
+  private cleanUpOnFailure(claim: Claim, ended: Promise<boolean>, cleanUp = () => this.abandon(claim)): void {
     const { key, owner, ttlMs } = claim;
-    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.abandon(claim)));
+    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, cleanUp));
   }
 
   private get fenceTtl(): string {
