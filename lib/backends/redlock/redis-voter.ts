@@ -41,6 +41,8 @@ export class RedisVoter implements Voter {
   connectError: Error | undefined;
   private session: NodeSession | undefined;
   private readonly cleanups: PendingNodeCleanups;
+  /** Has its own limit, so that many of these cannot displace the other cleanups. */
+  private readonly lingeringReleases: PendingNodeCleanups;
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
   /** Caches the most recent key, which is often used again. */
@@ -48,10 +50,11 @@ export class RedisVoter implements Voter {
 
   constructor(
     public name: string,
-    clock: Clock,
+    private readonly clock: Clock,
     private readonly isFenced: boolean,
   ) {
     this.cleanups = new PendingNodeCleanups(clock);
+    this.lingeringReleases = new PendingNodeCleanups(clock);
   }
 
   get currentSession(): NodeSession | undefined {
@@ -66,6 +69,7 @@ export class RedisVoter implements Voter {
 
   onReconnect(): void {
     this.session?.quarantine.recheck();
+    this.lingeringReleases.retryAll();
     this.cleanups.retryAll();
   }
 
@@ -106,7 +110,7 @@ export class RedisVoter implements Voter {
     });
     const ended = both.then(({ wasHeld }) => wasHeld);
     const vote = both.then((response) => response.vote);
-    this.cleanUpOnFailure(released, ended);
+    this.abandonOnFailure(released, ended);
     this.withdrawIfUnknown(attempt, vote);
     return { released: ended, vote };
   }
@@ -196,18 +200,16 @@ export class RedisVoter implements Voter {
   }
 
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
-    const args = [claim.owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
-    const send = (): Promise<boolean> => this.run('release', claim.key, releaseScript, args, isOne);
-    const ended = send();
-    // Abandoning would remove a vote that must linger, so that release is repeated instead.
-    this.cleanUpOnFailure(claim, ended, lingerMs > 0 ? send : undefined);
+    const ended = this.sendRelease(claim, lingerMs, nextFence);
+    if (lingerMs > 0) this.repeatOnFailure(claim, ended, lingerMs);
+    else this.abandonOnFailure(claim, ended);
     return ended;
   }
 
   abandon(claim: Claim): Promise<boolean> {
     const args = [claim.owner, this.channel, TOMBSTONE_TTL_MS];
     const ended = this.run('abandon', claim.key, abandonScript, args, isOne);
-    this.cleanUpOnFailure(claim, ended);
+    this.abandonOnFailure(claim, ended);
     return ended;
   }
 
@@ -246,10 +248,27 @@ export class RedisVoter implements Voter {
     await session?.connection.close();
   }
 
-  /** A node that missed the end of a claim would keep its vote for the whole TTL, so this cleans up on reconnect. */
-  private cleanUpOnFailure(claim: Claim, ended: Promise<boolean>, cleanUp = () => this.abandon(claim)): void {
+  private sendRelease({ key, owner }: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
+    const args = [owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
+    return this.run('release', key, releaseScript, args, isOne);
+  }
+
+  /** A node that missed a lingering release would keep the vote for its TTL, so it gets the rest of the period later. */
+  private repeatOnFailure(claim: Claim, ended: Promise<boolean>, lingerMs: number): void {
     const { key, owner, ttlMs } = claim;
-    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, cleanUp));
+    const untilMs = this.clock.now() + lingerMs;
+    // At least 1 ms, because a release without a period hands the vote off, which needs a current token.
+    const repeat = (): Promise<boolean> =>
+      this.sendRelease(claim, Math.max(1, Math.ceil(untilMs - this.clock.now())), 0);
+    ended.catch(() => {
+      // A longer period would extend the vote, although its marker may have been cleared by then.
+      if (lingerMs < ttlMs) this.lingeringReleases.add(`${key} ${owner}`, ttlMs, repeat);
+    });
+  }
+
+  private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {
+    const { key, owner, ttlMs } = claim;
+    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.abandon(claim)));
   }
 
   private get fenceTtl(): string {

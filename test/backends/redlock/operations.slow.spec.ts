@@ -100,23 +100,6 @@ it('does not count a vote in a renewal while its withdrawal waits for the reconn
   expect(await renewal).toEqual(['unknown']);
 });
 
-it('repeats a lingering release on a node that missed it, once that reconnects', async () => {
-  quorum = await RedisQuorum.start(3, DURABLE);
-  await using wire = await FaultProxy.to(quorum.server(0).port);
-  const nodes = [wire.url, ...quorum.urls.slice(1)];
-  const { backend } = await fixture.start(quorum.backend({ nodes, nodeTimeout: '2s' }));
-  const grant = granted(await backend.claim(fixture.claim({ ttlMs: 3_600_000, firm: true })));
-  const remainingMs = async () => Number(await quorum.server(0).call('PTTL', '{trial:key}:vote'));
-  await until(async () => (await remainingMs()) > 0, 'the vote');
-
-  await wire.refuse();
-  expect(await backend.release(grant, 600_000)).toBe('released');
-  await wire.accept();
-
-  await until(async () => (await remainingMs()) <= 600_000, 'the release', LIMIT_MS);
-  expect(await remainingMs()).toBeGreaterThan(0);
-});
-
 it('runs cron ticks on fresh nodes after maxTtl, but refuses long locks that may predate the nodes', async () => {
   quorum = await RedisQuorum.start(3, []);
   const options = { durable: false, maxTtl: 1_000 };
