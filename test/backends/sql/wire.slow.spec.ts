@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
@@ -86,6 +87,8 @@ describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open
     const { backend: far } = await trial.connect(backend(wire.port));
     const grant = await granted(far, await known(far, 'trial:awaited'));
     const ear = listenTo(await busy(near, trial.claim({ key: 'trial:awaited', queue: true })));
+    // Within 1 ms of the grant, the release would try the fast path first.
+    await sleep(5);
     const before = wire.commands;
     expect(await far.release(grant)).toBe('released');
     expect(wire.commands - before).toBe(2);
