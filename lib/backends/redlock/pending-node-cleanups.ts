@@ -8,7 +8,7 @@ interface Cleanup {
   readonly run: () => Promise<unknown>;
 }
 
-/** Ends votes that a lost connection may have orphaned on one node. Beyond the limit, they are left to expire. */
+/** Removes votes that a lost connection may have orphaned on one node. Beyond the limit, they are left to expire. */
 export class PendingNodeCleanups {
   private readonly pending = new Map<string, Cleanup>();
 

@@ -41,8 +41,6 @@ export class RedisVoter implements Voter {
   connectError: Error | undefined;
   private session: NodeSession | undefined;
   private readonly cleanups: PendingNodeCleanups;
-  /** Has its own limit, so that many of these cannot displace the other cleanups. */
-  private readonly lingeringReleases: PendingNodeCleanups;
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
   /** Caches the most recent key, which is often used again. */
@@ -50,11 +48,10 @@ export class RedisVoter implements Voter {
 
   constructor(
     public name: string,
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly isFenced: boolean,
   ) {
     this.cleanups = new PendingNodeCleanups(clock);
-    this.lingeringReleases = new PendingNodeCleanups(clock);
   }
 
   get currentSession(): NodeSession | undefined {
@@ -69,7 +66,6 @@ export class RedisVoter implements Voter {
 
   onReconnect(): void {
     this.session?.quarantine.recheck();
-    this.lingeringReleases.retryAll();
     this.cleanups.retryAll();
   }
 
@@ -200,17 +196,12 @@ export class RedisVoter implements Voter {
   }
 
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
-    const ended = this.sendRelease(claim, lingerMs, nextFence);
-    if (lingerMs > 0) this.repeatOnFailure(claim, ended, lingerMs);
-    else this.abandonOnFailure(claim, ended);
-    return ended;
+    const args = [claim.owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
+    return this.end('release', claim, releaseScript, args, lingerMs > 0);
   }
 
   abandon(claim: Claim): Promise<boolean> {
-    const args = [claim.owner, this.channel, TOMBSTONE_TTL_MS];
-    const ended = this.run('abandon', claim.key, abandonScript, args, isOne);
-    this.abandonOnFailure(claim, ended);
-    return ended;
+    return this.end('abandon', claim, abandonScript, [claim.owner, this.channel, TOMBSTONE_TTL_MS], false);
   }
 
   evict(key: string, owner?: string): Promise<boolean> {
@@ -248,22 +239,18 @@ export class RedisVoter implements Voter {
     await session?.connection.close();
   }
 
-  private sendRelease({ key, owner }: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
-    const args = [owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
-    return this.run('release', key, releaseScript, args, isOne);
-  }
-
-  /** A node that missed a lingering release would keep the vote for its TTL, so it gets the rest of the period later. */
-  private repeatOnFailure(claim: Claim, ended: Promise<boolean>, lingerMs: number): void {
-    const { key, owner, ttlMs } = claim;
-    const untilMs = this.clock.now() + lingerMs;
-    // At least 1 ms, because a release without a period hands the vote off, which needs a current token.
-    const repeat = (): Promise<boolean> =>
-      this.sendRelease(claim, Math.max(1, Math.ceil(untilMs - this.clock.now())), 0);
-    ended.catch(() => {
-      // A longer period would extend the vote, although its marker may have been cleared by then.
-      if (lingerMs < ttlMs) this.lingeringReleases.add(`${key} ${owner}`, ttlMs, repeat);
-    });
+  /** Releases or abandons a vote. After a failure, cleans up on reconnect unless the vote should linger. */
+  private end(
+    verb: string,
+    claim: Claim,
+    script: RedisScript,
+    args: string[],
+    lingers: boolean,
+  ): Promise<boolean> {
+    const ended = this.run(verb, claim.key, script, args, isOne);
+    if (lingers) ended.catch(() => undefined);
+    else this.abandonOnFailure(claim, ended);
+    return ended;
   }
 
   private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {

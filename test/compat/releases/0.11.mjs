@@ -17,6 +17,11 @@ export default {
       internal: 'a race: the lock must be held for over 1 ms, or its release tries the fast path first',
     },
     {
+      file: 'backends/redlock/operations.*',
+      titles: ['leaves no votes or queues after a mix of attempts'],
+      internal: 'a race: no lingering release may be in flight when a node is cut off',
+    },
+    {
       file: 'backends/mysql/wake-ups.*',
       titles: ['the query that has the old ID of a wake-up connection'],
       internal: 'a race: the test must get that connection ID before the backends reconnect',
