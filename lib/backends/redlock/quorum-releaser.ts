@@ -7,16 +7,26 @@ const isYes = (response: boolean): boolean => response;
 
 /** Releases, abandons and evicts locks. Sends to all nodes and completes on a majority; the rest catch up later. */
 export class QuorumReleaser {
+  /** The responses to a release that missed the quorum. A node that released its vote then has none when the core retries. */
+  private readonly unconfirmed = new WeakMap<Claim, readonly (boolean | undefined)[]>();
+
   constructor(private readonly context: QuorumContext) {}
 
-  /** @param send sends the release to a node, or returns the one already in flight */
+  /**
+   * @param send sends the release to a node, or returns the one already in flight
+   * @param lingers true if the votes stay. A retry then asks every node again, because a vote may be gone by then.
+   */
   async release(
-    { key }: Claim,
+    claim: Claim,
     send: (voter: Voter, index: number) => Promise<boolean> | undefined,
+    lingers = false,
   ): Promise<'released' | 'gone'> {
     const { majority, voters } = this.context.quorum;
     const request = new QuorumRequest<boolean>(this.context);
-    return request.broadcast(send, (responses) => {
+    const earlier = this.unconfirmed.get(claim);
+    const sendUnlessReleased: typeof send = (voter, index) =>
+      earlier?.[index] ? Promise.resolve(true) : send(voter, index);
+    return request.broadcast(sendUnlessReleased, (responses) => {
       const held = responses.count(isYes);
       const notHeld = responses.count((response) => !response);
       if (held >= majority) return 'released';
@@ -24,7 +34,8 @@ export class QuorumReleaser {
       if (!responses.isOver) return undefined;
       // The unresponsive nodes may have held the owner's other votes.
       if (held + notHeld >= majority) return 'released';
-      throw noQuorum(`release ${key}`, request, describeResult);
+      if (!lingers) this.unconfirmed.set(claim, request.responses);
+      throw noQuorum(`release ${claim.key}`, request, describeResult);
     });
   }
 

@@ -41,6 +41,8 @@ export class RedisVoter implements Voter {
   connectError: Error | undefined;
   private session: NodeSession | undefined;
   private readonly cleanups: PendingNodeCleanups;
+  /** Claims whose vote a cleanup removed. The core may still repeat their release, which must not report a loss. */
+  private readonly cleanedUp = new WeakSet<Claim>();
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
   /** Caches the most recent key, which is often used again. */
@@ -197,11 +199,15 @@ export class RedisVoter implements Voter {
 
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
     const args = [claim.owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
-    return this.end('release', claim, releaseScript, args, lingerMs > 0);
+    const wasHeld = (reply: unknown): boolean => isOne(reply) || this.cleanedUp.has(claim);
+    const ended = this.run('release', claim.key, releaseScript, args, wasHeld);
+    if (lingerMs > 0) ended.catch(() => undefined);
+    else this.abandonOnFailure(claim, ended);
+    return ended;
   }
 
   abandon(claim: Claim): Promise<boolean> {
-    return this.end('abandon', claim, abandonScript, [claim.owner, this.channel, TOMBSTONE_TTL_MS], false);
+    return this.sendAbandon(claim, isOne);
   }
 
   evict(key: string, owner?: string): Promise<boolean> {
@@ -239,23 +245,25 @@ export class RedisVoter implements Voter {
     await session?.connection.close();
   }
 
-  /** Releases or abandons a vote. After a failure, cleans up on reconnect unless the vote should linger. */
-  private end(
-    verb: string,
-    claim: Claim,
-    script: RedisScript,
-    args: string[],
-    lingers: boolean,
-  ): Promise<boolean> {
-    const ended = this.run(verb, claim.key, script, args, isOne);
-    if (lingers) ended.catch(() => undefined);
-    else this.abandonOnFailure(claim, ended);
+  private sendAbandon(claim: Claim, parse: (reply: unknown) => boolean): Promise<boolean> {
+    const args = [claim.owner, this.channel, TOMBSTONE_TTL_MS];
+    const ended = this.run('abandon', claim.key, abandonScript, args, parse);
+    this.abandonOnFailure(claim, ended);
     return ended;
   }
 
+  /** Removes the vote after the next reconnect. Not for a vote that should linger. */
   private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {
     const { key, owner, ttlMs } = claim;
-    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.abandon(claim)));
+    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.cleanUp(claim)));
+  }
+
+  private cleanUp(claim: Claim): Promise<boolean> {
+    // The reply to a repeated release can be in the same packet, and is then parsed before any promise callback runs.
+    return this.sendAbandon(claim, (reply) => {
+      if (isOne(reply)) this.cleanedUp.add(claim);
+      return isOne(reply);
+    });
   }
 
   private get fenceTtl(): string {

@@ -19,7 +19,7 @@ export default {
     {
       file: 'backends/redlock/operations.*',
       titles: ['leaves no votes or queues after a mix of attempts'],
-      internal: 'a race: no lingering release may be in flight when a node is cut off',
+      internal: 'a race with a limit of every release: a node that misses a lingering release keeps its vote',
     },
     {
       file: 'backends/mysql/wake-ups.*',
