@@ -41,7 +41,6 @@ export class RedisVoter implements Voter {
   connectError: Error | undefined;
   private session: NodeSession | undefined;
   private readonly cleanups: PendingNodeCleanups;
-  /** Claims whose vote a cleanup removed. The core may still repeat their release, which must not report a loss. */
   private readonly cleanedUp = new WeakSet<Claim>();
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
@@ -199,15 +198,15 @@ export class RedisVoter implements Voter {
 
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean> {
     const args = [claim.owner, this.channel, String(lingerMs), String(nextFence), this.fenceTtl];
-    const wasHeld = (reply: unknown): boolean => isOne(reply) || this.cleanedUp.has(claim);
-    const ended = this.run('release', claim.key, releaseScript, args, wasHeld);
-    if (lingerMs > 0) ended.catch(() => undefined);
-    else this.abandonOnFailure(claim, ended);
-    return ended;
+    return this.end('release', claim, releaseScript, args, lingerMs > 0);
   }
 
   abandon(claim: Claim): Promise<boolean> {
-    return this.sendAbandon(claim, isOne);
+    return this.end('abandon', claim, abandonScript, [claim.owner, this.channel, TOMBSTONE_TTL_MS], false);
+  }
+
+  hasCleanedUp(claim: Claim): boolean {
+    return this.cleanedUp.has(claim);
   }
 
   evict(key: string, owner?: string): Promise<boolean> {
@@ -245,25 +244,26 @@ export class RedisVoter implements Voter {
     await session?.connection.close();
   }
 
-  private sendAbandon(claim: Claim, parse: (reply: unknown) => boolean): Promise<boolean> {
-    const args = [claim.owner, this.channel, TOMBSTONE_TTL_MS];
-    const ended = this.run('abandon', claim.key, abandonScript, args, parse);
-    this.abandonOnFailure(claim, ended);
+  /** Releases or abandons a vote. After a failure, cleans up on reconnect unless the vote should linger. */
+  private end(
+    verb: string,
+    claim: Claim,
+    script: RedisScript,
+    args: string[],
+    lingers: boolean,
+  ): Promise<boolean> {
+    const ended = this.run(verb, claim.key, script, args, isOne);
+    if (lingers) ended.catch(() => undefined);
+    else this.abandonOnFailure(claim, ended);
     return ended;
   }
 
-  /** Removes the vote after the next reconnect. Not for a vote that should linger. */
   private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {
     const { key, owner, ttlMs } = claim;
-    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.cleanUp(claim)));
-  }
-
-  private cleanUp(claim: Claim): Promise<boolean> {
-    // The reply to a repeated release can be in the same packet, and is then parsed before any promise callback runs.
-    return this.sendAbandon(claim, (reply) => {
-      if (isOne(reply)) this.cleanedUp.add(claim);
-      return isOne(reply);
-    });
+    const cleanUp = async (): Promise<void> => {
+      if (await this.abandon(claim)) this.cleanedUp.add(claim);
+    };
+    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, cleanUp));
   }
 
   private get fenceTtl(): string {

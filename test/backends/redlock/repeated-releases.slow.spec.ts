@@ -41,11 +41,24 @@ describe('a release that is repeated because a majority was disconnected', () =>
     await until(async () => (await nodesThatAre('down')) === cut.length, 'the outage');
   }
 
+  it('returns gone if the holder had one vote and only one other node is back', async () => {
+    for (const nth of [1, 2]) await quorum.server(nth).call('DEL', VOTE);
+    await disconnect([1, 2]);
+    await expect(backend.release(grant)).rejects.toMatchObject({ certainty: 'denied' });
+    await wires[1]!.accept();
+    await until(async () => (await nodesThatAre('up')) === 2, 'a majority');
+    expect(await backend.release(grant)).toBe('gone');
+  });
+
   it('does not confirm a lingering vote that has been removed since', async () => {
     await disconnect([1, 2]);
     await expect(backend.release(grant, 60_000)).rejects.toMatchObject({ certainty: 'denied' });
-    for (const nth of NODES) await quorum.server(nth).call('DEL', VOTE);
+    await wires[0]!.refuse();
     await wires[1]!.accept();
+    await until(async () => (await backend.nodes())[1]!.state === 'up', 'the second node');
+    await expect(backend.release(grant, 60_000)).rejects.toMatchObject({ code: 'BACKEND_NO_QUORUM' });
+    for (const nth of NODES) await quorum.server(nth).call('DEL', VOTE);
+    await wires[0]!.accept();
     await until(async () => (await nodesThatAre('up')) === 2, 'a majority');
     expect(await backend.release(grant, 60_000)).toBe('gone');
   });
