@@ -147,7 +147,7 @@ export class QuorumBackend implements LockBackend {
     renewer.end(claim.owner);
     const nextFence = acquirer.fenceAfter(grant);
     const send = (): Promise<'released' | 'gone'> =>
-      releaser.release(claim, (voter) => voter.release(claim, lingerMs, nextFence), lingerMs > 0);
+      releaser.release(claim, (voter) => voter.release(claim, lingerMs, nextFence));
     return followed && lingerMs === 0 ? this.releases.defer(claim, send) : send();
   }
 

@@ -7,19 +7,12 @@ const isYes = (response: boolean): boolean => response;
 
 /** Releases, abandons and evicts locks. Sends to all nodes and completes on a majority; the rest catch up later. */
 export class QuorumReleaser {
-  /** For each release that missed the quorum, the nodes that have released their vote. */
-  private readonly unconfirmed = new WeakMap<Claim, readonly Voter[]>();
-
   constructor(private readonly context: QuorumContext) {}
 
-  /**
-   * @param send sends the release to a node, or returns the one already in flight
-   * @param lingers true if the votes must stay, so that only the latest responses can confirm them
-   */
+  /** @param send sends the release to a node, or returns the one already in flight */
   async release(
-    claim: Claim,
+    { key }: Claim,
     send: (voter: Voter, index: number) => Promise<boolean> | undefined,
-    lingers = false,
   ): Promise<'released' | 'gone'> {
     const { majority, voters } = this.context.quorum;
     const request = new QuorumRequest<boolean>(this.context);
@@ -27,22 +20,12 @@ export class QuorumReleaser {
       const held = responses.count(isYes);
       const notHeld = responses.count((response) => !response);
       if (held >= majority) return 'released';
-      // A retry misses the votes that this process has removed since its first attempt. A majority of them rules out a loss.
-      if (notHeld > voters.length - majority)
-        return this.releasedBy(claim, request).length >= majority ? 'released' : 'gone';
+      if (notHeld > voters.length - majority) return 'gone';
       if (!responses.isOver) return undefined;
       // The unresponsive nodes may have held the owner's other votes.
       if (held + notHeld >= majority) return 'released';
-      if (!lingers) this.unconfirmed.set(claim, this.releasedBy(claim, request));
-      throw noQuorum(`release ${claim.key}`, request, describeResult);
+      throw noQuorum(`release ${key}`, request, describeResult);
     });
-  }
-
-  private releasedBy(claim: Claim, { responses }: QuorumRequest<boolean>): readonly Voter[] {
-    const earlier = this.unconfirmed.get(claim);
-    return this.context.quorum.voters.filter(
-      (voter, index) => responses[index] || earlier?.includes(voter) || voter.hasCleanedUp(claim),
-    );
   }
 
   /** Makes a majority refuse the owner, so that it can never acquire the lock. */

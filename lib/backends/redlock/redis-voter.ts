@@ -41,7 +41,6 @@ export class RedisVoter implements Voter {
   connectError: Error | undefined;
   private session: NodeSession | undefined;
   private readonly cleanups: PendingNodeCleanups;
-  private readonly cleanedUp = new WeakSet<Claim>();
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
   /** Caches the most recent key, which is often used again. */
@@ -205,10 +204,6 @@ export class RedisVoter implements Voter {
     return this.end('abandon', claim, abandonScript, [claim.owner, this.channel, TOMBSTONE_TTL_MS], false);
   }
 
-  hasCleanedUp(claim: Claim): boolean {
-    return this.cleanedUp.has(claim);
-  }
-
   evict(key: string, owner?: string): Promise<boolean> {
     return this.run('evict', key, evictScript, owner === undefined ? [] : [owner], isOne);
   }
@@ -260,10 +255,7 @@ export class RedisVoter implements Voter {
 
   private abandonOnFailure(claim: Claim, ended: Promise<boolean>): void {
     const { key, owner, ttlMs } = claim;
-    const cleanUp = async (): Promise<void> => {
-      if (await this.abandon(claim)) this.cleanedUp.add(claim);
-    };
-    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, cleanUp));
+    ended.catch(() => this.cleanups.add(`${key} ${owner}`, ttlMs, () => this.abandon(claim)));
   }
 
   private get fenceTtl(): string {

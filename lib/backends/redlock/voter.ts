@@ -80,8 +80,6 @@ export interface Voter {
     ticket: string | undefined,
   ): ReleaseAndVote;
   abandon(claim: Claim): Promise<boolean>;
-  /** True if the claim still held the vote when a reconnect cleaned up after its failed release. */
-  hasCleanedUp(claim: Claim): boolean;
   /** @param owner leaves the vote of any other owner */
   evict(key: string, owner?: string): Promise<boolean>;
   /** Runs a script that is not about a vote. */

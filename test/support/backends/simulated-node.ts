@@ -356,11 +356,6 @@ export class SimulatedVoter implements Voter {
     return this.call(() => this.node.abandon(claim));
   }
 
-  /** A simulated connection does not clean up after a failed release. */
-  hasCleanedUp(): boolean {
-    return false;
-  }
-
   evict(key: string, owner?: string): Promise<boolean> {
     return this.call(() => this.node.evict(key, owner));
   }
