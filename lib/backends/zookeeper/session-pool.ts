@@ -1,6 +1,7 @@
 /** Opens and shares ZooKeeper sessions whose timeouts match the lock TTLs. */
 import type { Timer } from '../../common/time/clock.js';
 import type { BackendContext, Claim, Grant, PendingClaim } from '../../spi/lock-backend.js';
+import type { ClaimState } from './claim-state.js';
 import type { Host } from './client/connection.js';
 import { OPEN_ACL, CREATOR_ACL, type Acl } from './client/requests.js';
 import { Session } from './client/session.js';
@@ -100,9 +101,18 @@ export class SessionPool {
     this.watchIdle();
   }
 
-  /** The session that tracks the claim. */
-  of(claim: Claim): PooledSession | undefined {
-    for (const pooled of this.open) if (pooled.registry.find(claim)) return pooled;
+  /** The session that tracks the claim. Two do after a move between them whose outcome is unknown. */
+  of(claim: Claim, except?: PooledSession): PooledSession | undefined {
+    for (const pooled of this.open) if (pooled !== except && pooled.registry.find(claim)) return pooled;
+    return undefined;
+  }
+
+  /** Returns the claim's ended state while its removal is pending in any session. */
+  findEnding(claim: Claim): ClaimState | undefined {
+    for (const { registry } of this.open) {
+      const state = registry.findEnding(claim);
+      if (state) return state;
+    }
     return undefined;
   }
 

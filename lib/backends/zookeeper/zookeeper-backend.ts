@@ -88,10 +88,10 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
           part.map(({ grant }) => grant),
           ({ claim }) => pool.isTooLong(claim.ttlMs),
         );
-        for (const [at, { index, leave }] of part.entries()) {
+        for (const [at, { index, grant, leave }] of part.entries()) {
           const outcome = responses[at] ?? 'unknown';
-          outcomes[index] = outcome;
           if (outcome === 'renewed') leave(pooled);
+          outcomes[index] = outcome === 'gone' ? await this.renewIfMoved(pool, pooled, grant) : outcome;
         }
       });
       return outcomesAfter(renewals, outcomes);
@@ -149,7 +149,16 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
       if (!modes.includes(claim.mode))
         throw new BackendError(`This backend does not support ${claim.mode} locks. ${whyNoOthers}`, 'denied');
       let { registry } = pool.of(claim) ?? (await pool.sessionFor(claim.ttlMs));
-      while (!registry.accepts(claim)) ({ registry } = await pool.sessionFor(claim.ttlMs));
+      while (!registry.accepts(claim) || pool.findEnding(claim)) {
+        // The removal of an earlier attempt finds its nodes by their owner, so it would also delete a new one.
+        await pool
+          .findEnding(claim)
+          ?.end()
+          .catch((error: unknown) => {
+            throw this.errorOf(what, error, true);
+          });
+        ({ registry } = pool.of(claim) ?? (await pool.sessionFor(claim.ttlMs)));
+      }
       if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
       const state = registry.getOrCreate(claim);
       try {
@@ -169,6 +178,15 @@ export class ZookeeperBackend extends ConnectedBackend<SessionPool> implements L
           execute: (what, work) => this.execute(what, (pool) => work(pool.documents)),
         }),
     };
+  }
+
+  /** A node is also gone from its session if an extension has moved it to another, and its response was lost. */
+  private async renewIfMoved(pool: SessionPool, from: PooledSession, grant: Grant): Promise<RenewOutcome> {
+    const state = from.registry.find(grant.claim);
+    if (!state || !pool.of(grant.claim, from)) return 'gone';
+    from.registry.forget(state);
+    const [outcome = 'unknown'] = await this.renew([grant]).catch(() => []);
+    return outcome;
   }
 
   protected disconnect(pool: SessionPool): Promise<void> {

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { isGrant, type Grant, type PendingClaim } from '../../../lib/spi/lock-backend.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
@@ -58,6 +58,42 @@ describe('when the response is lost', () => {
     expect(await backend.renew([longer])).toEqual(['renewed']);
     expect(await backend.release(longer)).toBe('released');
     expect(await fixture.nodes()).toEqual([]);
+  });
+
+  it.each([
+    ['a new session', 50_000],
+    ['the first session', 29_000],
+  ])('to an extension that moves a lock into %s, it is renewed with its former TTL', async (_, ttlMs) => {
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim({ ttlMs: 10_000 })));
+    const longer = { ...grant, claim: { ...grant.claim, ttlMs } };
+    proxy.loseReply(isReplacement);
+    expect(await failureOf(backend.renew([longer]))).toMatchObject({ certainty: 'unknown' });
+    for (let nth = 0; nth < 2; nth++) expect(await backend.renew([grant])).toEqual(['renewed']);
+    expect(await backend.release(grant)).toBe('released');
+    expect(await fixture.nodes()).toEqual([]);
+  });
+
+  it('to a claim that expires before its retry, the cleanup leaves the node of the retry', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    const [{ backend, proxy }, rival] = [await fixture.client(), await fixture.client()];
+    const claim = fixture.claim({ ttlMs: 30_000, queue: true });
+    proxy.loseReply(([name]) => name === 'create');
+    // The cleanup begins with a transaction, and then lists the nodes of the claim.
+    const cleanup = proxy.holdReply(([name]) => name === 'multi');
+    expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
+    await rival.backend.evict(fixture.key);
+    await cleanup.arrived;
+
+    const retry = backend.claim(claim);
+    await nextTurn();
+    cleanup.release();
+    const grant = granted(await retry);
+
+    // Each is a round trip in the same session, so the requests of the cleanup have ended after them.
+    for (let nth = 0; nth < 3; nth++) expect(await backend.renew([grant])).toEqual(['renewed']);
+    expect(isGrant(await rival.backend.claim(fixture.claim()))).toBe(false);
   });
 
   it('to a claim beyond the longest session, its lease counts from the retry', async () => {
