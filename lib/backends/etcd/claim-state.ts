@@ -21,6 +21,10 @@ export class ClaimState extends TrackedClaim<ClaimHost> {
   inheritedLease: string | undefined;
   /** Tracked only so that its entry expires. */
   isOrphan = false;
+  /** An extension with an unknown outcome may have moved the entry to another lease. */
+  mayHaveMoved = false;
+  /** The entry is gone or no longer belongs to the claim, so its end deletes nothing. */
+  private isDetached = false;
   /** Number of attempts so far. One that timed out for its caller may still be running. */
   private attempts = 0;
   /** A claim that does not wait joins a non-empty queue only after a read showed room for it. */
@@ -121,7 +125,8 @@ export class ClaimState extends TrackedClaim<ClaimHost> {
 
   private async finish(): Promise<boolean> {
     try {
-      const wasThere = await this.writer.remove();
+      if (this.isDetached) await this.writer.invalidateRequests();
+      const wasThere = !this.isDetached && (await this.writer.remove());
       this.dispose();
       return wasThere;
     } finally {
@@ -129,12 +134,16 @@ export class ClaimState extends TrackedClaim<ClaimHost> {
     }
   }
 
-  /** Ends the claim without a deletion, because the entry is gone or no longer belongs to it. */
+  /**
+   * Ends the claim without a deletion, because the entry is gone or no longer belongs to it. A request with an unknown
+   * outcome could create the entry again, so such a claim stays tracked until {@link end} has invalidated it.
+   */
   detach(): void {
     this.state = 'ended';
+    this.isDetached = true;
     this.waker.close();
     this.watcher.stop();
-    this.dispose();
+    if (this.writer.isSettled) this.dispose();
   }
 
   private dispose(): void {

@@ -35,7 +35,7 @@ export class GrantManager {
     for (const [index, grant] of grants.entries()) {
       const state = this.registry.find(grant.claim);
       const entry = state?.held;
-      if (state && entry?.ttlMs === grant.claim.ttlMs && !state.lease?.hasEnded)
+      if (state && entry?.ttlMs === grant.claim.ttlMs && !state.lease?.hasEnded && !state.mayHaveMoved)
         held.push({ index, grant, state, entry });
       else others.push(this.adopt(grant).then((outcome) => void (outcomes[index] = outcome)));
     }
@@ -50,7 +50,7 @@ export class GrantManager {
     const state = this.registry.find(claim);
     if (state?.held && lingerMs === 0 && (await state.end())) return true;
     const entry = await this.remove(claim, lingerMs);
-    if (state?.held) state.detach();
+    if (state && !state.hasEnded) state.detach();
     const lease = entry && dedicatedLeaseOf(entry);
     if (lease !== undefined && lease !== state?.lease?.id) this.registry.leases.revoke(lease);
     return entry !== undefined;
@@ -153,7 +153,11 @@ export class GrantManager {
     const { leases } = this.registry;
     const lease = await leases.for(claim.ttlMs);
     await lease.cover(claim.ttlMs);
-    const moved = await this.move(entry, lease, claim.ttlMs, lease.isShared ? undefined : 'lasting');
+    const timed = lease.isShared ? undefined : 'lasting';
+    const moved = await this.move(entry, lease, claim.ttlMs, timed).catch((error: unknown) => {
+      if (tracked) tracked.mayHaveMoved = true;
+      throw error;
+    });
     if (!moved) return 'unknown';
     // It expired here meanwhile, and that removal also matches a moved entry in the same lease.
     if (tracked?.hasEnded && tracked.writer.entry?.lease === lease.id) return 'unknown';
@@ -162,6 +166,7 @@ export class GrantManager {
     if (entry.lease !== state.lease?.id) state.inheritedLease ??= dedicatedLeaseOf(entry);
     leases.discard(state.lease);
     state.lease = lease;
+    state.mayHaveMoved = false;
     state.hold(moved, claim.ttlMs);
     return 'renewed';
   }

@@ -86,11 +86,10 @@ export class QueueEntryWriter {
   async remove(): Promise<boolean> {
     if (this.inFlight > 0) await this.awaitResponses();
     const { entry, name } = this;
-    const { epochKey, queues } = this.host;
+    const { queues } = this.host;
     if (!this.isSettled && name !== undefined) {
       this.hasUnknownOutcome = true;
-      // Prevents a request already sent from being applied later.
-      if (this.inFlight > 0 || this.lostAtEpoch === epochKey.revision) await epochKey.advance();
+      await this.invalidateRequests();
       const own = { name: queues.names.of(this.key, name) };
       if (!entry || entry.name === own.name) return queues.remove(own, entry?.lease);
       await queues.remove(own);
@@ -98,6 +97,12 @@ export class QueueEntryWriter {
     if (!entry || !(await queues.removeOwn(entry))) return false;
     this.recycleName(entry);
     return true;
+  }
+
+  /** Prevents a request already sent from being applied later. */
+  async invalidateRequests(): Promise<void> {
+    const { epochKey } = this.host;
+    if (this.inFlight > 0 || this.lostAtEpoch === epochKey.revision) await epochKey.advance();
   }
 
   /** Advancing the epoch makes every claim of the process start again, so frequent aborts would starve the others. */

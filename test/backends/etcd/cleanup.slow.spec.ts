@@ -4,6 +4,7 @@ import { isGrant, type Claim, type Grant } from '../../../lib/spi/lock-backend.j
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
+import { Gate } from '../../support/gate.js';
 import { until } from '../../support/until.js';
 import { variants } from '../../support/variants.js';
 import { failWith, intercept, pauseAfter, stopClock } from './interception.js';
@@ -130,6 +131,73 @@ describe('after an unknown outcome', () => {
     await busy(backend, claim);
     await backend.release(grant);
     await deliver();
+    expect(await fixture.entries()).toEqual([]);
+  });
+
+  describe('a delayed claim does not revive the lock that its retry acquired', () => {
+    async function acquireWithRetry(fixture: EtcdFixture) {
+      const { backend } = await fixture.client();
+      await backend.release(await granted(backend, fixture.claim()));
+      let deliver!: () => Promise<object>;
+      intercept('KV/Txn', (send) => {
+        deliver = send;
+        return failWith(TIMED_OUT);
+      });
+      const claim = fixture.claim();
+      await failureOf(backend.claim(claim));
+      return { backend, grant: await granted(backend, claim), deliver };
+    }
+
+    it('after its minHold', async () => {
+      await using fixture = new EtcdFixture(server);
+      const { backend, grant, deliver } = await acquireWithRetry(fixture);
+      await backend.release(grant, HOUR_MS);
+      await backend.abandon(grant.claim);
+      expect((await backend.inspect(fixture.key))?.holders).toMatchObject([{ state: 'lingering' }]);
+      await backend.evict(fixture.key);
+      await deliver();
+      expect(await fixture.entries()).toEqual([]);
+    });
+
+    it('after a forced release', async () => {
+      await using fixture = new EtcdFixture(server);
+      const { backend, grant, deliver } = await acquireWithRetry(fixture);
+      await backend.evict(fixture.key);
+      expect(await backend.renew([grant])).toEqual(['gone']);
+      await backend.abandon(grant.claim);
+      await deliver();
+      expect(await fixture.entries()).toEqual([]);
+    });
+  });
+
+  it('a claim that is still in flight at the release does not end its minHold', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    await backend.release(await granted(backend, fixture.claim()));
+    const [sent, delivered] = [new Gate(), new Gate()];
+    intercept('KV/Txn', async (send) => {
+      sent.open();
+      await delivered.opened;
+      return send();
+    });
+    const claim = fixture.claim();
+    const first = failureOf(backend.claim(claim));
+    await sent.opened;
+    await backend.release(await granted(backend, claim), HOUR_MS);
+    delivered.open();
+    await first;
+    await backend.abandon(claim);
+    expect((await backend.inspect(fixture.key))?.holders).toMatchObject([{ state: 'lingering' }]);
+  });
+
+  it('a lock whose extension was applied is renewed with its former TTL', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = await granted(backend, fixture.claim());
+    intercept('KV/Txn', (send) => send().then(() => failWith(TIMED_OUT)));
+    await failureOf(backend.renew([withTtl(grant, 50_000)]));
+    for (let nth = 0; nth < 2; nth++) expect(await backend.renew([grant])).toEqual(['renewed']);
+    expect(await backend.release(grant)).toBe('released');
     expect(await fixture.entries()).toEqual([]);
   });
 
