@@ -383,6 +383,63 @@ it('a release with a non-retryable error fails at once, and is not sent again', 
   expect(count(rig.backend, 'release')).toBe(1);
 });
 
+describe('after a retried acquisition', () => {
+  /** Acquires with a second request, and then lets every release fail with `error` until `recover` is called. */
+  async function holdWithFailingRelease(error: Error, minHold: number) {
+    const claims: Claim[] = [];
+    let isDown = true;
+    const rig = setUp({
+      plan: { method: 'claim', call: 1, fault: 'after' },
+      between: (inner) =>
+        changed(inner, {
+          claim(claim) {
+            claims.push(claim);
+            return inner.claim(claim);
+          },
+          release: (...args) => (isDown ? Promise.reject(error) : inner.release(...args)),
+        }),
+    });
+    const lease = await rig.within(1_000, rig.locks.acquire('k', { ttl: '20s', minHold }));
+    await rig.failure(2_000, lease.release());
+    return { rig, other: rig.replica().locks, claim: claims[0]!, recover: () => void (isDown = false) };
+  }
+
+  it('a release that is confirmed only in the background keeps the key for its minHold', async () => {
+    const { rig, other, recover } = await holdWithFailingRelease(new Error('no response'), 20_000);
+    await rig.clock.advance(1_000);
+    expect(await other.tryAcquire('k')).toBeNull();
+    recover();
+    await rig.clock.advance(15_000);
+    expect((await other.inspect('k'))?.holders).toMatchObject([{ state: 'lingering' }]);
+    await rig.clock.advance(5_000);
+  });
+
+  it('a release that fails for good leaves a key with minHold to its ttl', async () => {
+    const error = new BackendError('permission denied', 'denied', { isFinal: true });
+    const { rig, other } = await holdWithFailingRelease(error, 20_000);
+    await rig.clock.advance(5_000);
+    expect(await other.tryAcquire('k')).toBeNull();
+    await rig.clock.advance(15_000);
+  });
+
+  it('a release that fails for good still frees a key without minHold', async () => {
+    const error = new BackendError('permission denied', 'denied', { isFinal: true });
+    const { rig, other } = await holdWithFailingRelease(error, 0);
+    await rig.clock.settle();
+    expect(await other.inspect('k')).toBeNull();
+  });
+
+  it.each([0, 5_000])(
+    'the first claim is denied once the release is confirmed in the background (minHold: %i)',
+    async (minHold) => {
+      const { rig, claim, recover } = await holdWithFailingRelease(new Error('no response'), minHold);
+      recover();
+      await rig.clock.advance(6_000);
+      await expect(rig.backend.claim(claim)).rejects.toMatchObject({ certainty: 'denied' });
+    },
+  );
+});
+
 it('the late claim of a lost lock with minHold is denied', async () => {
   const claims: Claim[] = [];
   const rig = setUp({

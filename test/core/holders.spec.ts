@@ -580,3 +580,69 @@ describe('forceRelease', () => {
     expect(await loggedAtStop).toHaveLength(1);
   });
 });
+
+describe('a release that succeeds only in the background', () => {
+  const DENIED = new BackendError('connection refused', 'denied');
+  const UNKNOWN = new BackendError('connection reset', 'unknown');
+
+  /** Its releases fail with `outage.error`, for as long as that is set. */
+  async function releaseInOutage(error: Error, methods: object = {}) {
+    const outage: { error?: Error } = { error };
+    const release: LockBackend['release'] = async ({ claim }) => {
+      if (outage.error) throw outage.error;
+      return server.evict(claim.key) ? 'released' : 'gone';
+    };
+    const web = await instance('web', { release, ...methods });
+    const ends: string[] = [];
+    const lease = await web.acquire('k', { ttl: '30s', renew: false });
+    await clock.advance(10_000);
+    web.events$.subscribe(({ type }) => void (/lost|released/.test(type) && ends.push(type)));
+    const failure = failureOf(lease.release());
+    await clock.advance(2_000);
+    expect(await failure).toMatchObject({ name: 'LockUnavailableError' });
+    return { web, outage, ends };
+  }
+
+  it('logs the loss of a lock that is gone within its lease, if no attempt was sent before', async () => {
+    const { outage, ends } = await releaseInOutage(DENIED);
+    await (await instance('operator')).forceRelease('k');
+    delete outage.error;
+    await clock.advance(5_000);
+    expect(lines('was lost')).toEqual([expect.stringContaining('an operator (operator) released it')]);
+    expect(ends).toEqual(['released']);
+  });
+
+  it('delays a shutdown until that loss is logged', async () => {
+    const reports = () => ({ read: () => sleep(200).then(() => []), write: () => Promise.resolve() });
+    const { web, outage } = await releaseInOutage(DENIED, { reports });
+    server.evict('interlock:k');
+    delete outage.error;
+    const loggedAtStop = web.stop().then(() => lines('was lost'));
+    await clock.advance(200);
+    expect(await loggedAtStop).toHaveLength(1);
+  });
+
+  it('logs no loss of a lock that was still held', async () => {
+    const { web, outage } = await releaseInOutage(DENIED);
+    delete outage.error;
+    await clock.advance(5_000);
+    expect([await web.inspect('k'), lines('was lost')]).toEqual([null, []]);
+  });
+
+  it.each([
+    ['the first attempt may have released it', UNKNOWN, DENIED, 3_000, 'memory'],
+    ['an attempt in the background may have released it', DENIED, UNKNOWN, 3_000, 'memory'],
+    ['its lease has expired meanwhile', DENIED, DENIED, 20_000, 'memory'],
+    ['the nodes of Redlock may have removed its votes', DENIED, DENIED, 3_000, 'redlock'],
+  ])('logs no loss if %s', async (_, first, later, laterMs, name) => {
+    const { web, outage } = await releaseInOutage(first, { traits: { ...memory().traits, name } });
+    outage.error = later;
+    await clock.advance(laterMs);
+    server.evict('interlock:k');
+    delete outage.error;
+    const cleanups: string[] = [];
+    web.events$.subscribe(({ type }) => void cleanups.push(type));
+    await clock.advance(5_000);
+    expect([cleanups, lines('was lost')]).toEqual([['cleanup-paid'], []]);
+  });
+});

@@ -141,6 +141,22 @@ describe('a release that is retried', () => {
     },
   );
 
+  it.each([
+    ['gone', undefined],
+    ['released', true],
+  ] as const)(
+    'after an unknown outcome and answered with %s emits wasHeld: %s',
+    async (response, wasHeld) => {
+      const rig = setUp({
+        plan: { method: 'release', call: 1, fault: 'after' },
+        between: (inner) => changed(inner, { release: (grant) => inner.release(grant).then(() => response) }),
+      });
+      const lease = await rig.locks.acquire('k');
+      expect(await rig.within(1_000, lease.release())).toBe(true);
+      expect(rig.events.slice(1)).toEqual([expect.objectContaining({ type: 'released', wasHeld })]);
+    },
+  );
+
   it('reports no loss of a shared lock when the retry fails too', async () => {
     const rig = setUp({ plan: [1, 2].map((call) => ({ method: 'release', call, fault: 'before' })) });
     const lease = await rig.locks.acquire('k', { mode: 'shared' });

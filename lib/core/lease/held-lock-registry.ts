@@ -7,7 +7,7 @@ import {
   quote,
   type LossReason,
 } from '../../common/errors/errors.js';
-import type { LockEvents } from '../telemetry/events.js';
+import type { LockEvent, LockEvents } from '../telemetry/events.js';
 import type { EvictionNotices } from '../holders/eviction-notices.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import { ttlMsOf, type ResolvedLockOptions } from '../input/options.js';
@@ -20,6 +20,7 @@ import type { Granted } from '../acquire/verdict.js';
 import { CleanupQueue } from './cleanup-queue.js';
 import { packHandle } from './handle.js';
 import { HeldLock, subjectOf } from './held-lock.js';
+import { HeldLockCleanups } from './held-lock-cleanups.js';
 import { LeaseRenewer } from './lease-renewer.js';
 import { HeldLease, type LeaseHost } from './lease.js';
 import { Releaser } from './releaser.js';
@@ -30,6 +31,7 @@ import { inputWarningsOf } from '../input/input-warnings.js';
 /** Owns the locks that one service holds, and coordinates their renewal, reentrant sharing, release and cleanup. */
 export class HeldLockRegistry implements LeaseHost {
   readonly cleanups: CleanupQueue;
+  private readonly holdCleanups: HeldLockCleanups;
   private readonly renewer: LeaseRenewer;
   private readonly releaser: Releaser;
   private readonly handoff: LocalHandoff;
@@ -53,6 +55,7 @@ export class HeldLockRegistry implements LeaseHost {
     this.hasLockDelay = (backend.traits.lockDelayMs ?? 0) > 0;
     this.backendName = backend.traits.name;
     this.cleanups = new CleanupQueue(rootClock, limiters, events);
+    this.holdCleanups = new HeldLockCleanups(backend, this.cleanups, (hold) => this.onGoneAfterEnd(hold));
     this.renewer = new LeaseRenewer(
       rootClock,
       backend,
@@ -63,14 +66,14 @@ export class HeldLockRegistry implements LeaseHost {
       requests,
     );
     this.handoff = new LocalHandoff(backend, clock, calls);
-    const { renewer, cleanups, handoff } = this;
+    const { renewer, holdCleanups, handoff } = this;
     this.releaser = new Releaser(
       backend,
       clock,
       calls,
       limiters,
       renewer,
-      cleanups,
+      holdCleanups,
       events,
       handoff,
       (hold, reason) => this.reportLoss(hold, reason),
@@ -192,12 +195,13 @@ export class HeldLockRegistry implements LeaseHost {
   /** Releases all locks and drains cleanups until `endMs`. */
   async close(endMs: number): Promise<void> {
     const { clock } = this.settings;
+    const leftMs = (): number => Math.max(0, endMs - clock.now());
     await Promise.all(this.renewer.all.map((hold) => this.releaser.revoke(hold)));
     this.renewer.stop();
-    await outcomeOf(clock, Math.max(0, endMs - clock.now()), () =>
-      this.releaser.settled().then(() => this.lossLogged),
-    );
-    await this.cleanups.drain(Math.max(0, endMs - clock.now()));
+    await outcomeOf(clock, leftMs(), () => this.releaser.settled());
+    await this.cleanups.drain(leftMs());
+    const { lossLogged } = this;
+    if (lossLogged) await outcomeOf(clock, leftMs(), () => lossLogged);
   }
 
   private async extend(hold: HeldLock, wantedMs: number): Promise<void> {
@@ -223,17 +227,32 @@ export class HeldLockRegistry implements LeaseHost {
     // After a local expiry the server may still hold the lock.
     const needsCleanup =
       (reason === 'silent' && !hold.isLeftToExpire) || (reason === 'gone' && hold.uncertain);
-    if (needsCleanup && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
+    if (needsCleanup && !this.hasLockDelay) this.holdCleanups.afterLoss(hold);
   }
 
   /** Emits and logs a loss. Called once per lost lock, whether a renewal, the deadline or the release revealed it. */
   private reportLoss(hold: HeldLock, reason: LossReason): void {
+    const event = this.lossEvent(hold, reason);
+    if (reason !== 'gone') return this.events.alert(event);
+    this.logGone(hold, event);
+    this.events.emit(event);
+  }
+
+  /** Only logs a loss that a background release has revealed, because the lock has already ended with `released`. */
+  private onGoneAfterEnd(hold: HeldLock): void {
+    // A Redlock node that has missed a release removes its vote when it reconnects, so a missing lock proves no loss.
+    if (this.backendName === 'redlock') return;
+    if (hold.loseAtRelease('gone')) this.logGone(hold, this.lossEvent(hold, 'gone'));
+  }
+
+  /** The log line waits for the name of an operator. */
+  private logGone(hold: HeldLock, event: LockEvent): void {
+    this.lossLogged = this.evictions.explain(hold, () => this.events.log?.write(event)) ?? this.lossLogged;
+  }
+
+  private lossEvent(hold: HeldLock, reason: LossReason): LockEvent {
     const heldMs = this.settings.clock.now() - hold.sinceMs;
     const blocked = hold.blockedMs === undefined ? {} : { blockedMs: hold.blockedMs };
-    const event = { type: 'lost', ...subjectOf(hold), reason, heldMs, ...blocked } as const;
-    if (reason !== 'gone') return this.events.alert(event);
-    // Only the log line waits for the name of an operator.
-    this.lossLogged = this.evictions.explain(hold, () => this.events.log?.write(event)) ?? this.lossLogged;
-    this.events.emit(event);
+    return { type: 'lost', ...subjectOf(hold), reason, heldMs, ...blocked };
   }
 }

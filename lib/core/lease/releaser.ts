@@ -6,7 +6,7 @@ import { BackendError } from '../../spi/backend-error.js';
 import type { ContendedResult } from '../../spi/contended-batch.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/time/clock.js';
-import type { CleanupQueue } from './cleanup-queue.js';
+import type { HeldLockCleanups } from './held-lock-cleanups.js';
 import { LockUnavailableError, quote, type LossReason } from '../../common/errors/errors.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { QueuedRequest } from '../requests/request-backlog.js';
@@ -129,7 +129,7 @@ export class Releaser implements ReleaseHost {
     readonly calls: CallRunner,
     readonly limiters: RequestLimiters,
     private readonly renewer: LeaseRenewer,
-    private readonly cleanups: CleanupQueue,
+    private readonly cleanups: HeldLockCleanups,
     private readonly events: LockEvents,
     private readonly handoff: LocalHandoff,
     private readonly onLateLoss: (hold: HeldLock, reason: LossReason) => void,
@@ -183,22 +183,6 @@ export class Releaser implements ReleaseHost {
   /** Resolves when as many releases have settled as are pending now, so that later ones cannot prolong the wait. */
   async currentSettled(): Promise<void> {
     if (this.pending > 0) await firstValueFrom(this.settlements.pipe(skip(this.pending - 1)));
-  }
-
-  /** Cleans up a lost lock that the server may still hold, preserving the rest of its `minHold`. */
-  scheduleLossCleanup(hold: HeldLock): void {
-    if (hold.lingerMs === 0) return this.scheduleAbandon(hold);
-    const { grant, name, longestTtlMs, uncertain } = hold;
-    this.cleanups.schedule(name, grant.claim.key, longestTtlMs, async () => {
-      await this.backend.release(grant, hold.lingerMs);
-      if (uncertain) await this.backend.abandon(grant.claim);
-    });
-  }
-
-  /** Schedules the removal of any server state of the lock's owner. */
-  scheduleAbandon(hold: HeldLock): void {
-    const { claim } = hold.grant;
-    this.cleanups.schedule(hold.name, claim.key, hold.longestTtlMs, () => this.backend.abandon(claim));
   }
 
   private async releaseSeveral(holds: readonly HeldLock[]): Promise<boolean> {
@@ -258,11 +242,13 @@ export class Releaser implements ReleaseHost {
   }
 
   private settle({ hold, done }: ReleaseRequest, response: ReleaseResult): void {
-    if (hold.uncertain) this.scheduleAbandon(hold);
+    if (hold.uncertain && !(response instanceof Error)) this.cleanups.abandon(hold);
     if (response === false) this.reportLoss(hold, 'gone');
     const release = hold.lateLoss ? false : response;
+    // A retry that finds the lock gone cannot tell whether an earlier attempt has released it, or it was lost.
+    const isUnknown = release instanceof Error || (release && hold.wasGoneOnRetry);
     // Each hold ends with one event: `lost` or `released`.
-    if (!hold.loss && !hold.lateLoss) this.emitReleased(hold, release instanceof Error ? undefined : release);
+    if (!hold.loss && !hold.lateLoss) this.emitReleased(hold, isUnknown ? undefined : release);
     this.noteSettled();
     done(release);
   }
@@ -296,16 +282,19 @@ export class Releaser implements ReleaseHost {
     let mayHaveReleased = false;
     for (let retries = 0; ; retries++) {
       const delayMs = backoffMs(RETRY_BACKOFF, retries);
-      if (failure.isFinal) return this.notConfirmed(hold, failure.error);
+      if (failure.isFinal) return this.giveUp(hold, failure.error);
       if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) mayHaveReleased = true;
       // Reports the first error: later attempts have shorter timeouts and are less informative.
-      if (this.clock.now() + delayMs >= giveUpAtMs) return this.scheduleRelease(hold, firstFailure.error);
+      if (this.clock.now() + delayMs >= giveUpAtMs) {
+        this.cleanups.release(hold, mayHaveReleased);
+        return this.notConfirmed(hold, firstFailure.error, 'It is being retried in the background; the');
+      }
       await sleep(this.clock, delayMs);
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
       const outcome = await this.calls.outcome(() => this.resend(hold, wasBatched), leftMs);
       hold.recordReleaseRetry(outcome.ok && outcome.value === 'gone');
-      // 'gone' after an unknown outcome within the lease means that the earlier attempt released it.
+      // After an unknown outcome within the lease, 'gone' is no proof of a loss: that attempt may have released it.
       if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
       failure = outcome;
     }
@@ -321,12 +310,10 @@ export class Releaser implements ReleaseHost {
     });
   }
 
-  private scheduleRelease(hold: HeldLock, cause: Error): Error {
-    const { key } = hold.grant.claim;
-    this.cleanups.schedule(hold.name, key, hold.longestTtlMs, () =>
-      this.backend.release(hold.grant, hold.lingerMs),
-    );
-    return this.notConfirmed(hold, cause, 'It is being retried in the background; the');
+  private giveUp(hold: HeldLock, cause: Error): Error {
+    // Abandoning would free a key that has to linger.
+    if (hold.uncertain && hold.lingerMs === 0) this.cleanups.abandon(hold);
+    return this.notConfirmed(hold, cause);
   }
 
   private notConfirmed({ name, longestTtlMs }: HeldLock, cause: Error, outlook = 'The'): Error {

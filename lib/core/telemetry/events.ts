@@ -88,7 +88,10 @@ export type LockEvent =
   | ({
       readonly type: 'released';
       readonly heldMs: number;
-      /** Undefined if the server did not confirm. False if the lock had been transferred with its handle and was gone. */
+      /**
+       * Undefined if the server did not confirm, or if a retry found the lock gone after an attempt with an unknown
+       * outcome. False if the lock had been transferred with its handle and was gone.
+       */
       readonly wasHeld: boolean | undefined;
     } & Granted)
   | { readonly type: 'release-failed'; readonly key: string; readonly error: Error }
