@@ -11,6 +11,7 @@ import v08 from './0.8.mjs';
 import v09 from './0.9.mjs';
 import v010 from './0.10.mjs';
 import v011 from './0.11.mjs';
+import v012 from './0.12.mjs';
 
 /**
  * A released commit that the working tree must stay compatible with. Test paths are relative to its `test` folder.
@@ -36,9 +37,9 @@ import v011 from './0.11.mjs';
  */
 
 /** Oldest first. */
-const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08, v09, v010, v011];
+const ALL = [v01a, v01b, v01c, v02, v03, v04, v05, v06, v07, v08, v09, v010, v011, v012];
 
-export const NEWEST = v011;
+export const NEWEST = v012;
 
 /**
  * The releases that this run checks: all, or the oldest and the newest in a sampled run.

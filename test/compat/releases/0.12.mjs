@@ -1,0 +1,13 @@
+import previous from './0.11.mjs';
+
+/** @type {import('./index.mjs').Release} */
+export default {
+  version: '0.12',
+  commit: '33d83888',
+  project: 'tsconfig.build.json',
+  generator: 'scripts/build/embed-scripts.mjs',
+  entries: previous.entries,
+  excluded: [],
+  // these only let its programs compile against the public declarations
+  replacements: previous.replacements,
+};
