@@ -1,10 +1,13 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { Injectable } from '@nestjs/common';
+import { Injectable, Logger } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService, memory, type LockBackend } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
+import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { guardedApp } from '../support/apps/guarded-app.js';
+import { HandlerApps } from '../support/apps/handler-app.js';
 
 @Injectable()
 class Mails {
@@ -151,6 +154,117 @@ describe('@Consumes', () => {
     expect(on(() => Consumes('mail', { speed: 1 } as object))).toThrow(
       'There is no option "speed" of @Consumes on Wrong.send',
     );
+  });
+});
+
+describe('a settlement', () => {
+  const apps = new HandlerApps();
+  type Ending = (message: Message) => unknown;
+  const ENDINGS: [string, Ending][] = [
+    ['returns', () => undefined],
+    ['throws', () => Promise.reject(new Error('no such address'))],
+    ['calls ack()', (message) => message.ack()],
+    ['calls nack()', (message) => message.nack()],
+    ['calls reject()', (message) => message.reject()],
+  ];
+
+  /** Starts a handler that waits for `end()`. The queue is then paused, so that it gets no further delivery. */
+  async function startHandler(ending: Ending = () => undefined) {
+    const gate = new Gate();
+    class Mailer {
+      @Consumes('mail')
+      async send(message: Message): Promise<void> {
+        await gate.opened;
+        await ending(message);
+      }
+    }
+    jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
+    const { events } = await apps.start([Mailer]);
+    const { queues } = await apps.start();
+    const { id } = await queues.push('mail', 1);
+    await apps.clock.advance(100);
+    await queues.pause('mail');
+    return {
+      id,
+      queues,
+      end: (): Promise<void> => {
+        gate.open();
+        return apps.clock.advance(10_000);
+      },
+      reports: () => ({
+        events: events.filter(({ type }) => type === 'message-lost'),
+        lines: apps.warnings.filter((line) => line.includes('no longer holds')),
+      }),
+    };
+  }
+
+  /** With `unknown`, the server executes the requests, and their responses are lost. */
+  function failRequests(certainty: 'denied' | 'unknown') {
+    const receive = Reflect.get(MemoryQueueStore.prototype, 'receive');
+    return jest.spyOn(MemoryQueueStore.prototype, 'receive').mockImplementation(async function (
+      this: MemoryQueueStore,
+      ...args
+    ) {
+      if (certainty === 'unknown') await receive.apply(this, args);
+      throw new BackendError('outage', certainty);
+    });
+  }
+
+  it.each(ENDINGS)('reports that the message is gone when its handler %s', async (_, ending) => {
+    const { id, queues, end, reports } = await startHandler(ending);
+    await queues.reject('mail', id);
+    await end();
+    expect(reports()).toMatchObject({
+      events: [{ queue: 'mail', id, site: 'Mailer.send', reason: 'gone', error: { code: 'LOCK_LOST' } }],
+      lines: [expect.stringContaining('Mailer.send')],
+    });
+  });
+
+  it.each(ENDINGS)('reports no loss when the handler of a held message %s', async (_, ending) => {
+    const { end, reports } = await startHandler(ending);
+    await end();
+    expect(reports()).toEqual({ events: [], lines: [] });
+  });
+
+  it('does not repeat a loss that a renewal has reported', async () => {
+    const { id, queues, end, reports } = await startHandler();
+    await queues.reject('mail', id);
+    await apps.clock.advance(11_000);
+    expect(reports().events).toHaveLength(1);
+    await end();
+    expect(reports().events).toHaveLength(1);
+  });
+
+  it('reports a loss after attempts that never reached the server', async () => {
+    const { id, queues, end, reports } = await startHandler();
+    await queues.reject('mail', id);
+    const outage = failRequests('denied');
+    await end();
+    outage.mockRestore();
+    await apps.clock.advance(1_000);
+    expect(reports().events).toHaveLength(1);
+  });
+
+  it.each(ENDINGS)('reports no loss if its response is lost when the handler %s', async (_, ending) => {
+    const { queues, end, reports } = await startHandler(ending);
+    const outage = failRequests('unknown');
+    await end();
+    outage.mockRestore();
+    await apps.clock.advance(1_000);
+    expect(await queues.inspect('mail')).toMatchObject({ inFlight: 0 });
+    expect(reports()).toEqual({ events: [], lines: [] });
+  });
+
+  it('returns false without a loss report if its own earlier call threw and took effect', async () => {
+    const { queues, events } = await apps.start();
+    await queues.push('mail', 1);
+    const message = (await queues.take('mail'))!;
+    const outage = failRequests('unknown');
+    await expect(apps.finish(message.ack())).rejects.toMatchObject({ cause: { certainty: 'unknown' } });
+    outage.mockRestore();
+    expect(await apps.finish(message.ack())).toBe(false);
+    expect(await queues.inspect('mail')).toMatchObject({ waiting: 0, inFlight: 0 });
+    expect(events.filter(({ type }) => type === 'message-lost')).toEqual([]);
   });
 });
 

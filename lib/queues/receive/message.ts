@@ -101,7 +101,8 @@ export class Message<T = unknown> implements AsyncDisposable {
   /**
    * Acknowledges the message and deletes it from the queue.
    *
-   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @returns false if this delivery had already ended: the message was redelivered or removed, or an earlier call that
+   *   threw has settled it after all
    * @throws LockUnavailableError if the server did not confirm; retry, or the message may be redelivered
    */
   ack(): Promise<boolean> {
@@ -113,7 +114,8 @@ export class Message<T = unknown> implements AsyncDisposable {
    * dead-letter queue if this was its last allowed delivery. The message of `error` is then kept as `death.error`.
    * `delay` defaults to the `backoff` of the consumer or queue, and to 0 if there is none.
    *
-   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @returns false if this delivery had already ended: the message was redelivered or removed, or an earlier call that
+   *   threw has settled it after all
    * @throws LockUnavailableError if the server did not confirm; the message is redelivered after its visibility
    *   timeout at the latest
    */
@@ -128,7 +130,8 @@ export class Message<T = unknown> implements AsyncDisposable {
    * Moves the message to the dead-letter queue without further delivery attempts.
    *
    * @param reason a description stored with the dead letter. Default 'rejected'
-   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @returns false if this delivery had already ended: the message was redelivered or removed, or an earlier call that
+   *   threw has settled it after all
    * @throws LockUnavailableError if the server did not confirm; the message may be redelivered after its
    *   visibility timeout
    */
@@ -185,14 +188,20 @@ export class Message<T = unknown> implements AsyncDisposable {
     const settlement = { action, id, fence: String(fence), delayMs, reason };
     const done = origin.receiver.settle(
       error === undefined ? settlement : { ...settlement, error: describe(error) },
+      hold,
       isRetried,
       this.key !== undefined,
     );
     this.end = { action, done };
-    // an unconfirmed settlement may be retried
-    done.catch(() => {
-      this.end = undefined;
-    });
+    done.then(
+      (isApplied) => {
+        if (!isApplied) origin.renewer.onSettlementRefused(hold);
+      },
+      () => {
+        // an unconfirmed settlement may be retried
+        this.end = undefined;
+      },
+    );
     return done;
   }
 }

@@ -13,6 +13,7 @@ import type { Delivery, Settlement, QueueStore, ReceiveRequest, ReceiveResponse 
 import { RequestSender, type QueueContext } from '../request-sender.js';
 import { MAX_RETRY_MS, SettlementQueue } from './settlement-queue.js';
 import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
+import type { MessageLease } from './visibility-renewer.js';
 
 /** The polling interval, in case a notification is lost. */
 const POLL_MS = 5_000;
@@ -103,13 +104,14 @@ export class QueueReceiver {
   }
 
   /** @throws LockUnavailableError if the server did not confirm the settlement */
-  settle(settlement: Settlement, isRetried: boolean, hasKey: boolean): Promise<boolean> {
+  settle(settlement: Settlement, hold: MessageLease, isRetried: boolean, hasKey: boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const settle = (outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void => {
         if (applied !== undefined) resolve(applied);
         else reject(unavailable(`${settlement.action} a message of the queue ${this.queue.name}`, outcome));
       };
-      this.settlements.add({ settlement, isRetried, isBulk: settlement.action === 'ack' && !hasKey, settle });
+      const isBulk = settlement.action === 'ack' && !hasKey;
+      this.settlements.add({ settlement, hold, isRetried, isBulk, settle });
       this.schedule();
     });
   }

@@ -2,6 +2,7 @@
 import type { Failure, Outcome } from '../../core/requests/outcome.js';
 import type { ReceiveResponse, Settlement } from '../queue-store.js';
 import type { QueueContext } from '../request-sender.js';
+import type { MessageLease } from './visibility-renewer.js';
 
 /** The limit of one request, because a script blocks the server. A store may allow more, but only of bulk settlements. */
 const MAX_SINGLE_SETTLEMENTS = 200;
@@ -14,6 +15,8 @@ export interface PendingSettlement {
   readonly isRetried: boolean;
   /** Whether a store can apply it together with others: it acknowledges a message without a key. */
   readonly isBulk: boolean;
+  /** The lease that it ends; absent for the return of an unprocessed message. */
+  readonly hold?: MessageLease;
   firstFailureMs?: number;
   settle(outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void;
 }
@@ -100,6 +103,7 @@ export class SettlementQueue {
     const nowMs = clock.now();
     for (const pending of settlements) {
       pending.firstFailureMs ??= nowMs;
+      if (pending.hold && failure.certainty === 'unknown') pending.hold.mayBeSettled = true;
       if (pending.isRetried && !closed.aborted && nowMs - pending.firstFailureMs < MAX_RETRY_MS)
         this.retries.push(pending);
       else pending.settle(failure, undefined);

@@ -23,6 +23,8 @@ const MIN_REMAINING_SHARE = 0.25;
 export class MessageLease extends HeldLock {
   /** The `@Consumes` method that handles it. */
   site: string | undefined;
+  /** Whether a settlement had an unknown outcome, and so may have ended the delivery. */
+  mayBeSettled = false;
   private interruption: AbortController | undefined;
 
   override get signal(): AbortSignal {
@@ -138,6 +140,12 @@ export class VisibilityRenewer {
     hold.markReleased();
   }
 
+  /** Reports a loss that a settlement has revealed, unless an earlier attempt may itself have ended the delivery. */
+  onSettlementRefused(hold: MessageLease): void {
+    if (hold.mayBeSettled || !hold.loseAtRelease('gone')) return;
+    this.context.root.run(() => this.reportLoss(hold, 'gone'));
+  }
+
   /**
    * Notes the deliveries of a message that this process holds now.
    *
@@ -175,16 +183,10 @@ export class VisibilityRenewer {
     return new MessageLease(grant.claim.key, grant, renews, 0, this.context.clock, undefined);
   }
 
-  private reportLoss({ name, grant, site, loss }: MessageLease, reason: LossReason): void {
-    if (!loss) return;
-    this.events.alert({
-      type: 'message-lost',
-      queue: name,
-      id: grant.claim.owner,
-      site,
-      reason,
-      error: loss,
-    });
+  private reportLoss({ name, grant, site, loss, lateLoss }: MessageLease, reason: LossReason): void {
+    const error = loss ?? lateLoss;
+    if (!error) return;
+    this.events.alert({ type: 'message-lost', queue: name, id: grant.claim.owner, site, reason, error });
   }
 
   private reportLongHold(event: LockEvent): void {
