@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { Redis } from 'ioredis';
-import { LockService, type LockSettings } from 'nestjs-interlock';
+import { BackendError, LockService, type LockSettings } from 'nestjs-interlock';
 import { BarrierService, CounterService, LatchService } from 'nestjs-interlock/latches';
 import { redis, type RedisOptions } from 'nestjs-interlock/redis';
+import { RedisLatchStore } from '../../lib/latches/stores/redis/redis-latch-store.js';
 import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
 import { failure } from '../support/failure.js';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
@@ -134,6 +135,22 @@ describe('under Redis faults,', () => {
     const early = failure(two.barriers.wait('phase', { parties: 2, timeout: '3s' }));
     expect(await second).toEqual({ round: 1 });
     expect(await early).toMatchObject({ message: expect.stringContaining('1 of 2 were missing in round 2') });
+  });
+
+  it('a party that found the barrier broken does not count if its first request arrives late', async () => {
+    const { barriers } = await replica(server.url);
+    const key = `{faults-${prefixes}:phase}:barrier:1`;
+    // as after a timeout in round 1, but without an end
+    await server.call('HSET', key, 'round', '2', 'broken', String(Number.MAX_SAFE_INTEGER), 'by', '1|1');
+    const arrive = jest.spyOn(RedisLatchStore.prototype, 'arrive');
+    arrive.mockRejectedValueOnce(new BackendError('no response', 'unknown'));
+    const refusal = await failure(barriers.wait('phase', { parties: 2, timeout: '60s' }));
+    const [[store], [request]] = [arrive.mock.contexts, arrive.mock.calls];
+    arrive.mockRestore();
+    expect(refusal).toMatchObject({ name: 'BarrierBrokenError' });
+    expect(await barriers.reset('phase', 1)).toBe(true);
+    await (store as RedisLatchStore).arrive(...request!);
+    await expect(barriers.wait('phase', { parties: 2, timeout: 0 })).rejects.toThrow('1 of 2 were missing');
   });
 
   it('a party partitioned for longer than its ttl does not pass', async () => {

@@ -27,7 +27,7 @@ interface Barrier {
   ears: Subscribers;
 }
 
-/** Mirrors `redis/arrive.lua`. */
+/** Mirrors `redis/arrive.lua`, but records no refusal: a delayed write fails once the document has changed. */
 export function arrive(arrival: Arrival, subscriber: string): Rule<Barrier, BarrierStatus> {
   const { id, parties, ttlMs, round: seen } = arrival;
   const minRound = Math.max(seen, arrival.endedRound + 1);

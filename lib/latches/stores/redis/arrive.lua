@@ -4,6 +4,11 @@ local result = savedResult()
 if result then
   return result
 end
+-- An earlier arrival of this party may have been delayed, and must not count after its wait has ended.
+local function refuse(kind, round, number)
+  saveResult(id, kind, round, number)
+  return { kind, round, number }
+end
 purge()
 local fields = call('HMGET', key, 'round', 'parties', 'broken', 'by')
 local round = tonumber(fields[1] or 1)
@@ -13,16 +18,16 @@ if minRound > round then
   call('DEL', waiting)
   round = minRound
 elseif seen > 0 and seen < round then
-  return { 'missed', seen, 0 }
+  return refuse('missed', seen, 0)
 end
 if tonumber(fields[3] or 0) > now then
   local by, missing = string.match(fields[4], '^(%d+)|(%d+)$')
-  return { 'broken', by, missing }
+  return refuse('broken', by, missing)
 end
 local isWaiting = call('ZSCORE', waiting, id)
 local others = call('ZCARD', waiting) - (isWaiting and 1 or 0)
 if others > 0 and tonumber(fields[2]) ~= parties then
-  return { 'other', round, fields[2] }
+  return refuse('other', round, fields[2])
 end
 call('HSET', key, 'round', round, 'parties', parties, 'maxTtl', others > 0 and maxTtl() or ARGV[3])
 call('PEXPIRE', key, IDLE_MS)
