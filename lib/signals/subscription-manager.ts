@@ -15,6 +15,8 @@ const MAX_REPLAYED = 100;
 /** The short interval applies while there are one-shot subscribers, whose timeout may be a few seconds. */
 const SHORT_HEARTBEAT_MS = 1_000;
 const LONG_HEARTBEAT_MS = 10_000;
+/** How long after its failure a request is expected to still reach the server. */
+const LATE_REQUEST_MS = 60_000;
 
 /**
  * Represents all local subscribers as one listener on the server, with one entry per pattern. One sync request is in
@@ -29,6 +31,11 @@ export class SubscriptionManager {
   /** Patterns that may be registered on the server; true once confirmed. */
   private readonly registered = new Map<string, boolean>();
   private removed = new Set<string>();
+  /**
+   * Patterns whose removal has failed, each with the time until which that request may still arrive and end a later
+   * subscription. Every sync adds such a subscription again, which reveals whether it was missing.
+   */
+  private readonly lateRemovals = new Map<string, number>();
   private acks: OutgoingAck[] = [];
   private fetchesUnacked = false;
   private needsFullSync = false;
@@ -144,6 +151,11 @@ export class SubscriptionManager {
     const added = new Map<string, number>();
     // a full sync whose response is lost would hide which patterns were missing
     if (this.needsFullSync && !this.lastError) for (const name of subscribers.patterns) added.set(name, 0);
+    for (const [name, untilMs] of this.lateRemovals) {
+      if (untilMs <= this.clock.now()) this.lateRemovals.delete(name);
+      else if (this.registered.get(name) && subscribers.hasPattern(name) && !this.lastError)
+        added.set(name, 0);
+    }
     for (const { pattern, isPersistent } of unsynced)
       added.set(pattern, Math.max(added.get(pattern) ?? 0, isPersistent ? MAX_REPLAYED : 1));
     this.acks = [];
@@ -215,6 +227,7 @@ export class SubscriptionManager {
     this.lastError = error;
     // the server keeps envelopes until they are acknowledged
     this.fetchesUnacked = true;
+    for (const name of removed) this.lateRemovals.set(name, this.clock.now() + LATE_REQUEST_MS);
     for (const { name } of added) if (!this.registered.has(name)) this.registered.set(name, false);
     for (const name of [...removed, ...added.map((entry) => entry.name)])
       if (!this.subscribers.hasPattern(name)) this.removed.add(name);

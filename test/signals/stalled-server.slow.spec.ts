@@ -92,3 +92,34 @@ it('waits for ever-new names do not enlarge the requests of an outage, and the l
   expect(await waiting).toEqual({ name: 'last', data: 1 });
   expect(Math.max(...requests.map(({ added, removed }) => added.length + removed.length))).toBeLessThan(8);
 });
+
+describe('after an unsubscription without a response, a new wait for that name', () => {
+  async function waitAgain() {
+    const first = signals.wait('paid', { timeout: 100 }).catch(() => undefined);
+    await pass(50, 'up');
+    await pass(100, 'loses requests');
+    await first;
+    const unsubscription = requests.find(({ removed }) => removed.includes('paid'))!;
+    const result = signals.wait('paid', { timeout: '5m' }).catch((error: unknown) => error);
+    await pass(5_000, 'up');
+    const [store] = jest.spyOn(MemorySignalStore.prototype, 'sync').mock.contexts;
+    return { result, deliverLate: () => sync.call(store, unsubscription) };
+  }
+
+  it('throws if that request arrives late and ends its subscription', async () => {
+    const { result, deliverLate } = await waitAgain();
+    await deliverLate();
+    await signals.broadcast('paid');
+    await pass(300_000, 'up');
+    expect(await result).toMatchObject({ message: expect.stringContaining('may have been missed') });
+    expect(missed()).toEqual([]);
+  });
+
+  it('gets its signal if that request never arrives, and is checked for a limited time', async () => {
+    const { result } = await waitAgain();
+    await pass(120_000, 'up');
+    expect(requests.at(-1)?.added).toEqual([]);
+    await signals.broadcast('paid', 1);
+    expect([await result, missed()]).toEqual([{ name: 'paid', data: 1 }, []]);
+  });
+});
