@@ -172,6 +172,7 @@ export class SignalPublisher {
           this.minAckTimeoutMs = store.minAckTimeoutMs ?? 0;
           ackTimeoutMs = this.broadcastTimeoutMs * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
           isNotified = store.pollAcks === undefined;
+          const isResend = repeats > 0;
           const envelope = encodeEnvelope({
             id,
             repeats: repeats++,
@@ -180,7 +181,15 @@ export class SignalPublisher {
             name,
             data,
           });
-          return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
+          return store.publish({
+            id,
+            names: patternsOf(name),
+            envelope,
+            isUnicast,
+            isResend,
+            retainMs,
+            ackTimeoutMs,
+          });
         },
       );
       const acknowledged = new Promise<void>((resolve) => {

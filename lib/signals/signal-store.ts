@@ -32,6 +32,11 @@ export interface PublishRequest {
   readonly names: readonly string[];
   readonly envelope: string;
   readonly isUnicast: boolean;
+  /**
+   * Whether an earlier attempt may still arrive. A unicast then becomes claimable even without a subscriber, so that
+   * its withdrawal also covers that attempt.
+   */
+  readonly isResend?: boolean;
   /** 0 if the signal is not retained. */
   readonly retainMs: number;
   /** Senders do not wait for a listener with an acknowledgement outstanding for longer than this. */

@@ -1,10 +1,20 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { LockService, LockTimeoutError, type LockBackend, type LockSettings } from 'nestjs-interlock';
+import {
+  BackendError,
+  LockService,
+  LockTimeoutError,
+  type LockBackend,
+  type LockSettings,
+} from 'nestjs-interlock';
 import { SignalService, type Signal } from 'nestjs-interlock/signals';
+import type { SignalStore } from '../../../lib/signals/signal-store.js';
+import { MemorySignalStore } from '../../../lib/signals/stores/memory/memory-signal-store.js';
+import { RedisSignalStore } from '../../../lib/signals/stores/redis/redis-signal-store.js';
+import { SqlSignalStore } from '../../../lib/signals/stores/sql/sql-signal-store.js';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { until } from '../../support/until.js';
 
@@ -22,6 +32,24 @@ export interface SignalsSuiteOptions {
 }
 
 const CHILD = 'test/signals/support/signal-child';
+
+/** Fails the next publish request with an unknown outcome. Resolves with a function that delivers it after all. */
+function delayNextPublish(): Promise<() => Promise<unknown>> {
+  const stores: SignalStore[] = [
+    MemorySignalStore.prototype,
+    RedisSignalStore.prototype,
+    SqlSignalStore.prototype,
+  ];
+  return new Promise((resolve) => {
+    const spies = stores.map((store) =>
+      jest.spyOn(store, 'publish').mockImplementation(async function (this: SignalStore, request) {
+        for (const spy of spies) spy.mockRestore();
+        resolve(() => this.publish(request));
+        throw new BackendError('no response', 'unknown');
+      }),
+    );
+  });
+}
 
 /** The services and processes of one test. */
 class Fixture {
@@ -314,6 +342,22 @@ function retention(scenario: Scenario): void {
 }
 
 function unicasts(scenario: Scenario): void {
+  scenario(
+    'a unicast that has returned false reaches no waiter if its first request arrives late',
+    async (fixture) => {
+      const signals = await fixture.service();
+      const delayed = delayNextPublish();
+      expect(await signals.unicast('x', 'withdrawn')).toBe(false);
+      const deliverLate = await delayed;
+      const waiting = signals.wait('x');
+      await settled(signals);
+      await deliverLate();
+      await settled(signals);
+      await signals.unicast('x', 'next');
+      expect((await waiting).data).toBe('next');
+    },
+  );
+
   scenario('a unicast reaches exactly one waiter', async (fixture) => {
     const services = await fixture.several(4);
     expect(await services[0].unicast('job')).toBe(false);

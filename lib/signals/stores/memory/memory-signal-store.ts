@@ -128,6 +128,7 @@ export class MemorySignalStore implements SignalStore {
     names,
     envelope,
     isUnicast,
+    isResend,
     retainMs,
     ackTimeoutMs,
   }: PublishRequest): Promise<readonly string[]> {
@@ -136,10 +137,12 @@ export class MemorySignalStore implements SignalStore {
     const [name = ''] = names;
     if (retainMs > 0) shared.retained.set(name, { envelope, untilMs: nowMs + retainMs });
     const awaited: string[] = [];
-    for (const [key, listener] of shared.listeners) {
-      if (!names.some((one) => listener.names.has(one))) continue;
-      if (isUnicast && !shared.claims.has(id))
-        shared.claims.set(id, { claimant: '', untilMs: nowMs + CLAIM_TTL_MS });
+    const subscribed = [...shared.listeners].filter(([, listener]) =>
+      names.some((one) => listener.names.has(one)),
+    );
+    if (isUnicast && (subscribed.length > 0 || isResend) && !shared.claims.has(id))
+      shared.claims.set(id, { claimant: '', untilMs: nowMs + CLAIM_TTL_MS });
+    for (const [key, listener] of subscribed) {
       listener.envelopes.set(id, envelope);
       if (sizeOf(listener.envelopes) > MAX_UNACKED_BYTES) {
         shared.listeners.delete(key);

@@ -83,11 +83,12 @@ export class RedisSignalStore implements SignalStore {
     names,
     envelope,
     isUnicast,
+    isResend = false,
     retainMs,
     ackTimeoutMs,
   }: PublishRequest): Promise<readonly string[]> {
     const args = [id, envelope, String(retainMs), flag(isUnicast), String(ackTimeoutMs)];
-    args.push(flag(this.link.isDivided), String(MAX_UNACKED_BYTES), ...names);
+    args.push(flag(this.link.isDivided), String(MAX_UNACKED_BYTES), flag(isResend), ...names);
     return (await this.run({
       what: 'send a signal',
       script: scripts.publish,

@@ -13,6 +13,7 @@ import { UnicastClaimBatcher } from './unicast-claim-batcher.js';
 const MAX_NOTIFY_LENGTH = 7_900;
 /** Only matters for orphaned rows: a signal is normally acknowledged in seconds, or deleted with its subscriber. */
 const MESSAGE_TTL_MS = 2 * 86_400_000;
+const COLUMNS = '(box, id, content, sent, expires)';
 
 export class SqlPublisher {
   readonly claims: UnicastClaimBatcher;
@@ -27,14 +28,21 @@ export class SqlPublisher {
   }
 
   async publish(request: PublishRequest): Promise<readonly string[]> {
-    const { id, names, envelope, isUnicast, retainMs, ackTimeoutMs } = request;
+    const { id, names, envelope, isUnicast, isResend, retainMs, ackTimeoutMs } = request;
     const content = encodeContent(envelope);
     if (retainMs > 0) await this.retain(names[0] ?? '', content, retainMs);
     const subscribers = await this.findSubscribers(names);
     const full = subscribers.filter(({ isFull }) => isFull).map(({ box }) => box);
     if (full.length > 0) await this.db.removeSubscribers('remove unresponsive subscribers', full);
     const reached = subscribers.filter(({ isFull }) => !isFull);
-    if (reached.length === 0) return [];
+    if (reached.length === 0) {
+      if (isUnicast && isResend)
+        await this.db.insertIgnore(
+          'send a signal',
+          (bind) => `${this.db.tables.mail} ${COLUMNS} VALUES (${this.unclaimedRow(id, bind)})`,
+        );
+      return [];
+    }
     const boxes = reached.map(({ box }) => box);
     await this.deliver(id, content, boxes, isUnicast);
     // A unicast signal also waits for stalled subscribers, which may recover.
@@ -86,15 +94,13 @@ export class SqlPublisher {
     boxes: readonly string[],
     isUnicast: boolean,
   ): Promise<void> {
-    const { db, claims } = this;
+    const { db } = this;
     const { tables, now } = db;
     const unclaimed = (bind: Bind): string =>
-      isUnicast
-        ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS} UNION ALL `
-        : '';
+      isUnicast ? `SELECT ${this.unclaimedRow(id, bind)} UNION ALL ` : '';
     // Avoids orphaned rows for a subscriber that is being removed.
     const held = { postgres: ' FOR KEY SHARE SKIP LOCKED', mysql: ' LOCK IN SHARE MODE' }[db.sql.kind];
-    const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${unclaimed(bind)}
+    const rows = (bind: Bind): string => `${tables.mail} ${COLUMNS} ${unclaimed(bind)}
       SELECT ear, ${bind(id)}, ${bind(content)}, ${now}, ${now} + ${MESSAGE_TTL_MS}
       FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(boxes, bind)}${held}) AS staying`;
     const what = 'send a signal';
@@ -113,12 +119,18 @@ export class SqlPublisher {
     }
   }
 
+  /** The values of the row that makes a unicast claimable. */
+  private unclaimedRow(id: string, bind: Bind): string {
+    const { now } = this.db;
+    return `${bind(this.claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS}`;
+  }
+
   private async retain(name: string, content: string, forMs: number): Promise<void> {
     const { tables, now, sql } = this.db;
     const values = ['content', 'sent', 'expires'].map((column) => `${column} = ${sql.inserted(column)}`);
     await this.db.query(
       'retain a signal',
-      (bind) => `INSERT INTO ${tables.mail} (box, id, content, sent, expires)
+      (bind) => `INSERT INTO ${tables.mail} ${COLUMNS}
         VALUES (${bind(retainedBox(this.prefix))}, ${bind(escapeName(name))}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(forMs)})
         ${sql.upsert('box, id')} ${values.join(', ')}`,
     );
