@@ -27,6 +27,8 @@ export function trackedClientClass(
     constructor(options: object) {
       super(options);
       clients.add(this);
+      // The pool removes its listener before the borrower can add one. An error in between fails the next query.
+      this.on('error', () => undefined);
       const onTimeout = (): void => abortConnect(this, loginTimeout(this.connection?.stream, limitMs));
       const timer = setResponseTimer(clock, onTimeout, limitMs, true);
       this.on('connect', () => timer.clear());

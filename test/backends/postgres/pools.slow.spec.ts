@@ -1,4 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { checkTiming } from '../../../lib/testing/contract/overload-detector.js';
@@ -9,6 +11,34 @@ import { expectEveryFeatureToWork } from '../../storage/every-feature.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { checkLockCycle } from '../../support/backends/lock-cycle.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { TcpProxy } from '../../support/network/tcp-proxy.js';
+import { realProcess } from '../../support/real-process.js';
+
+const READY_FOR_QUERY = Buffer.from('Z\0\0\0\x05I', 'latin1');
+
+/** Delivers the last bytes of a login to the client, and ends its connection. */
+type LoginFault = (bytes: Buffer, client: Socket, server: Socket) => unknown;
+
+class LoginProxy extends TcpProxy {
+  /** Applies to the next login only. */
+  fault: LoginFault | undefined;
+
+  static to(port: number): Promise<LoginProxy> {
+    return new LoginProxy(port).listen();
+  }
+
+  protected join(client: Socket, server: Socket): void {
+    const { fault } = this;
+    this.fault = undefined;
+    client.on('close', () => server.destroy()).pipe(server);
+    server.on('data', (bytes: Buffer) => {
+      if (!fault || !bytes.includes(READY_FOR_QUERY)) return void client.write(bytes);
+      server.removeAllListeners('data');
+      fault(bytes, client, server);
+    });
+    server.on('close', () => fault ?? client.destroy());
+  }
+}
 
 describe('PostgreSQL pools', () => {
   let trial: PostgresFixture;
@@ -95,7 +125,8 @@ describe('PostgreSQL pools', () => {
     const mine = pool({ max: 1 });
     const settings = `SELECT current_setting('lock_timeout') AS lock, current_setting('statement_timeout') AS statement, current_setting('synchronous_commit') AS commit`;
     await mine.query(`SET lock_timeout = '123ms'; SET statement_timeout = '4s'`);
-    const before = mine.listenerCount('error');
+    const listeners = (): number[] => ['error', 'acquire'].map((event) => mine.listenerCount(event));
+    const before = listeners();
     const { backend } = await trial.connect(postgres(mine));
     const grant = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -105,7 +136,65 @@ describe('PostgreSQL pools', () => {
     expect((await mine.query<object>(settings)).rows).toEqual([
       { lock: '123ms', statement: '4s', commit: 'on' },
     ]);
-    expect(mine.listenerCount('error')).toBe(before);
+    expect(listeners()).toEqual(before);
+  });
+
+  it('leave the errors of a connection that the application has checked out to the application', async () => {
+    const mine = pool({ max: 1 });
+    await trial.connect(postgres(mine));
+    const connection = await mine.connect();
+    const listeners = connection.listenerCount('error');
+    connection.release();
+    expect(listeners).toBe(0);
+  });
+
+  describe('raise no uncaught exception if a connection ends directly after its login', () => {
+    const reset: LoginFault = (bytes, client) => {
+      client.write(bytes);
+      client.resetAndDestroy();
+    };
+    /** The client reads the end of the login and the server's last error at once. */
+    const terminate: LoginFault = async (bytes, client, server) => {
+      const [[farewell]] = await Promise.all([
+        once(server, 'data') as Promise<[Buffer]>,
+        trial.server.query(
+          `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE client_port = ${server.localPort}`,
+        ),
+      ]);
+      client.end(Buffer.concat([bytes, farewell]));
+    };
+    // Each request opens a connection.
+    const options = { maxUses: 1 };
+    const owned = (url: string) => postgres(url, options);
+    const supplied = (connectionString: string) => postgres(pool({ connectionString, ...options }));
+    const suppliedWithSetUp = (connectionString: string) =>
+      postgres(
+        pool({ connectionString, ...options }).on('connect', (connection) => {
+          connection.query(`SET TIME ZONE 'UTC'`).catch(() => undefined);
+        }),
+      );
+
+    it.each([
+      ['an owned pool, by a reset', owned, reset],
+      ['a user-supplied pool that sets up its connections, by a reset', suppliedWithSetUp, reset],
+      ['a user-supplied pool, by the server', supplied, terminate],
+    ])('%s', async (_, backendAt, fault) => {
+      await using proxy = await LoginProxy.to(trial.server.port);
+      const url = Object.assign(new URL(trial.server.url), { port: proxy.port });
+      const { backend } = await trial.connect(backendAt(url.href));
+      const uncaught: unknown[] = [];
+      const record = (error: unknown): void => void uncaught.push(error);
+      realProcess.on('uncaughtExceptionMonitor', record);
+      try {
+        proxy.fault = fault;
+        await until(async () => (await backend.nodes())[0]?.state === 'down', 'a failed request');
+        await checkLockCycle(trial, backend);
+      } finally {
+        realProcess.off('uncaughtExceptionMonitor', record);
+        await trial.stopAll();
+      }
+      expect(uncaught).toEqual([]);
+    });
   });
 
   it('close all connections at shutdown if the backend owns them', async () => {
