@@ -1,15 +1,20 @@
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigurationError } from 'nestjs-interlock';
 import { etcd, type EtcdOptions } from 'nestjs-interlock/etcd';
+import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
+import { Watcher } from '../../../lib/backends/etcd/client/watcher.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { BackendError } from '../../../lib/spi/backend-error.js';
 import type { Grant, LockBackend, PendingClaim } from '../../../lib/spi/lock-backend.js';
+import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
+import { EtcdProxyConnection } from '../../support/network/etcd-protocol.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
 import { freePort } from '../../support/network/ports.js';
 import { reportRetry } from '../../support/report-retry.js';
 import { until, untilReady } from '../../support/until.js';
@@ -132,6 +137,73 @@ describe('one member', () => {
       /self-signed certificate.*or the certificate itself/s,
     );
     await certificate.remove();
+  });
+});
+
+describe('a connection attempt that is not answered', () => {
+  const PAST_CONNECT_TIMEOUT_MS = 2_100;
+  let server: EtcdServer;
+  let proxy: FaultProxy;
+  let clock: ManualClock;
+  let client: EtcdClient;
+  let watcher: Watcher;
+  beforeAll(async () => {
+    server = await EtcdServer.start();
+  });
+  beforeEach(async () => {
+    proxy = await FaultProxy.to(server.port, Math.random, EtcdProxyConnection);
+    clock = new ManualClock();
+    const addresses = [`127.0.0.1:${proxy.port}`] as const;
+    client = await EtcdClient.open({ addresses, tls: undefined, login: undefined, clock });
+    watcher = new Watcher(client, clock, () => undefined);
+    proxy.pause();
+  });
+  afterEach(async () => {
+    watcher.close();
+    client.close();
+    await proxy.stop();
+  });
+  afterAll(() => server.stop());
+
+  const untilConnected = (): Promise<void> => until(() => proxy.connections > 0, 'a connection');
+
+  /** Returns a function that tells whether the server has confirmed the watch. */
+  function watch(): () => boolean {
+    const onBegin = jest.fn();
+    watcher.watch({ key: 'k' }, { onBegin, onEvents: () => undefined, onBreak: () => undefined });
+    return () => onBegin.mock.calls.length > 0;
+  }
+
+  it('is replaced if it follows a refused one', async () => {
+    await proxy.refuse();
+    await expect(client.call('Maintenance/Status', {})).rejects.toThrow('ECONNREFUSED');
+    await proxy.accept();
+    await untilConnected();
+    proxy.dropSilently();
+    proxy.resume();
+    await clock.advance(PAST_CONNECT_TIMEOUT_MS);
+    await expect(client.call('Maintenance/Status', {})).resolves.toHaveProperty('header');
+  });
+
+  it('is replaced if only a watch waits for it', async () => {
+    const hasBegun = watch();
+    await untilConnected();
+    proxy.dropSilently();
+    proxy.resume();
+    await clock.advance(PAST_CONNECT_TIMEOUT_MS);
+    await until(() => clock.advance(0).then(hasBegun), 'the watch to begin');
+  });
+
+  it('outlasts a blocked event loop, and is kept once it is answered', async () => {
+    const hasBegun = watch();
+    await untilConnected();
+    clock.skip(10 * PAST_CONNECT_TIMEOUT_MS);
+    await clock.advance(100);
+    proxy.resume();
+    await until(hasBegun, 'the watch to begin');
+    await clock.advance(10 * PAST_CONNECT_TIMEOUT_MS);
+    await client.call('Maintenance/Status', {});
+    expect(proxy.accepted).toBe(1);
   });
 });
 

@@ -2,6 +2,7 @@
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/time/clock.js';
 import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
+import { setResponseTimer } from '../../../common/time/timeouts.js';
 import { closingSocketsOn } from './driver-internals.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, GrpcDriver } from './grpc.js';
@@ -16,6 +17,10 @@ const CHECK_INTERVAL_MS = 50;
 const LATE_MS = 100;
 /** A responsive member may still never finish a request. This leaves time for a leader election. */
 const CALL_TIMEOUT_MS = 5_000;
+/** A channel without a connection is closed after this long. Longer than a request waits for one. */
+const CONNECT_TIMEOUT_MS = 2 * STALL_TIMEOUT_MS;
+
+const NOT_RESPONDING = 'the server is not responding';
 
 /** Keepalives detect dead idle streams. etcd disconnects clients that ping more often than every five seconds. */
 const CHANNEL = {
@@ -161,13 +166,21 @@ export class Member {
     return this.client;
   }
 
-  /** gRPC reconnects silently, so a server that is replaced between two requests causes no error. */
+  /** Follows the state of the channel until it is closed. */
   private monitor(client: Client): void {
-    const { READY, SHUTDOWN } = this.driver.grpc.connectivityState;
+    const { CONNECTING, READY, SHUTDOWN, TRANSIENT_FAILURE } = this.driver.grpc.connectivityState;
     const channel = client.getChannel();
     const state = channel.getConnectivityState(false);
     if (state === SHUTDOWN) return;
+    // gRPC waits forever for a handshake. The liveness check misses that if only a watch is waiting, or after a failed
+    // attempt: the channel then stays in TRANSIENT_FAILURE during the next ones, and rejects requests at once.
+    const connectTimer =
+      state === CONNECTING || state === TRANSIENT_FAILURE
+        ? setResponseTimer(this.clock, () => this.close(NOT_RESPONDING), CONNECT_TIMEOUT_MS, true)
+        : undefined;
     channel.watchConnectivityState(state, Infinity, () => {
+      connectTimer?.clear();
+      // gRPC reconnects silently, so a server that is replaced between two requests causes no error.
       if (state === READY) this.onInterruption();
       this.monitor(client);
     });
@@ -189,7 +202,7 @@ export class Member {
     const limitMs = this.hasOthers && this.hasResponded ? FAILOVER_TIMEOUT_MS : STALL_TIMEOUT_MS;
     // A paused process has not read its socket, so the pause does not count against the server.
     if (nowMs - dueAtMs > LATE_MS) this.respondedAtMs = nowMs - Math.max(0, silentMs);
-    else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
+    else if (silentMs >= limitMs && this.isProbed) return this.close(NOT_RESPONDING);
     for (const call of this.pending)
       if (this.termTracker.predatesLeader(call.sentAtMs, dueAtMs))
         call.fail(new EtcdFailure('the leader changed during the request', false, false));
