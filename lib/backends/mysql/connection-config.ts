@@ -15,7 +15,7 @@ import { mysql2, type CoreConnection, type MysqlPool } from './mysql-client.js';
 import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
-import { coreOf, onEachSocket } from './driver-internals.js';
+import { coreOf, destroySocket, onEachSocket } from './driver-internals.js';
 
 const SYNTAX: AddressSyntax<'mysql'> = {
   factory: 'mysql',
@@ -82,6 +82,6 @@ function limitLogin(socket: Duplex, connection: CoreConnection, clock: Clock): v
   // mysql2 leaves the socket of a refused login open, and listens only for a connection's first error.
   connection.on('error', () => {
     timer.clear();
-    socket.destroy();
+    destroySocket(connection);
   });
 }
