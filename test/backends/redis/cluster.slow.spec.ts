@@ -310,6 +310,17 @@ describe('locks on a Redis cluster', () => {
       await until(() => repeated(), 'another connection');
     });
 
+    it('starts at a later attempt if the idle client has lost its connections to all primaries', async () => {
+      const mine = client();
+      await until(() => mine.status === 'ready', 'the connection');
+      await Promise.all(mine.nodes('master').map((node) => node.ping()));
+      for (const primary of await topology.primaries())
+        await primary.call('CLIENT', 'KILL', 'TYPE', 'normal');
+      await until(() => mine.nodes('master').length === 0, 'the client to forget them');
+      const backend = redis(mine);
+      await until(() => fixture.start(backend).then(Boolean, () => false), 'the start', 20_000, 50);
+    });
+
     it('rejects a key prefix that spreads a lock over several slots', async () => {
       const { message } = await failureOf(fixture.start(redis(client({ keyPrefix: 'a{}' }))));
       expect(message).toContain('spreads the keys of one lock over several slots');

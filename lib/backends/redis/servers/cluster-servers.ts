@@ -101,7 +101,11 @@ export class ClusterServers implements RedisServers {
   async check(): Promise<readonly Error[]> {
     this.assertPrefix();
     const [any] = this.primaries();
-    if (!any) throw new Error('no node is known');
+    if (!any) {
+      // ioredis forgets a node whose connection has ended, and an idle client would not find it for the next attempt.
+      if (!this.ownsClient) this.client.refreshSlotsCache();
+      throw new Error('no node is known');
+    }
     assertCovered(String(await any.call('CLUSTER', 'INFO')), this.address);
     const warnings = await Promise.all(
       this.primaries().map((node) => checkServer(node, addressOf(node), 'cluster')),
