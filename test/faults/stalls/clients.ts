@@ -9,13 +9,18 @@ import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
 
 const ignore = (): void => undefined;
 
+export const IOREDIS_OPTIONS = {
+  socketTimeout: 5_000,
+  commandTimeout: 10_000,
+  autoResendUnfulfilledCommands: false,
+};
+
 /** A supplied client has its driver's defaults, except for the settings that the guarantees page asks for. */
 export const CLIENTS = {
   'a Redis URL': (url) => redis(url),
   'an ioredis client': async (url) => {
     const { Redis } = await import('ioredis');
-    const options = { socketTimeout: 5_000, commandTimeout: 10_000, autoResendUnfulfilledCommands: false };
-    return redis(new Redis(url, options).on('error', ignore));
+    return redis(new Redis(url, IOREDIS_OPTIONS).on('error', ignore));
   },
   'a node-redis client': async (url) => {
     const { createClient } = await import('redis');

@@ -24,6 +24,15 @@ export async function mongodbProxies(
   return proxies;
 }
 
+/** Replaces the members' ports in a response. It rewrites in place: all test ports have five digits. */
+export function redirectMembers(message: Buffer, ports: Iterable<readonly [number, number]>): void {
+  for (const [from, to] of ports) {
+    const address = `127.0.0.1:${from}\0`;
+    for (let at = message.indexOf(address); at >= 0; at = message.indexOf(address, at + 1))
+      message.write(`127.0.0.1:${to}`, at);
+  }
+}
+
 /** Matches commands by name. */
 export function isCommand(...names: string[]): CommandFilter {
   return ([name = '']) => names.includes(name);
@@ -65,17 +74,8 @@ class MongodbProxyConnection extends ProxyConnection {
       trap?.trigger(this);
       if (trap?.action === 'lose') return this.cut();
       if (trap?.action === 'hold') this.replies.shut();
-      this.redirect(message);
+      redirectMembers(message, redirects.get(this.proxy) ?? []);
       this.replies.send(this.proxy.dropsNotifications ? this.withoutEvents(message) : message);
-    }
-  }
-
-  /** Rewrites in place: all test ports have five digits. */
-  private redirect(message: Buffer): void {
-    for (const [from, to] of redirects.get(this.proxy) ?? []) {
-      const address = `127.0.0.1:${from}\0`;
-      for (let at = message.indexOf(address); at >= 0; at = message.indexOf(address, at + 1))
-        message.write(`127.0.0.1:${to}`, at);
     }
   }
 

@@ -1,0 +1,34 @@
+import type { LockEvent } from 'nestjs-interlock';
+import type { Role } from '../instance.js';
+import type { Report } from '../report.js';
+
+/** The prefix under which events name a once-per-key call. */
+export const ONCE_PREFIX = '~once:';
+
+/** Checks the events of the instances for unexplained losses, and for timeouts of the rival. */
+export class LossOracle {
+  /** @param judgesLosses false for Redlock, whose manual allows a lock to be reported as gone in an outage */
+  constructor(
+    private readonly report: Report,
+    private readonly judgesLosses: boolean,
+  ) {}
+
+  observe({ name, isRival }: Role, event: LockEvent): void {
+    const { report } = this;
+    if (event.type === 'lost') {
+      report.counts.losses++;
+      report.note(event.key, `${name} lost it: ${event.reason}`);
+      // Nothing forces a release, and the servers lose no data.
+      if (event.reason === 'gone' && this.judgesLosses)
+        report.violate('unexplained-loss', event.key, `of ${name} after ${Math.round(event.heldMs)} ms`);
+      if (event.reason === 'silent' && isRival) report.rivalTimedOut(`it could not renew ${event.key}`);
+    } else if (event.type === 'released') {
+      if (!isRival) report.note(event.key, `${name} released it, wasHeld ${String(event.wasHeld)}`);
+    } else if (event.type === 'release-failed' || event.type === 'cleanup-owed') {
+      report.note(event.key, `${name} ${event.type}`);
+      if (isRival) report.rivalTimedOut(`${event.type} ${event.key}: ${event.error.message}`);
+    } else if (event.type === 'cleanup-paid' || event.type === 'cleanup-expired') {
+      report.note(event.key, `${name} ${event.type}`);
+    }
+  }
+}

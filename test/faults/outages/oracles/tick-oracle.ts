@@ -1,0 +1,78 @@
+import { BoundedMap } from '../bounded-map.js';
+import type { Report, Violation } from '../report.js';
+
+export const TICK_MS = 2_000;
+/** A new leader skips, without a report, the ticks between two terms if none has waited longer than this. */
+const HANDOFF_MS = 20_000;
+
+export interface TickRun {
+  readonly instance: string;
+  /** The scheduled time. */
+  readonly tickMs: number;
+  /** The term of a `@LeaderOnly` run. */
+  readonly term?: bigint;
+}
+
+/** Checks that each tick of one job runs once or is reported. */
+export class TickOracle {
+  private readonly runs = new BoundedMap<TickRun>();
+  private readonly reported = new BoundedMap<true>();
+
+  constructor(
+    private readonly report: Report,
+    private readonly job: string,
+  ) {}
+
+  run(run: TickRun): void {
+    const { instance, tickMs } = run;
+    this.report.note(this.job, `${instance} runs the tick of ${timeOf(tickMs)}`);
+    const earlier = this.runs.get(String(tickMs));
+    if (earlier)
+      this.report.violate(
+        'tick-repeated',
+        this.job,
+        `ran ${timeOf(tickMs)} on ${earlier.instance} and ${instance}`,
+      );
+    this.runs.set(String(tickMs), run);
+  }
+
+  /** Records a call of `@OnJobFailed`, which covers `count` ticks up to `lastTickMs`. */
+  fail(lastTickMs: number, count: number, description: string): void {
+    this.report.note(this.job, `${count} ticks up to ${timeOf(lastTickMs)} are reported: ${description}`);
+    this.reported.set(String(lastTickMs), true);
+    // The missed ticks of one record need not be consecutive.
+    for (let left = count - 1, tickMs = lastTickMs - TICK_MS; left > 0; tickMs -= TICK_MS) {
+      if (this.isAccountedFor(tickMs)) continue;
+      this.reported.set(String(tickMs), true);
+      left--;
+    }
+  }
+
+  /** The ticks of a period that have neither run nor been reported. */
+  outstanding(fromMs: number, toMs: number): Violation[] {
+    const missing: number[] = [];
+    for (let tickMs = Math.ceil(fromMs / TICK_MS) * TICK_MS; tickMs <= toMs; tickMs += TICK_MS) {
+      if (!this.isAccountedFor(tickMs) && !this.isSuperseded(tickMs)) missing.push(tickMs);
+    }
+    if (missing.length === 0) return [];
+    return [
+      { kind: 'tick-unreported', subject: this.job, detail: `lacks ${missing.map(timeOf).join(', ')}` },
+    ];
+  }
+
+  private isAccountedFor(tickMs: number): boolean {
+    return this.runs.has(String(tickMs)) || this.reported.has(String(tickMs));
+  }
+
+  /** Whether the tick lies between two terms, and the later one has soon run another. */
+  private isSuperseded(tickMs: number): boolean {
+    const runs = [...this.runs.values()].sort((a, b) => a.tickMs - b.tickMs);
+    const next = runs.findIndex((run) => run.tickMs > tickMs);
+    const [before, after] = [runs[next - 1], runs[next]];
+    return after?.term !== undefined && after.term !== before?.term && after.tickMs - tickMs <= HANDOFF_MS;
+  }
+}
+
+function timeOf(tickMs: number): string {
+  return new Date(tickMs).toISOString().slice(11, 19);
+}

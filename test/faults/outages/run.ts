@@ -1,0 +1,120 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { LockEvent } from 'nestjs-interlock';
+import { OutageProxy } from '../../support/network/outage-proxy.js';
+import { CutScheduler } from './cuts.js';
+import type { Deployment, Route } from './deployments.js';
+import { startInstance, type Instance, type ModuleParts, type Role, type Victim } from './instance.js';
+import { INSPECTION_INTERVAL_MS } from './oracles/deadline-oracle.js';
+import { LossOracle } from './oracles/loss-oracle.js';
+import type { RunPlan } from './plan.js';
+import type { Report } from './report.js';
+import { RunContext } from './run-context.js';
+import { ElectionWorkload } from './workloads/elections.js';
+import { LockWorkload } from './workloads/locks.js';
+import { MessageWorkload } from './workloads/messages.js';
+import { OnceWorkload } from './workloads/once.js';
+import { TickWorkload } from './workloads/ticks.js';
+import type { Workload } from './workloads/workload.js';
+
+/** How long the calls in progress may take after the last cut. It exceeds the longest `wait`. */
+const WIND_DOWN_MS = 120_000;
+/** Added to the TTL, for a recovery and the lease granularity of ZooKeeper and etcd. */
+const SETTLE_MARGIN_MS = 20_000;
+
+/** One run: starts the instances, cuts their networks under load, and checks the state that remains. */
+export class OutageRun {
+  private readonly context: RunContext;
+  private readonly losses: LossOracle;
+  private readonly workloads: readonly Workload[];
+
+  constructor(
+    private readonly plan: RunPlan,
+    private readonly deployment: Deployment,
+    private readonly report: Report,
+  ) {
+    const context = (this.context = new RunContext(plan.seed, deployment.features, report));
+    this.losses = new LossOracle(report, !context.features.isRedlock);
+    this.workloads = [
+      new LockWorkload(context),
+      new OnceWorkload(context),
+      new ElectionWorkload(context),
+      new TickWorkload(context),
+      ...(context.features.hasQueues ? [new MessageWorkload(context, plan.victims)] : []),
+    ];
+  }
+
+  /** Leaves the instances running, so the process must exit afterwards. */
+  async execute(): Promise<void> {
+    const { context, workloads } = this;
+    const role = { name: 'rival', index: -1, isRival: true };
+    const rival = await startInstance(
+      role,
+      await this.deployment.ownClient((port) => port),
+      this.partsOf(role),
+    );
+    const victims: Victim[] = [];
+    for (let index = 0; index < this.plan.victims; index++) victims.push(await this.startVictim(index));
+    for (const instance of [rival, ...victims]) {
+      instance.locks.events$.subscribe((event) => this.onEvent(instance, event));
+    }
+
+    context.deadlines.start();
+    setInterval(() => {
+      context.deadlines.inspect();
+      for (const workload of workloads) workload.inspect?.(rival);
+    }, INSPECTION_INTERVAL_MS);
+    const loops = victims.flatMap((victim) => [
+      new CutScheduler(context, victim).run(),
+      ...workloads.map((workload) => workload.run(victim, rival)),
+    ]);
+    await sleep(this.plan.seconds * 1_000);
+    context.stop();
+
+    const hasEnded = await Promise.race([Promise.all(loops), sleep(WIND_DOWN_MS, false)]);
+    if (!hasEnded) this.report.violate('late-call', 'the workload', 'never ended');
+    await this.settle(rival);
+  }
+
+  private async startVictim(index: number): Promise<Victim> {
+    const { ports, ownClient, suppliedClients, editReply } = this.deployment;
+    const proxies = await Promise.all(ports.map((port) => OutageProxy.to(port)));
+    const route: Route = (port) => proxies[ports.indexOf(port)]!.port;
+    if (editReply) for (const proxy of proxies) proxy.editReply = (chunk) => editReply(chunk, route);
+    // The workloads choose every fourth victim, so with every third, each of them gets both kinds of client.
+    const supplied =
+      index % 3 === 1 ? suppliedClients[Math.floor(index / 3) % suppliedClients.length] : undefined;
+    const role = { name: `v${index}`, index, isRival: false };
+    if (supplied) this.report.describe(role.name, `has supplied client ${suppliedClients.indexOf(supplied)}`);
+    return {
+      ...(await startInstance(role, await (supplied ?? ownClient)(route), this.partsOf(role))),
+      proxies,
+    };
+  }
+
+  private partsOf(role: Role): ModuleParts[] {
+    return this.workloads.flatMap((workload) => workload.partsOf?.(role) ?? []);
+  }
+
+  private onEvent(instance: Instance, event: LockEvent): void {
+    this.losses.observe(instance, event);
+    for (const workload of this.workloads) workload.onEvent?.(instance, event);
+  }
+
+  /** Waits until no workload has anything outstanding, and reports whatever outlasts the TTL. */
+  private async settle(rival: Instance): Promise<void> {
+    const { deadlines, features } = this.context;
+    const endMs = deadlines.now() + features.ttlMs + SETTLE_MARGIN_MS;
+    for (;;) {
+      const isLast = deadlines.now() > endMs;
+      const reads = this.workloads.map(async (workload) => (await workload.outstanding?.(rival)) ?? []);
+      const outstanding = await Promise.all(reads).then(
+        (lists) => lists.flat(),
+        (error: unknown) => this.context.failed(rival, 'the final checks', error),
+      );
+      if (isLast)
+        for (const { kind, subject, detail } of outstanding ?? []) this.report.violate(kind, subject, detail);
+      if (isLast || outstanding?.length === 0) return;
+      await sleep(1_000);
+    }
+  }
+}
