@@ -4,6 +4,7 @@ import { root } from '../run.mjs';
 
 const STAGES = [
   'node scripts/test/main.mjs --tier all',
+  'npm run outages -- --seconds 600',
   'npm run compat',
   'npm run test:servers',
   'npm run smoke',

@@ -89,6 +89,7 @@ export const TABLE = [
   { paths: 'bench/**', tests: ['test/bench/*'] },
   { paths: 'site/**', tests: [], scripts: ['docs:build'] },
   { paths: 'scripts/test/{change-table.mjs,parts.mjs,plan.mjs,durations.json}', tests: ['test/test-plan'] },
+  { paths: 'test/{faults/outages/**,support/network/outage-proxy.ts}', tests: ['test/faults/outages/**/*'] },
   { paths: 'test/compat/**', tests: [], scripts: ['compat'] },
   { paths: 'test/package/**', tests: ['test/package/*'], scripts: ['smoke'] },
   // the static checks cover these

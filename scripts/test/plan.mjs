@@ -65,7 +65,7 @@ export const countsForCoverage = picomatch(
 /** These measure recovery times or have short timeouts, and run alone after the others. */
 export const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
-  'test/faults/stalls/stalls',
+  'test/faults/{stalls/stalls,outages/outages}',
   'test/{leadership/processes,docs/switching/jobs,companions/applications/healthy-application}',
   'test/conformance/mongodb-replica-set',
   'test/backends/redis/failover-*',
@@ -106,6 +106,7 @@ const PREREQUISITES = [
   [/^test\/(bench|docs\/switching)\//, 'bench'],
   [/connection\/mysql\.\w+\.spec|(?:orm-table|sql-oracle|stalls\/stalls)\.\w+\.spec/, 'mysql'],
   // these start their servers in child processes
+  [/^test\/faults\/outages\/run-process/, 'redis', 'postgres'],
   [
     /^test\/(bench\/all-scenarios|sample\/(ticket-shop|nightly-report)|faults\/matrix\/mutants\.\w+\.spec)/,
     'mongodb',
@@ -121,7 +122,7 @@ const PREREQUISITES = [
 ];
 
 /** These read `/proc` or preload a library. */
-const NEEDS_LINUX = /\/(guarded-process|clock-shim|sample-run)\.ts$/;
+const NEEDS_LINUX = /\/(guarded-process|clock-shim|sample-run|outages\/run-process)\.ts$/;
 
 /**
  * A test file and the support modules that it imports, directly or not.

@@ -36,6 +36,8 @@ export interface Violation {
   /** The subject of the trace. */
   readonly subject: string;
   readonly detail: string;
+  /** Where the trace ends, if the cause lies long before the detection. */
+  readonly untilMs?: number | undefined;
 }
 
 /** `grants` and `onceRuns` count only those of victims. */
@@ -71,12 +73,14 @@ export class Report {
     this.trace.describe(subject, text);
   }
 
-  violate(kind: ViolationKind, subject: string, detail: string): void {
+  violate(kind: ViolationKind, subject: string, detail: string, untilMs = this.now()): void {
     const count = (this.violations[kind] = (this.violations[kind] ?? 0) + 1);
     if (count > MAX_PRINTED_PER_KIND) return;
     const moment = `at ${Math.round(this.now())} ms, after ${this.counts.cuts} cuts`;
     this.print(
-      [`VIOLATION ${kind} ${moment}: ${subject} ${detail}`, ...this.trace.of(subject, detail)].join('\n'),
+      [`VIOLATION ${kind} ${moment}: ${subject} ${detail}`, ...this.trace.of(subject, detail, untilMs)].join(
+        '\n',
+      ),
     );
   }
 

@@ -5,11 +5,13 @@ import { Choices } from './choices.js';
 import type { Features } from './deployments.js';
 import type { Instance } from './instance.js';
 import { DeadlineOracle } from './oracles/deadline-oracle.js';
+import { LossOracle } from './oracles/loss-oracle.js';
 import type { Report } from './report.js';
 
 /** The state that the cuts and the workloads of one run share. */
 export class RunContext {
   readonly deadlines: DeadlineOracle;
+  readonly losses: LossOracle;
   private readonly end = new AbortController();
 
   constructor(
@@ -18,6 +20,7 @@ export class RunContext {
     readonly report: Report,
   ) {
     this.deadlines = new DeadlineOracle(report);
+    this.losses = new LossOracle(report, !features.isRedlock);
     setMaxListeners(0, this.end.signal);
   }
 

@@ -5,7 +5,6 @@ import { CutScheduler } from './cuts.js';
 import type { Deployment, Route } from './deployments.js';
 import { startInstance, type Instance, type ModuleParts, type Role, type Victim } from './instance.js';
 import { INSPECTION_INTERVAL_MS } from './oracles/deadline-oracle.js';
-import { LossOracle } from './oracles/loss-oracle.js';
 import type { RunPlan } from './plan.js';
 import type { Report } from './report.js';
 import { RunContext } from './run-context.js';
@@ -24,7 +23,6 @@ const SETTLE_MARGIN_MS = 20_000;
 /** One run: starts the instances, cuts their networks under load, and checks the state that remains. */
 export class OutageRun {
   private readonly context: RunContext;
-  private readonly losses: LossOracle;
   private readonly workloads: readonly Workload[];
 
   constructor(
@@ -33,7 +31,6 @@ export class OutageRun {
     private readonly report: Report,
   ) {
     const context = (this.context = new RunContext(plan.seed, deployment.features, report));
-    this.losses = new LossOracle(report, !context.features.isRedlock);
     this.workloads = [
       new LockWorkload(context),
       new OnceWorkload(context),
@@ -96,7 +93,7 @@ export class OutageRun {
   }
 
   private onEvent(instance: Instance, event: LockEvent): void {
-    this.losses.observe(instance, event);
+    this.context.losses.observe(instance, event);
     for (const workload of this.workloads) workload.onEvent?.(instance, event);
   }
 
@@ -112,7 +109,8 @@ export class OutageRun {
         (error: unknown) => this.context.failed(rival, 'the final checks', error),
       );
       if (isLast)
-        for (const { kind, subject, detail } of outstanding ?? []) this.report.violate(kind, subject, detail);
+        for (const { kind, subject, detail, untilMs } of outstanding ?? [])
+          this.report.violate(kind, subject, detail, untilMs);
       if (isLast || outstanding?.length === 0) return;
       await sleep(1_000);
     }

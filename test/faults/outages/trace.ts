@@ -1,6 +1,9 @@
 import { BoundedMap } from './bounded-map.js';
 
-const MAX_LINES_PER_SUBJECT = 24;
+const MAX_LINES_PER_SUBJECT = 1_000;
+const MAX_PRINTED_PER_SUBJECT = 24;
+/** A cut that began this long before an event can still explain it. */
+const LOOKBACK_MS = 60_000;
 const MAX_LINE_LENGTH = 260;
 const VICTIM_NAME = /\bv\d+\b/g;
 
@@ -24,13 +27,22 @@ export class Trace {
     this.lines.set(subject, lines);
   }
 
-  /** The events of a subject, merged with the cuts of the victims that it or `detail` names. */
-  of(subject: string, detail: string): string[] {
-    const subjects = new Set([subject, ...(`${subject} ${detail}`.match(VICTIM_NAME) ?? [])]);
-    const events = [...subjects]
-      .flatMap((each) => this.lines.get(each) ?? [])
+  /** The events of a subject up to a time, merged with the cuts of the victims that it or `detail` names. */
+  of(subject: string, detail: string, untilMs: number): string[] {
+    const own = this.between(subject, -Infinity, untilMs);
+    const fromMs = (own[0]?.atMs ?? untilMs) - LOOKBACK_MS;
+    const victims = [...new Set(`${subject} ${detail}`.match(VICTIM_NAME))];
+    const cuts = victims
+      .filter((name) => name !== subject)
+      .flatMap((name) => this.between(name, fromMs, untilMs));
+    const events = [...own, ...cuts]
       .sort((a, b) => a.atMs - b.atMs)
       .map(({ atMs, text }) => `${String(Math.round(atMs)).padStart(10)} ${text}`);
-    return [...[...subjects].flatMap((each) => this.descriptions.get(each) ?? []), ...events];
+    return [...victims.flatMap((name) => this.descriptions.get(name) ?? []), ...events];
+  }
+
+  private between(subject: string, fromMs: number, untilMs: number): Line[] {
+    const lines = this.lines.get(subject) ?? [];
+    return lines.filter(({ atMs }) => atMs >= fromMs && atMs <= untilMs).slice(-MAX_PRINTED_PER_SUBJECT);
   }
 }

@@ -1,4 +1,5 @@
 import type { LockEvent } from 'nestjs-interlock';
+import { BoundedMap } from '../bounded-map.js';
 import type { Role } from '../instance.js';
 import type { Report } from '../report.js';
 
@@ -7,19 +8,27 @@ export const ONCE_PREFIX = '~once:';
 
 /** Checks the events of the instances for unexplained losses, and for timeouts of the rival. */
 export class LossOracle {
+  private readonly expiriesMs = new BoundedMap<number>();
+
   /** @param judgesLosses false for Redlock, whose manual allows a lock to be reported as gone in an outage */
   constructor(
     private readonly report: Report,
     private readonly judgesLosses: boolean,
   ) {}
 
+  /** Call it when the work ends. A release that is delayed past the end of the lease may find the lock gone. */
+  endWork(key: string, fence: bigint, expiresInMs: number): void {
+    this.expiriesMs.set(`${key} ${fence}`, this.report.now() + expiresInMs);
+  }
+
   observe({ name, isRival }: Role, event: LockEvent): void {
     const { report } = this;
     if (event.type === 'lost') {
       report.counts.losses++;
       report.note(event.key, `${name} lost it: ${event.reason}`);
+      const isValid = report.now() < (this.expiriesMs.get(`${event.key} ${event.fence}`) ?? Infinity);
       // Nothing forces a release, and the servers lose no data.
-      if (event.reason === 'gone' && this.judgesLosses)
+      if (event.reason === 'gone' && isValid && this.judgesLosses)
         report.violate('unexplained-loss', event.key, `of ${name} after ${Math.round(event.heldMs)} ms`);
       if (event.reason === 'silent' && isRival) report.rivalTimedOut(`it could not renew ${event.key}`);
     } else if (event.type === 'released') {

@@ -4,6 +4,8 @@ import type { Report, Violation } from '../report.js';
 export const TICK_MS = 2_000;
 /** A new leader skips, without a report, the ticks between two terms if none has waited longer than this. */
 const HANDOFF_MS = 20_000;
+/** A trace continues this long after the ticks have resumed, to show their reports. */
+const TRACE_TAIL_MS = 20_000;
 
 export interface TickRun {
   readonly instance: string;
@@ -15,7 +17,7 @@ export interface TickRun {
 
 /** Checks that each tick of one job runs once or is reported. */
 export class TickOracle {
-  private readonly runs = new BoundedMap<TickRun>();
+  private readonly runs = new BoundedMap<TickRun & { readonly atMs: number }>();
   private readonly reported = new BoundedMap<true>();
 
   constructor(
@@ -24,8 +26,11 @@ export class TickOracle {
   ) {}
 
   run(run: TickRun): void {
-    const { instance, tickMs } = run;
-    this.report.note(this.job, `${instance} runs the tick of ${timeOf(tickMs)}`);
+    const { instance, tickMs, term } = run;
+    this.report.note(
+      this.job,
+      `${instance} runs the tick of ${timeOf(tickMs)}${term === undefined ? '' : ` in term ${term}`}`,
+    );
     const earlier = this.runs.get(String(tickMs));
     if (earlier)
       this.report.violate(
@@ -33,7 +38,7 @@ export class TickOracle {
         this.job,
         `ran ${timeOf(tickMs)} on ${earlier.instance} and ${instance}`,
       );
-    this.runs.set(String(tickMs), run);
+    this.runs.set(String(tickMs), { ...run, atMs: this.report.now() });
   }
 
   /** Records a call of `@OnJobFailed`, which covers `count` ticks up to `lastTickMs`. */
@@ -54,9 +59,11 @@ export class TickOracle {
     for (let tickMs = Math.ceil(fromMs / TICK_MS) * TICK_MS; tickMs <= toMs; tickMs += TICK_MS) {
       if (!this.isAccountedFor(tickMs) && !this.isSuperseded(tickMs)) missing.push(tickMs);
     }
-    if (missing.length === 0) return [];
+    if (missing[0] === undefined) return [];
+    const { before, after } = this.runsAround(missing[0]);
+    const detail = `lacks ${missing.map(timeOf).join(', ')}, after a run on ${before?.instance ?? 'no instance'}`;
     return [
-      { kind: 'tick-unreported', subject: this.job, detail: `lacks ${missing.map(timeOf).join(', ')}` },
+      { kind: 'tick-unreported', subject: this.job, detail, untilMs: after && after.atMs + TRACE_TAIL_MS },
     ];
   }
 
@@ -66,10 +73,16 @@ export class TickOracle {
 
   /** Whether the tick lies between two terms, and the later one has soon run another. */
   private isSuperseded(tickMs: number): boolean {
-    const runs = [...this.runs.values()].sort((a, b) => a.tickMs - b.tickMs);
-    const next = runs.findIndex((run) => run.tickMs > tickMs);
-    const [before, after] = [runs[next - 1], runs[next]];
+    const { before, after } = this.runsAround(tickMs);
     return after?.term !== undefined && after.term !== before?.term && after.tickMs - tickMs <= HANDOFF_MS;
+  }
+
+  private runsAround(tickMs: number) {
+    const runs = [...this.runs.values()].sort((a, b) => a.tickMs - b.tickMs);
+    return {
+      before: runs.findLast((run) => run.tickMs < tickMs),
+      after: runs.find((run) => run.tickMs > tickMs),
+    };
   }
 }
 

@@ -26,7 +26,7 @@ type Shape = 'one' | 'new' | 'several' | 'read-write' | 'semaphore' | 'hot';
 /**
  * Draws calls that start together, so that one cut meets many requests: local waiters for one key, or new keys.
  * @param prefix of the keys that the victim and the rival compete for
- * @param unique a name for new keys; without it, only contended keys are drawn
+ * @param unique a name for new keys. The rival has none, and draws only contended keys with renewed leases.
  */
 export function drawCalls(choices: Choices, features: Features, prefix: string, unique?: string): LockCall[] {
   const shape = choices.pick<Shape>([
@@ -43,7 +43,7 @@ export function drawCalls(choices: Choices, features: Features, prefix: string, 
     const length = choices.integer(3, 6);
     return Array.from({ length }, () => ({ method: 'using', keys, options, holdMs: choices.ms(2, 100) }));
   }
-  const call = drawCall(shape, keys, choices);
+  const call = drawCall(shape, keys, choices, unique !== undefined);
   if (shape === 'new') {
     const length = choices.pick([1, 4, 8]);
     return Array.from({ length }, (_, nth) => ({ ...call, keys: [`${prefix}/${unique}-${nth}`] }));
@@ -56,7 +56,7 @@ function namesOf(shape: Shape, choices: Choices): string[] {
   return shape === 'several' ? ['a', choices.pick(['b', 'c'])] : [shape];
 }
 
-function drawCall(shape: Shape, keys: readonly string[], choices: Choices): LockCall {
+function drawCall(shape: Shape, keys: readonly string[], choices: Choices, variesTtl: boolean): LockCall {
   const method = choices.pick(['using', 'using', 'using', 'tryAcquire'] as const);
   const sharing = drawSharing(shape, choices);
   const wait = method === 'using' && choices.chance(0.5) ? { wait: choices.pick([10_000, 30_000]) } : {};
@@ -71,6 +71,7 @@ function drawCall(shape: Shape, keys: readonly string[], choices: Choices): Lock
     const minHold = shape === 'new' ? choices.ms(3_000, 15_000) : choices.ms(200, 4_000);
     return { ...call, options: { ...call.options, minHold } };
   }
+  if (!variesTtl) return call;
   const expiry = choices.chance(0.15) && { renew: false, ...(choices.chance(0.5) && { ttl: 4_000 }) };
   const options = { ...call.options, ...expiry };
   if (!choices.chance(expiry ? 0.4 : 0.08)) return { ...call, options };

@@ -119,6 +119,7 @@ export class LockWorkload implements Workload {
     await work();
     isWorking = false;
     for (const hold of holds) {
+      this.context.losses.endWork(hold.key, hold.fence, hold.lease.expiresInMs);
       const busyUntilMs = this.oracle.leave(hold);
       if (!isRival && busyUntilMs > 0)
         this.probe(hold, 1_500, () => (report.now() < busyUntilMs ? 2_500 : undefined));

@@ -71,6 +71,7 @@ export class OnceWorkload implements Workload {
         await context.pause(workMs);
       }
       oracle.end(run, !fails);
+      context.losses.endWork(subject, lease.fence, lease.expiresInMs);
       settled = expect('the marker', limitOfRequests(2));
       if (fails) throw new PlannedFailure();
     };

@@ -107,7 +107,7 @@ export class TickWorkload implements Workload {
         once.run({ instance, tickMs: tick.getTime() });
       }
 
-      @Cron(PATTERN, { name: `${group}-led` })
+      @Cron(PATTERN)
       @LeaderOnly(group)
       async leading(): Promise<void> {
         report.counts.ticks++;
@@ -125,6 +125,7 @@ export class TickWorkload implements Workload {
         );
       }
     }
-    return Jobs;
+    // A `@LeaderOnly` job is named after its class, and the teams must not share one.
+    return Object.defineProperty(Jobs, 'name', { value: group });
   }
 }
