@@ -15,6 +15,8 @@ import { OnceWorkload } from './workloads/once.js';
 import { TickWorkload } from './workloads/ticks.js';
 import type { Workload } from './workloads/workload.js';
 
+/** The victims begin one after another, because a burst on cold code and cold servers makes the rival time out. */
+const STAGGER_MS = 500;
 /** How long the calls in progress may take after the last cut. It exceeds the longest `wait`. */
 const WIND_DOWN_MS = 120_000;
 /** Added to the TTL, for a recovery and the lease granularity of ZooKeeper and etcd. */
@@ -60,10 +62,11 @@ export class OutageRun {
       context.deadlines.inspect();
       for (const workload of workloads) workload.inspect?.(rival);
     }, INSPECTION_INTERVAL_MS);
-    const loops = victims.flatMap((victim) => [
-      new CutScheduler(context, victim).run(),
-      ...workloads.map((workload) => workload.run(victim, rival)),
-    ]);
+    const loops = victims.map(async (victim) => {
+      await context.pause(victim.index * STAGGER_MS);
+      const cuts = new CutScheduler(context, victim).run();
+      await Promise.all([cuts, ...workloads.map((workload) => workload.run(victim, rival))]);
+    });
     await sleep(this.plan.seconds * 1_000);
     context.stop();
 

@@ -3,9 +3,6 @@ import { BoundedMap } from '../bounded-map.js';
 import type { Role } from '../instance.js';
 import type { Report } from '../report.js';
 
-/** The prefix under which events name a once-per-key call. */
-export const ONCE_PREFIX = '~once:';
-
 /** Checks the events of the instances for unexplained losses, and for timeouts of the rival. */
 export class LossOracle {
   private readonly expiriesMs = new BoundedMap<number>();

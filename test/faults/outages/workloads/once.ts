@@ -1,7 +1,6 @@
 import { LockDuplicateError, type Lease, type LockEvent } from 'nestjs-interlock';
 import type { Instance } from '../instance.js';
 import { limitOfRequests } from '../oracles/deadline-oracle.js';
-import { ONCE_PREFIX } from '../oracles/loss-oracle.js';
 import { OnceOracle } from '../oracles/once-oracle.js';
 import type { RunContext } from '../run-context.js';
 import { Probes } from './probes.js';
@@ -57,13 +56,12 @@ export class OnceWorkload implements Workload {
   private async call(instance: Instance, { key, wait, workMs, fails }: OnceCall): Promise<void> {
     const { context, oracle } = this;
     const { name, isRival, locks } = instance;
-    const subject = `${ONCE_PREFIX}${key}`;
     const expect = (step: string, limitMs: number): (() => void) =>
-      context.deadlines.expect(subject, `${step} of ${name}`, isRival ? Infinity : limitMs);
+      context.deadlines.expect(key, `${step} of ${name}`, isRival ? Infinity : limitMs);
     let settled = expect('once', wait);
     const work = async (lease: Lease): Promise<void> => {
       settled();
-      const run = { instance: name, key: subject, lease };
+      const run = { instance: name, key, lease };
       oracle.begin(run);
       if (!isRival) {
         context.report.counts.onceRuns++;
@@ -71,16 +69,16 @@ export class OnceWorkload implements Workload {
         await context.pause(workMs);
       }
       oracle.end(run, !fails);
-      context.losses.endWork(subject, lease.fence, lease.expiresInMs);
+      context.losses.endWork(key, lease.fence, lease.expiresInMs);
       settled = expect('the marker', limitOfRequests(2));
       if (fails) throw new PlannedFailure();
     };
     try {
-      if (!isRival) context.report.note(subject, `${name} calls once, wait ${wait}`);
+      if (!isRival) context.report.note(key, `${name} calls once, wait ${wait}`);
       await locks.once(key, { within: WITHIN, wait, onDuplicate: 'throw' }, work);
     } catch (error) {
-      if (error instanceof LockDuplicateError) oracle.skip(name, subject);
-      else if (!(error instanceof PlannedFailure)) context.failed(instance, subject, error);
+      if (error instanceof LockDuplicateError) oracle.skip(name, key);
+      else if (!(error instanceof PlannedFailure)) context.failed(instance, key, error);
     } finally {
       settled();
     }

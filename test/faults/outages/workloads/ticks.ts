@@ -52,7 +52,7 @@ export class TickWorkload implements Workload {
     const leaders = victim.app.get(LeaderService);
     const choices = context.choices(`${victim.name} ticks`);
     members.set(victim.name, leaders);
-    this.period.fromMs = Date.now() + TICK_MS;
+    this.period.fromMs = Math.min(this.period.fromMs, Date.now() + TICK_MS);
     while (await context.pause(choices.ms(5_000, 60_000))) {
       if (leaders.isLeader(group)) context.report.note(`${group}-led`, `${victim.name} resigns`);
       await leaders.resign(group).catch((error: unknown) => context.failed(victim, group, error));
