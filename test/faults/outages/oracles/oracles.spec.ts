@@ -222,6 +222,12 @@ describe('TickOracle', () => {
     expect(isComplete(oracle, 4)).toBe(expected);
   });
 
+  it('accepts a tick that the history lists as superseded', () => {
+    const oracle = oracleAfter([0, 1n], [2, 1n]);
+    oracle.supersede(TICK_MS);
+    expect(isComplete(oracle, 2)).toBe(true);
+  });
+
   it('lets only a new leader skip ticks, and only after a short handoff', () => {
     expect(isComplete(oracleAfter([0, 1n], [3, 2n]), 3)).toBe(true);
     expect(isComplete(oracleAfter([0, 1n], [3, 1n]), 3)).toBe(false);

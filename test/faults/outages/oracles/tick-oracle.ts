@@ -53,6 +53,13 @@ export class TickOracle {
     }
   }
 
+  /** Records that the history lists a tick as skipped in favor of a later one. */
+  supersede(tickMs: number): void {
+    if (!this.isAccountedFor(tickMs))
+      this.report.note(this.job, `the tick of ${timeOf(tickMs)} is superseded`);
+    this.reported.set(String(tickMs), true);
+  }
+
   /** The ticks of a period that have neither run nor been reported. */
   outstanding(fromMs: number, toMs: number): Violation[] {
     const missing: number[] = [];
@@ -71,7 +78,7 @@ export class TickOracle {
     return this.runs.has(String(tickMs)) || this.reported.has(String(tickMs));
   }
 
-  /** Whether the tick lies between two terms, and the later one has soon run another. */
+  /** Whether a new leader has soon run a later tick. The history may drop such a record before it is read. */
   private isSuperseded(tickMs: number): boolean {
     const { before, after } = this.runsAround(tickMs);
     return after?.term !== undefined && after.term !== before?.term && after.tickMs - tickMs <= HANDOFF_MS;

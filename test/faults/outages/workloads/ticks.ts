@@ -17,6 +17,8 @@ import type { RunContext } from '../run-context.js';
 import type { Workload } from './workload.js';
 
 const PATTERN = `*/${TICK_MS / 1_000} * * * * *`;
+/** The history keeps the last 20 runs of a job. */
+const HISTORY_INTERVAL_MS = 4 * TICK_MS;
 
 /** The victims that share a `@OncePerTick` job and a `@LeaderOnly` job. */
 interface Team {
@@ -34,6 +36,7 @@ export class TickWorkload implements Workload {
   private readonly teams = new Map<string, Team>();
   private readonly leaderOracle: LeaderOracle;
   private readonly period = { fromMs: Infinity, toMs: 0 };
+  private historyDueMs = 0;
 
   constructor(private readonly context: RunContext) {
     this.leaderOracle = new LeaderOracle(context.report);
@@ -60,11 +63,15 @@ export class TickWorkload implements Workload {
     this.period.toMs ||= Date.now();
   }
 
-  inspect(): void {
+  inspect(rival: Instance): void {
     for (const { group, members } of this.teams.values()) {
       const terms = [...members].map(([instance, leaders]) => ({ instance, term: leaders.term(group) }));
       this.leaderOracle.observe(`${group}-led`, terms);
     }
+    const { report, features } = this.context;
+    if (features.isRedlock || report.now() < this.historyDueMs) return;
+    this.historyDueMs = report.now() + HISTORY_INTERVAL_MS;
+    for (const team of this.teams.values()) void this.readHistory(rival, team);
   }
 
   outstanding(): Violation[] {
@@ -75,6 +82,16 @@ export class TickWorkload implements Workload {
       ...once.outstanding(fromMs, toMs),
       ...led.outstanding(fromMs, toMs),
     ]);
+  }
+
+  /** Superseded ticks are not reported, so only the history shows them. */
+  private async readHistory(rival: Instance, { group, led }: Team): Promise<void> {
+    try {
+      for (const { tick, reason } of await rival.app.get(JobService).runs(`${group}.leading`, { limit: 30 }))
+        if (reason === 'superseded') led.supersede(tick.getTime());
+    } catch (error) {
+      this.context.failed(rival, `${group}-led`, error);
+    }
   }
 
   private teamOf({ index }: Role): Team | undefined {
