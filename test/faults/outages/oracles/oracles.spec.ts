@@ -224,7 +224,7 @@ describe('TickOracle', () => {
 
   it('accepts a tick that the history lists as superseded', () => {
     const oracle = oracleAfter([0, 1n], [2, 1n]);
-    oracle.supersede(TICK_MS);
+    oracle.read({ tick: new Date(TICK_MS), outcome: 'skipped', reason: 'superseded' });
     expect(isComplete(oracle, 2)).toBe(true);
   });
 

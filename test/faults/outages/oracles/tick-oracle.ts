@@ -1,3 +1,4 @@
+import type { JobRecord } from 'nestjs-interlock';
 import { BoundedMap } from '../bounded-map.js';
 import type { Report, Violation } from '../report.js';
 
@@ -5,7 +6,7 @@ export const TICK_MS = 2_000;
 /** A new leader skips, without a report, the ticks between two terms if none has waited longer than this. */
 const HANDOFF_MS = 20_000;
 /** A trace continues this long after the ticks have resumed, to show their reports. */
-const TRACE_TAIL_MS = 20_000;
+const TRACE_TAIL_MS = 25_000;
 
 export interface TickRun {
   readonly instance: string;
@@ -19,6 +20,7 @@ export interface TickRun {
 export class TickOracle {
   private readonly runs = new BoundedMap<TickRun & { readonly atMs: number }>();
   private readonly reported = new BoundedMap<true>();
+  private readonly records = new BoundedMap<string>();
 
   constructor(
     private readonly report: Report,
@@ -53,11 +55,11 @@ export class TickOracle {
     }
   }
 
-  /** Records that the history lists a tick as skipped in favor of a later one. */
-  supersede(tickMs: number): void {
-    if (!this.isAccountedFor(tickMs))
-      this.report.note(this.job, `the tick of ${timeOf(tickMs)} is superseded`);
-    this.reported.set(String(tickMs), true);
+  /** Takes a record of the job's history. A superseded tick needs no report; the others only explain a violation. */
+  read({ tick, outcome, reason }: Pick<JobRecord, 'tick' | 'outcome' | 'reason'>): void {
+    const key = String(tick.getTime());
+    this.records.set(key, `${outcome}, ${reason ?? 'no reason'}`);
+    if (reason === 'superseded') this.reported.set(key, true);
   }
 
   /** The ticks of a period that have neither run nor been reported. */
@@ -68,7 +70,10 @@ export class TickOracle {
     }
     if (missing[0] === undefined) return [];
     const { before, after } = this.runsAround(missing[0]);
-    const detail = `lacks ${missing.map(timeOf).join(', ')}, after a run on ${before?.instance ?? 'no instance'}`;
+    const ticks = missing.map(
+      (tickMs) => `${timeOf(tickMs)} (${this.records.get(String(tickMs)) ?? 'no record seen'})`,
+    );
+    const detail = `lacks ${ticks.join(', ')}, after a run on ${before?.instance ?? 'no instance'}`;
     return [
       { kind: 'tick-unreported', subject: this.job, detail, untilMs: after && after.atMs + TRACE_TAIL_MS },
     ];

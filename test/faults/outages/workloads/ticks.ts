@@ -87,8 +87,8 @@ export class TickWorkload implements Workload {
   /** Superseded ticks are not reported, so only the history shows them. */
   private async readHistory(rival: Instance, { group, led }: Team): Promise<void> {
     try {
-      for (const { tick, reason } of await rival.app.get(JobService).runs(`${group}.leading`, { limit: 30 }))
-        if (reason === 'superseded') led.supersede(tick.getTime());
+      for (const record of await rival.app.get(JobService).runs(`${group}.leading`, { limit: 30 }))
+        led.read(record);
     } catch (error) {
       this.context.failed(rival, `${group}-led`, error);
     }
