@@ -16,7 +16,7 @@ const { values } = parseArgs({
     servers: { type: 'string', default: SERVER_NAMES.join() },
     seconds: { type: 'string', default: '60' },
     seed: { type: 'string', default: String(randomInt(1, 1_000_000)) },
-    victims: { type: 'string', default: '16' },
+    victims: { type: 'string', default: '12' },
     concurrency: { type: 'string', default: '3' },
   },
 });

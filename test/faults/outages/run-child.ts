@@ -25,6 +25,8 @@ async function exit(code: number, lastLine = ''): Promise<void> {
   process.stdout.write(lastLine && `${lastLine}\n`, () => process.exit(code));
 }
 
+// An outage creates thousands of errors, and mapping their stacks would take much of the run's CPU time.
+process.setSourceMapsEnabled(false);
 // Each instance adds listeners to the process.
 process.setMaxListeners(0);
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => exit(1));

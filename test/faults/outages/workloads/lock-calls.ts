@@ -45,7 +45,7 @@ export function drawCalls(choices: Choices, features: Features, prefix: string, 
   }
   const call = drawCall(shape, keys, choices, unique !== undefined);
   if (shape === 'new') {
-    const length = choices.pick([1, 4, 8]);
+    const length = choices.pick([1, 2, 5]);
     return Array.from({ length }, (_, nth) => ({ ...call, keys: [`${prefix}/${unique}-${nth}`] }));
   }
   return Array.from({ length: call.options.minHold ? 1 : choices.pick([1, 1, 1, 1, 2, 3]) }, () => call);

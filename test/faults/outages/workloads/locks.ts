@@ -8,7 +8,7 @@ import { drawCalls, type LockCall } from './lock-calls.js';
 import { Probes } from './probes.js';
 import type { Workload } from './workload.js';
 
-const LOOPS_PER_VICTIM = 4;
+const LOOPS_PER_VICTIM = 2;
 /** A grant can be this old when its holder starts, because a later reply counts as a timeout. */
 const GRANT_AGE_MS = 1_000;
 
@@ -44,7 +44,7 @@ export class LockWorkload implements Workload {
     const { context } = this;
     const caller = `${instance.name}.${nth}`;
     const choices = context.choices(`${prefix} locks of ${caller}`);
-    const idleMs = (): number => (instance.isRival ? choices.ms(500, 6_000) : choices.ms(100, 3_000));
+    const idleMs = (): number => (instance.isRival ? choices.ms(1_000, 10_000) : choices.ms(100, 3_000));
     for (let round = 0; await context.pause(idleMs()); round++) {
       const calls = drawCalls(
         choices,

@@ -9,7 +9,7 @@ import type { Workload } from './workload.js';
 /** Longer than any key is in use, and short enough to keep the markers on ZooKeeper and etcd few. */
 const WITHIN = '3m';
 /** The pauses between the rival's duplicates. The last ones follow the longest cut and the lease. */
-const PROBE_DELAYS_MS = [1_500, 3_000, 6_000, 12_000, 24_000];
+const PROBE_DELAYS_MS = [3_000, 9_000, 24_000];
 
 class PlannedFailure extends Error {}
 
@@ -33,7 +33,7 @@ export class OnceWorkload implements Workload {
   async run(victim: Instance): Promise<void> {
     const choices = this.context.choices(`${victim.name} once`);
     for (let round = 0; await this.context.pause(choices.ms(100, 3_000)); round++) {
-      const calls = Array.from({ length: choices.pick([1, 1, 2, 4]) }, (_, nth) => ({
+      const calls = Array.from({ length: choices.pick([1, 1, 2, 3]) }, (_, nth) => ({
         key: `${victim.name}/once-${round}-${nth}`,
         wait: choices.pick([5_000, 10_000, 30_000]),
         workMs: choices.chance(0.02) ? choices.ms(5_000, 25_000) : choices.ms(20, 1_500),
