@@ -7,6 +7,8 @@ import type { RunContext } from './run-context.js';
 const RECOVERY_MS = 15_000;
 /** A cut begins after this time if the traffic that it waits for does not occur. */
 const TRIGGER_LIMIT_MS = 3_000;
+/** A faster grant was not retried, because no cut is shorter. */
+const MIN_RETRIED_MS = 50;
 
 const KINDS = [
   'reset',
@@ -22,7 +24,14 @@ const KINDS = [
 ] as const satisfies CutKind[];
 
 /** When a cut begins. A request that is cut `before-reply` has been executed. */
-type Moment = 'at-once' | 'before-request' | 'before-reply' | 'after-reply' | 'on-connect' | 'in-login';
+type Moment =
+  | 'at-once'
+  | 'before-request'
+  | 'before-reply'
+  | 'after-reply'
+  | 'on-connect'
+  | 'in-login'
+  | 'on-grant';
 
 const FIRST_MOMENTS = [
   'at-once',
@@ -33,13 +42,17 @@ const FIRST_MOMENTS = [
   'after-reply',
 ] as const satisfies Moment[];
 
-/** A client reconnects after most cuts, so the next one aims at the new connection. */
+/** After a cut, a client reconnects and its retries succeed. The next cut aims at those steps. */
 const NEXT_MOMENTS = [
   'at-once',
   'on-connect',
   'in-login',
   'in-login',
   'before-reply',
+  'on-grant',
+  'on-grant',
+  'on-grant',
+  'on-grant',
 ] as const satisfies Moment[];
 
 type Trigger = (step: TrafficStep, connection: object) => boolean;
@@ -59,7 +72,7 @@ export class CutScheduler {
     const { choices, context } = this;
     while (await context.pause(choices.chance(0.4) ? choices.ms(10, 1_000) : choices.ms(1_000, 6_000))) {
       await this.cut(choices.pick(FIRST_MOMENTS));
-      while (choices.chance(0.35) && context.isRunning) await this.cut(choices.pick(NEXT_MOMENTS));
+      while (choices.chance(0.55) && context.isRunning) await this.cut(choices.pick(NEXT_MOMENTS));
       // A later reset can revive a client that is stuck, so a check at the end of the run would miss it.
       if (choices.chance(0.5)) await this.checkRecovery();
     }
@@ -70,7 +83,10 @@ export class CutScheduler {
     const { choices, context } = this;
     const { name, proxies } = this.victim;
     const cut = { kind: choices.pick(KINDS), sparesNew: choices.chance(0.25) };
-    const durationMs = choices.ms(50, 20_000);
+    // The default timeouts lie between one and a few seconds, and only a longer cut makes a client give up.
+    const durationMs = choices.chance(moment === 'on-grant' ? 0.7 : 0.15)
+      ? choices.ms(1_500, 8_000)
+      : choices.ms(50, 20_000);
     const isTotal = choices.chance(0.4);
     const drawn = proxies.filter(() => choices.chance(0.5) || isTotal);
     const fallback = proxies[choices.integer(0, proxies.length - 1)]!;
@@ -87,16 +103,20 @@ export class CutScheduler {
 
   /** Calls `begin` synchronously from the proxy that sees the moment, so that the cut applies to the passing data. */
   private when(moment: Moment, begin: (proxy?: OutageProxy) => void): Promise<void> {
-    const { proxies } = this.victim;
+    const { proxies, locks } = this.victim;
     const isDue = triggerOf(moment, this.choices.pick([1, 1, 2, 3, 4]));
     return new Promise((resolve) => {
       const fire = (proxy?: OutageProxy): void => {
         clearTimeout(timer);
+        grants.unsubscribe();
         for (const each of proxies) each.onTraffic = undefined;
         begin(proxy);
         resolve();
       };
       const timer = setTimeout(fire, TRIGGER_LIMIT_MS);
+      const grants = locks.events$.subscribe((event) => {
+        if (moment === 'on-grant' && event.type === 'acquired' && event.waitedMs >= MIN_RETRIED_MS) fire();
+      });
       for (const proxy of proxies)
         proxy.onTraffic = (step, connection) => isDue(step, connection) && fire(proxy);
       if (moment === 'at-once') fire();
@@ -127,6 +147,7 @@ function triggerOf(moment: Moment, nth: number): Trigger {
   let left = nth;
   let watched: object | undefined;
   return (step, connection) => {
+    if (moment === 'on-grant') return false;
     if (moment === 'on-connect') return step === 'opened';
     if (moment === 'in-login') {
       if (step === 'opened') watched ??= connection;
