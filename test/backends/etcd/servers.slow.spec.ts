@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { promises as dns } from 'node:dns';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigurationError } from 'nestjs-interlock';
@@ -141,7 +142,7 @@ describe('one member', () => {
 });
 
 describe('a connection attempt that is not answered', () => {
-  const PAST_CONNECT_TIMEOUT_MS = 2_100;
+  const PAST_HANDSHAKE_TIMEOUT_MS = 2_100;
   let server: EtcdServer;
   let proxy: FaultProxy;
   let clock: ManualClock;
@@ -166,6 +167,14 @@ describe('a connection attempt that is not answered', () => {
   afterAll(() => server.stop());
 
   const untilConnected = (): Promise<void> => until(() => proxy.connections > 0, 'a connection');
+  /** The clock advances too, because the proxy can see a connection before the client starts its timer. */
+  const responds = async (): Promise<boolean> => {
+    await clock.advance(PAST_HANDSHAKE_TIMEOUT_MS);
+    return client.call('Maintenance/Status', {}).then(
+      () => true,
+      () => false,
+    );
+  };
 
   /** Returns a function that tells whether the server has confirmed the watch. */
   function watch(): () => boolean {
@@ -181,8 +190,50 @@ describe('a connection attempt that is not answered', () => {
     await untilConnected();
     proxy.dropSilently();
     proxy.resume();
-    await clock.advance(PAST_CONNECT_TIMEOUT_MS);
-    await expect(client.call('Maintenance/Status', {})).resolves.toHaveProperty('header');
+    await until(responds, 'a response');
+  });
+
+  it('is replaced if its TLS handshake follows a refused one', async () => {
+    await proxy.refuse();
+    const secure = await EtcdClient.open({
+      addresses: [`localhost:${proxy.port}`],
+      tls: {},
+      login: undefined,
+      clock,
+    });
+    try {
+      await expect(secure.call('Maintenance/Status', {})).rejects.toThrow('ECONNREFUSED');
+      await proxy.accept();
+      await untilConnected();
+      await until(
+        () => clock.advance(PAST_HANDSHAKE_TIMEOUT_MS).then(() => proxy.accepted > 1),
+        'another attempt',
+      );
+    } finally {
+      secure.close();
+    }
+  });
+
+  it('is replaced without resolving the name of the member again', async () => {
+    client.close();
+    await proxy.refuse();
+    client = await EtcdClient.open({
+      addresses: [`localhost:${proxy.port}`],
+      tls: undefined,
+      login: undefined,
+      clock,
+    });
+    await expect(client.call('Maintenance/Status', {})).rejects.toThrow('ECONNREFUSED');
+    const lookup = jest.spyOn(dns, 'lookup').mockRejectedValue(new Error('EAI_AGAIN'));
+    try {
+      await proxy.accept();
+      await untilConnected();
+      proxy.dropSilently();
+      proxy.resume();
+      await until(responds, 'a response');
+    } finally {
+      lookup.mockRestore();
+    }
   });
 
   it('is replaced if only a watch waits for it', async () => {
@@ -190,18 +241,17 @@ describe('a connection attempt that is not answered', () => {
     await untilConnected();
     proxy.dropSilently();
     proxy.resume();
-    await clock.advance(PAST_CONNECT_TIMEOUT_MS);
-    await until(() => clock.advance(0).then(hasBegun), 'the watch to begin');
+    await until(() => clock.advance(PAST_HANDSHAKE_TIMEOUT_MS).then(hasBegun), 'the watch to begin');
   });
 
   it('outlasts a blocked event loop, and is kept once it is answered', async () => {
     const hasBegun = watch();
     await untilConnected();
-    clock.skip(10 * PAST_CONNECT_TIMEOUT_MS);
+    clock.skip(10 * PAST_HANDSHAKE_TIMEOUT_MS);
     await clock.advance(100);
     proxy.resume();
     await until(hasBegun, 'the watch to begin');
-    await clock.advance(10 * PAST_CONNECT_TIMEOUT_MS);
+    await clock.advance(10 * PAST_HANDSHAKE_TIMEOUT_MS);
     await client.call('Maintenance/Status', {});
     expect(proxy.accepted).toBe(1);
   });

@@ -1,4 +1,5 @@
 /** The gRPC connection to one etcd member, with stall detection. */
+import type { Socket } from 'node:net';
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/time/clock.js';
 import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
@@ -17,10 +18,8 @@ const CHECK_INTERVAL_MS = 50;
 const LATE_MS = 100;
 /** A responsive member may still never finish a request. This leaves time for a leader election. */
 const CALL_TIMEOUT_MS = 5_000;
-/** A channel without a connection is closed after this long. Longer than a request waits for one. */
-const CONNECT_TIMEOUT_MS = 2 * STALL_TIMEOUT_MS;
-
-const NOT_RESPONDING = 'the server is not responding';
+/** Longer than a request waits for a connection. */
+const HANDSHAKE_TIMEOUT_MS = 2 * STALL_TIMEOUT_MS;
 
 /** Keepalives detect dead idle streams. etcd disconnects clients that ping more often than every five seconds. */
 const CHANNEL = {
@@ -159,28 +158,37 @@ export class Member {
   private open(): Client {
     if (!this.client) {
       this.sockets = new AbortController();
-      const credentials = closingSocketsOn(this.sockets.signal, this.credentials);
+      const credentials = closingSocketsOn(this.sockets.signal, this.credentials, (socket) =>
+        this.limitHandshake(socket),
+      );
       this.client = new this.driver.grpc.Client(this.address, credentials, CHANNEL);
       this.monitor(this.client);
     }
     return this.client;
   }
 
-  /** Follows the state of the channel until it is closed. */
+  /**
+   * gRPC waits forever for a handshake. The liveness check misses that if only a watch is waiting, or after a failed
+   * attempt, because the channel then rejects requests at once. The channel stays open: a new one would have to resolve
+   * the member's name again, which may fail during the same outage.
+   */
+  private limitHandshake(socket: Socket): void {
+    const { READY } = this.driver.grpc.connectivityState;
+    const onTimeout = (): void => {
+      if (this.client?.getChannel().getConnectivityState(false) !== READY)
+        socket.destroy(new Error(`no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`));
+    };
+    const timer = setResponseTimer(this.clock, onTimeout, HANDSHAKE_TIMEOUT_MS, true);
+    socket.once('close', () => timer.clear());
+  }
+
+  /** gRPC reconnects silently, so a server that is replaced between two requests causes no error. */
   private monitor(client: Client): void {
-    const { CONNECTING, READY, SHUTDOWN, TRANSIENT_FAILURE } = this.driver.grpc.connectivityState;
+    const { READY, SHUTDOWN } = this.driver.grpc.connectivityState;
     const channel = client.getChannel();
     const state = channel.getConnectivityState(false);
     if (state === SHUTDOWN) return;
-    // gRPC waits forever for a handshake. The liveness check misses that if only a watch is waiting, or after a failed
-    // attempt: the channel then stays in TRANSIENT_FAILURE during the next ones, and rejects requests at once.
-    const connectTimer =
-      state === CONNECTING || state === TRANSIENT_FAILURE
-        ? setResponseTimer(this.clock, () => this.close(NOT_RESPONDING), CONNECT_TIMEOUT_MS, true)
-        : undefined;
     channel.watchConnectivityState(state, Infinity, () => {
-      connectTimer?.clear();
-      // gRPC reconnects silently, so a server that is replaced between two requests causes no error.
       if (state === READY) this.onInterruption();
       this.monitor(client);
     });
@@ -202,7 +210,7 @@ export class Member {
     const limitMs = this.hasOthers && this.hasResponded ? FAILOVER_TIMEOUT_MS : STALL_TIMEOUT_MS;
     // A paused process has not read its socket, so the pause does not count against the server.
     if (nowMs - dueAtMs > LATE_MS) this.respondedAtMs = nowMs - Math.max(0, silentMs);
-    else if (silentMs >= limitMs && this.isProbed) return this.close(NOT_RESPONDING);
+    else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)
       if (this.termTracker.predatesLeader(call.sentAtMs, dueAtMs))
         call.fail(new EtcdFailure('the leader changed during the request', false, false));
