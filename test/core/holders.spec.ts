@@ -586,10 +586,12 @@ describe('a release that succeeds only in the background', () => {
   const UNKNOWN = new BackendError('connection reset', 'unknown');
 
   /** Its releases fail with `outage.error`, for as long as that is set. */
-  async function releaseInOutage(error: Error, methods: object = {}) {
+  async function releaseInOutage(error: Error, methods: object = {}, failsAfterMs = 0) {
     const outage: { error?: Error } = { error };
     const release: LockBackend['release'] = async ({ claim }) => {
-      if (outage.error) throw outage.error;
+      const failure = outage.error;
+      if (failure) await sleep(failsAfterMs);
+      if (failure) throw failure;
       return server.evict(claim.key) ? 'released' : 'gone';
     };
     const web = await instance('web', { release, ...methods });
@@ -603,14 +605,20 @@ describe('a release that succeeds only in the background', () => {
     return { web, outage, ends };
   }
 
-  it('logs the loss of a lock that is gone within its lease, if no attempt was sent before', async () => {
-    const { outage, ends } = await releaseInOutage(DENIED);
-    await (await instance('operator')).forceRelease('k');
-    delete outage.error;
-    await clock.advance(5_000);
-    expect(lines('was lost')).toEqual([expect.stringContaining('an operator (operator) released it')]);
-    expect(ends).toEqual(['released']);
-  });
+  it.each([
+    ['at once', 0],
+    ['only after the call has timed out', 600],
+  ])(
+    'logs the loss of a lock that is gone within its lease, if each earlier attempt was denied %s',
+    async (_, ms) => {
+      const { outage, ends } = await releaseInOutage(DENIED, {}, ms);
+      await (await instance('operator')).forceRelease('k');
+      delete outage.error;
+      await clock.advance(5_000);
+      expect(lines('was lost')).toEqual([expect.stringContaining('an operator (operator) released it')]);
+      expect(ends).toEqual(['released']);
+    },
+  );
 
   it('delays a shutdown until that loss is logged', async () => {
     const reports = () => ({ read: () => sleep(200).then(() => []), write: () => Promise.resolve() });

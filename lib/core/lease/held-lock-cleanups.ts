@@ -1,7 +1,7 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { failureOf } from '../requests/outcome.js';
 import type { CleanupQueue } from './cleanup-queue.js';
 import type { HeldLock } from './held-lock.js';
+import { ReleaseRetries } from './release-retries.js';
 
 /** Removes, in the background, what the server may still have of a lock that has ended in this process. */
 export class HeldLockCleanups {
@@ -15,26 +15,18 @@ export class HeldLockCleanups {
   /** Cleans up a lost lock that the server may still hold, preserving the rest of its `minHold`. */
   afterLoss(hold: HeldLock): void {
     if (hold.lingerMs === 0) this.abandon(hold);
-    else this.release(hold, false);
+    else this.release(new ReleaseRetries(this.backend, hold, false));
   }
 
   /**
    * Repeats a release until the server responds. A claim that may still arrive is abandoned only after that, because
    * abandoning would free a key that does not linger yet.
-   *
-   * @param mayHaveReleased whether an earlier attempt has an unknown outcome
    */
-  release(hold: HeldLock, mayHaveReleased: boolean): void {
-    let undeniedAttempts = Number(mayHaveReleased);
+  release(retries: ReleaseRetries): void {
+    const { hold } = retries;
     this.schedule(hold, async () => {
-      undeniedAttempts++;
-      try {
-        const response = await this.backend.release(hold.grant, hold.lingerMs);
-        if (response === 'gone' && undeniedAttempts === 1 && !hold.expired) this.onGone(hold);
-      } catch (error) {
-        if (failureOf(error).certainty === 'denied') undeniedAttempts--;
-        throw error;
-      }
+      const response = await retries.send();
+      if (response === 'gone' && !retries.mayHaveReleased && !hold.expired) this.onGone(hold);
       if (hold.uncertain) this.abandon(hold);
     });
   }

@@ -15,6 +15,7 @@ import type { RequestLimiters } from '../requests/request-limiters.js';
 import { subjectOf, type HeldLock } from './held-lock.js';
 import type { LeaseRenewer } from './lease-renewer.js';
 import type { LocalHandoff } from './local-handoff.js';
+import { ReleaseRetries } from './release-retries.js';
 import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../requests/outcome.js';
 import type { Batch, GroupCommit } from '../requests/group-commit.js';
 
@@ -277,37 +278,40 @@ export class Releaser implements ReleaseHost {
     firstFailure: Failure,
   ): Promise<ReleaseResult> {
     const giveUpAtMs = startMs + this.calls.limitMs;
+    const retries = new ReleaseRetries(this.backend, hold, firstFailure.certainty === 'unknown');
     let failure = firstFailure;
     let sentAtMs = startMs;
-    let mayHaveReleased = false;
-    for (let retries = 0; ; retries++) {
-      const delayMs = backoffMs(RETRY_BACKOFF, retries);
+    let wasUnknownInLease = false;
+    for (let nth = 0; ; nth++) {
+      const delayMs = backoffMs(RETRY_BACKOFF, nth);
       if (failure.isFinal) return this.giveUp(hold, failure.error);
-      if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) mayHaveReleased = true;
+      if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) wasUnknownInLease = true;
       // Reports the first error: later attempts have shorter timeouts and are less informative.
       if (this.clock.now() + delayMs >= giveUpAtMs) {
-        this.cleanups.release(hold, mayHaveReleased);
+        this.cleanups.release(retries);
         return this.notConfirmed(hold, firstFailure.error, 'It is being retried in the background; the');
       }
       await sleep(this.clock, delayMs);
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
-      const outcome = await this.calls.outcome(() => this.resend(hold, wasBatched), leftMs);
+      const outcome = await this.calls.outcome(() => this.resend(retries, wasBatched), leftMs);
       hold.recordReleaseRetry(outcome.ok && outcome.value === 'gone');
       // After an unknown outcome within the lease, 'gone' is no proof of a loss: that attempt may have released it.
-      if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
+      if (outcome.ok) return outcome.value === 'released' || wasUnknownInLease;
       failure = outcome;
     }
   }
 
   /** The entries of a batch fail together, as do the holders of one key. Unthrottled, their retries would delay renewals. */
-  private resend(hold: HeldLock, wasBatched: boolean): Promise<'released' | 'gone'> {
-    const send = (): Promise<'released' | 'gone'> => this.backend.release(hold.grant, hold.lingerMs);
-    if (!wasBatched && hold.grant.claim.mode === 'exclusive') return send();
-    return this.limiters.outcome(hold.grant.claim.key, send).then((outcome) => {
-      if (!outcome.ok) throw outcome.error;
-      return outcome.value;
-    });
+  private resend(retries: ReleaseRetries, wasBatched: boolean): Promise<'released' | 'gone'> {
+    const { key, mode } = retries.hold.grant.claim;
+    if (!wasBatched && mode === 'exclusive') return retries.send();
+    return this.limiters
+      .outcome(key, () => retries.send())
+      .then((outcome) => {
+        if (!outcome.ok) throw outcome.error;
+        return outcome.value;
+      });
   }
 
   private giveUp(hold: HeldLock, cause: Error): Error {
