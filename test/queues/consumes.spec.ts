@@ -216,7 +216,7 @@ describe('a settlement', () => {
     await end();
     expect(reports()).toMatchObject({
       events: [{ queue: 'mail', id, site: 'Mailer.send', reason: 'gone', error: { code: 'LOCK_LOST' } }],
-      lines: [expect.stringContaining('Mailer.send')],
+      lines: [expect.stringMatching(/^Mailer\.send has lost a message\. .* Settling it had no effect\.$/)],
     });
   });
 

@@ -71,7 +71,7 @@ function describe(event: LoggedEvent): string {
     case 'message-dead':
       return `The ${message} was dead-lettered because ${causeOf(event)}${event.error === undefined ? '' : `: ${quoteWhole(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
     case 'message-lost':
-      return `${event.site ?? 'A consumer'} was interrupted. ${event.error.message}`;
+      return `${event.site ?? 'A consumer'} has lost a message. ${event.error.message}`;
     case 'message-held-long':
       return `${event.site ?? 'A consumer'} has held ${message} for ${Math.round(event.heldMs)} ms, many times its visibility timeout. ${event.site ? 'If the handler hangs, set timeout on @Consumes' : 'Settle each message with ack, nack or reject'}.`;
   }

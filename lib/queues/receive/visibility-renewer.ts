@@ -46,8 +46,10 @@ export class MessageLease extends HeldLock {
 
   protected override lossBy(reason: LossReason): LockLostError {
     const { name: key, grant } = this;
+    const isFoundBySettlement = reason === 'gone' && this.state === 'released';
+    const consequence = isFoundBySettlement ? 'Settling it had no effect.' : 'Stop processing it.';
     return new LockLostError(
-      `This consumer no longer holds the message ${grant.claim.owner} of the queue ${key}: ${LOSS_REASONS[reason]}. Stop processing it.`,
+      `This consumer no longer holds the message ${grant.claim.owner} of the queue ${key}: ${LOSS_REASONS[reason]}. ${consequence}`,
       { key, reason, fence: grant.fence },
     );
   }
