@@ -27,11 +27,16 @@ export type ModuleParts = Pick<ModuleMetadata, 'imports' | 'providers'>;
 @Module({})
 class AppModule {}
 
-/** Starts an application that has the default of every timer, except for the time limit of its startup. */
+/**
+ * Starts an application that has the default of every timer, except for the time limit of its startup.
+ *
+ * @param onWarning receives the warnings and errors of all instances, because Nest has one logger per process
+ */
 export async function startInstance(
   role: Role,
   backend: LockBackend,
   parts: readonly ModuleParts[],
+  onWarning: (line: string) => void,
 ): Promise<Instance> {
   const options = {
     strict: true,
@@ -44,7 +49,7 @@ export async function startInstance(
   const providers = parts.flatMap((part) => part.providers ?? []);
   const app = await NestFactory.createApplicationContext(
     { module: AppModule, imports, providers },
-    { logger: false, abortOnError: false },
+    { logger: { log: () => undefined, warn: onWarning, error: onWarning }, abortOnError: false },
   );
   const locks = app.get(LockService);
   await locks.using(`warm-up-${role.name}`, { wait: '2m' }, () => undefined);

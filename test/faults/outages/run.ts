@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LockEvent } from 'nestjs-interlock';
+import type { LockBackend, LockEvent } from 'nestjs-interlock';
 import { OutageProxy } from '../../support/network/outage-proxy.js';
 import { CutScheduler } from './cuts.js';
 import type { Deployment, Route } from './deployments.js';
-import { startInstance, type Instance, type ModuleParts, type Role, type Victim } from './instance.js';
+import { startInstance, type Instance, type Role, type Victim } from './instance.js';
 import { INSPECTION_INTERVAL_MS } from './oracles/deadline-oracle.js';
 import type { RunPlan } from './plan.js';
 import type { Report } from './report.js';
@@ -46,11 +46,7 @@ export class OutageRun {
   async execute(): Promise<void> {
     const { context, workloads } = this;
     const role = { name: 'rival', index: -1, isRival: true };
-    const rival = await startInstance(
-      role,
-      await this.deployment.ownClient((port) => port),
-      this.partsOf(role),
-    );
+    const rival = await this.start(role, await this.deployment.ownClient((port) => port));
     const victims: Victim[] = [];
     for (let index = 0; index < this.plan.victims; index++) victims.push(await this.startVictim(index));
     for (const instance of [rival, ...victims]) {
@@ -85,14 +81,14 @@ export class OutageRun {
       index % 3 === 1 ? suppliedClients[Math.floor(index / 3) % suppliedClients.length] : undefined;
     const role = { name: `v${index}`, index, isRival: false };
     if (supplied) this.report.describe(role.name, `has supplied client ${suppliedClients.indexOf(supplied)}`);
-    return {
-      ...(await startInstance(role, await (supplied ?? ownClient)(route), this.partsOf(role))),
-      proxies,
-    };
+    return { ...(await this.start(role, await (supplied ?? ownClient)(route))), proxies };
   }
 
-  private partsOf(role: Role): ModuleParts[] {
-    return this.workloads.flatMap((workload) => workload.partsOf?.(role) ?? []);
+  private start(role: Role, backend: LockBackend): Promise<Instance> {
+    const parts = this.workloads.flatMap((workload) => workload.partsOf?.(role) ?? []);
+    return startInstance(role, backend, parts, (line) => {
+      for (const workload of this.workloads) workload.onWarning?.(line);
+    });
   }
 
   private onEvent(instance: Instance, event: LockEvent): void {

@@ -74,6 +74,13 @@ export class TickWorkload implements Workload {
     for (const team of this.teams.values()) void this.readHistory(rival, team);
   }
 
+  onWarning(line: string): void {
+    for (const { group, once, led } of this.teams.values()) {
+      if (line.startsWith(`${group}-once `)) once.warn(line);
+      else if (line.startsWith(`${group}.leading `)) led.warn(line);
+    }
+  }
+
   outstanding(): Violation[] {
     // Without a history, missed ticks are not reported.
     if (this.context.features.isRedlock) return [];

@@ -11,6 +11,8 @@ export interface Workload {
   /** Called at short intervals, outside any lock, so that the calls that it starts are not reentrant. */
   inspect?(rival: Instance): void;
   onEvent?(instance: Instance, event: LockEvent): void;
+  /** Called with each warning or error that an instance logs. */
+  onWarning?(line: string): void;
   /** The violations that remain unless the instances do more. Polled after the last cut. */
   outstanding?(rival: Instance): Violation[] | Promise<Violation[]>;
 }
