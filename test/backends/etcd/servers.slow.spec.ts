@@ -142,7 +142,7 @@ describe('one member', () => {
 });
 
 describe('a connection attempt that is not answered', () => {
-  const PAST_HANDSHAKE_TIMEOUT_MS = 2_100;
+  const PAST_HANDSHAKE_TIMEOUT_MS = 5_100;
   let server: EtcdServer;
   let proxy: FaultProxy;
   let clock: ManualClock;
@@ -242,6 +242,15 @@ describe('a connection attempt that is not answered', () => {
     proxy.dropSilently();
     proxy.resume();
     await until(() => clock.advance(PAST_HANDSHAKE_TIMEOUT_MS).then(hasBegun), 'the watch to begin');
+  });
+
+  it('is kept if it is answered after a few seconds', async () => {
+    const hasBegun = watch();
+    await untilConnected();
+    await clock.advance(4_000);
+    proxy.resume();
+    await until(hasBegun, 'the watch to begin');
+    expect(proxy.accepted).toBe(1);
   });
 
   it('outlasts a blocked event loop, and is kept once it is answered', async () => {

@@ -18,8 +18,8 @@ const CHECK_INTERVAL_MS = 50;
 const LATE_MS = 100;
 /** A responsive member may still never finish a request. This leaves time for a leader election. */
 const CALL_TIMEOUT_MS = 5_000;
-/** Longer than a request waits for a connection. */
-const HANDSHAKE_TIMEOUT_MS = 2 * STALL_TIMEOUT_MS;
+/** Long enough for an overloaded proxy, and short enough to reconnect within the default TTL of a leader. */
+const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /** Keepalives detect dead idle streams. etcd disconnects clients that ping more often than every five seconds. */
 const CHANNEL = {
