@@ -82,7 +82,11 @@ function jobTests(start: () => Promise<ConsoleApp>): void {
   it('attributes triggers and pauses to the user, and truncates errors', async () => {
     const app = await start();
     const job = 'Reports.yearly';
-    await stateWhen(app, ({ jobs }) => jobs?.some((one) => one.job === job) === true);
+    // The server may still have the job's record from an earlier test, while this instance has not joined yet.
+    await stateWhen(
+      app,
+      ({ jobs }) => jobs?.some((one) => one.job === job && one.replicas.length > 0) === true,
+    );
     expect(await (await app.act('admin', { type: 'trigger-job', job })).json()).toMatchObject({ done: true });
     expect(await (await app.act('admin', { type: 'pause-job', job })).json()).toMatchObject({ done: true });
     const rowOf = ({ jobs }: ConsoleState) => jobs?.find((one) => one.job === job);
