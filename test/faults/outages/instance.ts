@@ -47,9 +47,11 @@ export async function startInstance(
   } as const;
   const imports = [LockModule.forRoot(options), ...parts.flatMap((part) => part.imports ?? [])];
   const providers = parts.flatMap((part) => part.providers ?? []);
+  // Nest's scheduler logs an error as an object.
+  const warn = (message: unknown): void => onWarning(String(message));
   const app = await NestFactory.createApplicationContext(
     { module: AppModule, imports, providers },
-    { logger: { log: () => undefined, warn: onWarning, error: onWarning }, abortOnError: false },
+    { logger: { log: () => undefined, warn, error: warn }, abortOnError: false },
   );
   const locks = app.get(LockService);
   await locks.using(`warm-up-${role.name}`, { wait: '2m' }, () => undefined);
