@@ -1,6 +1,8 @@
 /** Renews, releases and adopts locks held on ZooKeeper. */
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { outcomesAfter } from '../shared/renewal-parts.js';
+import { MAX_READS } from '../shared/tracked-claim.js';
+import { keepsMoving } from './claimed-node.js';
 import { check, multi, setData, type Request } from './client/requests.js';
 import { textOf, type LockTree } from './lock-tree.js';
 import { ownerIdOf, type LockNode } from './node-name.js';
@@ -48,18 +50,18 @@ export class GrantManager {
 
   /** Releases an untracked lock: one acquired elsewhere, or one whose release is being retried. */
   async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
-    const { key, owner } = claim;
-    const nodes = await this.nodesOf(claim);
-    const own = nodes.find(({ timed }) => timed !== 'lingering');
-    if (!own) {
-      // the response to an earlier attempt was lost, so its node is not scheduled for removal yet
-      if (lingerMs > 0) for (const { name } of nodes) await this.scheduleRemoval(key, name);
-      return nodes.length > 0;
+    // An extension that has timed out can still replace the node after it was read.
+    for (let reads = 0; reads < MAX_READS; reads++) {
+      const nodes = await this.nodesOf(claim);
+      const own = nodes.find(({ timed }) => timed !== 'lingering');
+      if (!own) {
+        // the response to an earlier attempt was lost, so its node is not scheduled for removal yet
+        if (lingerMs > 0) for (const { name } of nodes) await this.scheduleRemoval(claim.key, name);
+        return nodes.length > 0;
+      }
+      if (await this.releaseNode(claim, own, lingerMs)) return true;
     }
-    if (lingerMs === 0) return this.tree.remove(key, own.name);
-    const name = await this.tree.replace(key, own, 'lingering', { owner, ttlMs: lingerMs });
-    if (name !== undefined) this.registry.linger(key, name, lingerMs);
-    return name !== undefined;
+    throw keepsMoving();
   }
 
   /** Deletes the owner's nodes, whichever client created them. */
@@ -114,6 +116,14 @@ export class GrantManager {
     }
     if (!this.registry.accepts(grant.claim)) return 'unknown';
     return (await this.registry.getOrCreate(grant.claim).adopt(grant, isLasting)) ? 'renewed' : 'gone';
+  }
+
+  /** Returns false if the node is gone. */
+  private async releaseNode({ key, owner }: Claim, node: LockNode, lingerMs: number): Promise<boolean> {
+    if (lingerMs === 0) return this.tree.remove(key, node.name);
+    const name = await this.tree.replace(key, node, 'lingering', { owner, ttlMs: lingerMs });
+    if (name !== undefined) this.registry.linger(key, name, lingerMs);
+    return name !== undefined;
   }
 
   private async scheduleRemoval(key: string, name: string): Promise<void> {

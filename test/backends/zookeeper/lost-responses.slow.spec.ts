@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { isGrant, type Grant, type PendingClaim } from '../../../lib/spi/lock-backend.js';
+import { isGrant, type Grant, type LockBackend, type PendingClaim } from '../../../lib/spi/lock-backend.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { until } from '../../support/until.js';
 import { isRelease, ticketOn } from '../../support/network/zookeeper-protocol.js';
@@ -155,5 +155,38 @@ describe('when the response is lost', () => {
     await backend.release(grants[1]!);
     expect(await isThere()).toBe(false);
     granted(await backend.claim(first!));
+  });
+});
+
+describe('when a late extension replaces the node between a read and its write', () => {
+  /** Runs `operation` on a client that must look the node up, while another session takes the lock over. */
+  async function race<T>(
+    fixture: ZookeeperFixture,
+    operation: (backend: LockBackend, grant: Grant) => Promise<T>,
+  ) {
+    const [holder, late, { backend, proxy }] = [
+      await fixture.client(),
+      await fixture.client(),
+      await fixture.client(),
+    ];
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const read = proxy.holdReply(([name]) => name === 'children');
+    const result = operation(backend, grant);
+    await read.arrived;
+    expect(await late.backend.renew([grant])).toEqual(['renewed']);
+    read.release();
+    return result;
+  }
+
+  it.each([0, 60_000])('a release that lingers for %i ms succeeds', async (lingerMs) => {
+    await using fixture = new ZookeeperFixture(server);
+    expect(await race(fixture, (backend, grant) => backend.release(grant, lingerMs))).toBe('released');
+    expect(await fixture.nodes()).toEqual(lingerMs === 0 ? [] : [expect.stringContaining('/lx-')]);
+  });
+
+  it('another extension succeeds', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    expect(await race(fixture, (backend, grant) => backend.renew([grant]))).toEqual(['renewed']);
+    expect(await fixture.nodes()).toHaveLength(1);
   });
 });
