@@ -3,7 +3,6 @@ import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { fenceOf, QueueReadError, type LockTree } from './lock-tree.js';
 import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
-import { MAX_READS } from '../shared/tracked-claim.js';
 
 /** Creates, replaces and deletes the znode of one claim, and finds it again after a lost response. */
 export class ClaimedNode {
@@ -76,16 +75,11 @@ export class ClaimedNode {
   async takeOver(timed: Timed | undefined, ttlMs: number, fence: bigint): Promise<string | undefined> {
     const { tree, claim } = this;
     const ownerId = ownerIdOf(claim.owner);
-    // An extension that has timed out can still replace the node after it was read.
-    for (let reads = 0; reads < MAX_READS; reads++) {
-      const holders = holdersOf(await tree.readQueue(claim.key));
-      const own = holders.find((one) => one.ownerId === ownerId && one.timed !== 'lingering');
-      const found = own?.timed && (await tree.read(claim.key, own.name));
-      const old = found && tree.wasExpired(found) ? undefined : own;
-      const name = await this.replaceNode(old, timed, ttlMs, fence);
-      if (name !== undefined || !old) return name;
-    }
-    throw keepsMoving();
+    const holders = holdersOf(await tree.readQueue(claim.key));
+    const own = holders.find((one) => one.ownerId === ownerId && one.timed !== 'lingering');
+    const found = own?.timed && (await tree.read(claim.key, own.name));
+    const hasEnded = own?.timed !== undefined && (!found || tree.wasExpired(found));
+    return this.replaceNode(hasEnded ? undefined : own, timed, ttlMs, fence);
   }
 
   private async replaceNode(
@@ -150,10 +144,6 @@ export class ClaimedNode {
       ({ name, timed }) => timed !== 'lingering' && name.replace(/^t/, '').startsWith(stem),
     );
   }
-}
-
-export function keepsMoving(): ZookeeperConnectionLoss {
-  return new ZookeeperConnectionLoss('other sessions keep replacing its node', true);
 }
 
 function nodeOf({ path, stat }: { path: string; stat: { czxid: bigint } }): { name: string; fence: bigint } {

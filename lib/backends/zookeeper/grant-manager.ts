@@ -2,8 +2,8 @@
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { outcomesAfter } from '../shared/renewal-parts.js';
 import { MAX_READS } from '../shared/tracked-claim.js';
-import { keepsMoving } from './claimed-node.js';
 import { check, multi, setData, type Request } from './client/requests.js';
+import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { textOf, type LockTree } from './lock-tree.js';
 import { ownerIdOf, type LockNode } from './node-name.js';
 import type { ClaimState } from './claim-state.js';
@@ -61,7 +61,7 @@ export class GrantManager {
       }
       if (await this.releaseNode(claim, own, lingerMs)) return true;
     }
-    throw keepsMoving();
+    throw new ZookeeperConnectionLoss('other sessions keep replacing its node', true);
   }
 
   /** Deletes the owner's nodes, whichever client created them. */

@@ -158,7 +158,7 @@ describe('when the response is lost', () => {
   });
 });
 
-describe('when a late extension replaces the node between a read and its write', () => {
+describe('when another session replaces the node between a read and its write', () => {
   /** Runs `operation` on a client that must look the node up, while another session takes the lock over. */
   async function race<T>(
     fixture: ZookeeperFixture,
@@ -184,9 +184,9 @@ describe('when a late extension replaces the node between a read and its write',
     expect(await fixture.nodes()).toEqual(lingerMs === 0 ? [] : [expect.stringContaining('/lx-')]);
   });
 
-  it('another extension succeeds', async () => {
+  it('a simultaneous adoption is refused', async () => {
     await using fixture = new ZookeeperFixture(server);
-    expect(await race(fixture, (backend, grant) => backend.renew([grant]))).toEqual(['renewed']);
+    expect(await race(fixture, (backend, grant) => backend.renew([grant]))).toEqual(['gone']);
     expect(await fixture.nodes()).toHaveLength(1);
   });
 });
