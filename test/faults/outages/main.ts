@@ -17,7 +17,7 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '60' },
     seed: { type: 'string', default: String(randomInt(1, 1_000_000)) },
     victims: { type: 'string', default: '12' },
-    concurrency: { type: 'string', default: '3' },
+    concurrency: { type: 'string', default: '2' },
   },
 });
 const [seconds, seed, victims] = [integerOf('seconds'), integerOf('seed'), integerOf('victims')];

@@ -1,16 +1,17 @@
+/** In the order of their runs, so that a server that needs much CPU time runs beside one that needs little. */
 export const SERVER_NAMES = [
   'redis',
-  'redlock',
-  'postgres',
-  'mariadb',
-  'mongodb',
-  'zookeeper',
-  'etcd',
-  'redis-sentinel',
-  'redis-cluster',
   'mongodb-replica-set',
-  'zookeeper-ensemble',
+  'redlock',
   'etcd-cluster',
+  'redis-sentinel',
+  'zookeeper-ensemble',
+  'redis-cluster',
+  'postgres',
+  'zookeeper',
+  'mariadb',
+  'etcd',
+  'mongodb',
 ] as const;
 
 export type ServerName = (typeof SERVER_NAMES)[number];
