@@ -638,12 +638,11 @@ describe('a release that succeeds only in the background', () => {
   });
 
   it.each([
-    ['the first attempt may have released it', UNKNOWN, DENIED, 3_000, 'memory'],
-    ['an attempt in the background may have released it', DENIED, UNKNOWN, 3_000, 'memory'],
-    ['its lease has expired meanwhile', DENIED, DENIED, 20_000, 'memory'],
-    ['the nodes of Redlock may have removed its votes', DENIED, DENIED, 3_000, 'redlock'],
-  ])('logs no loss if %s', async (_, first, later, laterMs, name) => {
-    const { web, outage } = await releaseInOutage(first, { traits: { ...memory().traits, name } });
+    ['the first attempt may have released it', UNKNOWN, DENIED, 3_000],
+    ['an attempt in the background may have released it', DENIED, UNKNOWN, 3_000],
+    ['its lease has expired meanwhile', DENIED, DENIED, 20_000],
+  ])('logs no loss if %s', async (_, first, later, laterMs) => {
+    const { web, outage } = await releaseInOutage(first);
     outage.error = later;
     await clock.advance(laterMs);
     server.evict('interlock:k');

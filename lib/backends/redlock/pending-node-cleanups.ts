@@ -14,6 +14,11 @@ export class PendingNodeCleanups {
 
   constructor(private readonly clock: Clock) {}
 
+  /** Runs a cleanup now, and keeps it for the next reconnect if it fails. */
+  run(name: string, ttlMs: number, run: () => Promise<unknown>): void {
+    run().catch(() => this.add(name, ttlMs, run));
+  }
+
   /** Replaces an earlier cleanup with the same name. */
   add(name: string, ttlMs: number, run: () => Promise<unknown>): void {
     this.pending.delete(name);

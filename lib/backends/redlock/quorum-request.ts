@@ -1,6 +1,7 @@
 /** Sends a request to all Redlock nodes concurrently and collects their responses. */
 import type { Clock } from '../../common/time/clock.js';
 import type { TimeoutQueue } from '../../common/time/timeout-queue.js';
+import type { StaleQueueEntries } from './stale-queue-entries.js';
 import type { Quorum, Voter } from './voter.js';
 
 export interface QuorumContext {
@@ -8,6 +9,7 @@ export interface QuorumContext {
   readonly clock: Clock;
   readonly nodeTimeoutMs: number;
   readonly timeouts: TimeoutQueue;
+  readonly staleEntries: StaleQueueEntries;
 }
 
 /** Single-use. The recorded responses do not change once the outcome is decided. */

@@ -64,7 +64,12 @@ export class QuorumWaiter implements PendingClaim {
       const leaseStartMs = offer && this.leaseStartOf(offer.fence);
       if (!offer || leaseStartMs === undefined) continue;
       const grant = handoffGrant(this.claim, offer.fence, leaseStartMs, this.context.clock.now());
-      if (grant) this.win();
+      if (!grant) return undefined;
+      this.win();
+      const { quorum, staleEntries } = this.context;
+      quorum.voters.forEach((_, index) => {
+        if (!this.refusalBeforeHandoff(index, offer.fence)) staleEntries.removeSoon(this.claim, index);
+      });
       return grant;
     }
     return undefined;
@@ -79,16 +84,22 @@ export class QuorumWaiter implements PendingClaim {
   private leaseStartOf(fence: bigint): number | undefined {
     let count = 0;
     let sinceMs = Infinity;
-    this.notifiedBy.forEach((offer, index) => {
-      const refused = this.refusedBy.get(index);
-      // On Redlock, `aliveUntil` is the node's time of the handoff. If the node has refused this waiter after that time,
-      // the message was delayed, and its vote is gone.
-      const counts = refused && offer?.fence === fence && (offer.aliveUntil ?? 0) > refused.atUs;
-      if (!counts) return;
+    for (const index of this.notifiedBy.keys()) {
+      const refused = this.refusalBeforeHandoff(index, fence);
+      if (!refused) continue;
       count++;
       sinceMs = Math.min(sinceMs, refused.sentAtMs);
-    });
+    }
     return count >= this.context.quorum.majority ? sinceMs : undefined;
+  }
+
+  /** Returns the node's last refusal, if the node has handed off its vote with this token since then. */
+  private refusalBeforeHandoff(index: number, fence: bigint): RefusalTime | undefined {
+    const offer = this.notifiedBy.get(index);
+    const refused = this.refusedBy.get(index);
+    // On Redlock, `aliveUntil` is the node's time of the handoff. If the node has refused this waiter after that time,
+    // the message was delayed, and its vote is gone.
+    return refused && offer?.fence === fence && (offer.aliveUntil ?? 0) > refused.atUs ? refused : undefined;
   }
 
   leave(): void {

@@ -22,7 +22,7 @@ export class RestartQuarantine {
    */
   constructor(
     private readonly connection: RedisConnection,
-    private readonly maxTtlMs: number,
+    readonly maxTtlMs: number,
     private readonly isDurable: boolean,
     private readonly isReplicated: boolean,
     peers: () => Iterable<ServerIdentity> = () => [],

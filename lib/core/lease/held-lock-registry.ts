@@ -240,8 +240,6 @@ export class HeldLockRegistry implements LeaseHost {
 
   /** Only logs a loss that a background release has revealed, because the lock has already ended with `released`. */
   private onGoneAfterEnd(hold: HeldLock): void {
-    // A Redlock node that has missed a release removes its vote when it reconnects, so a missing lock proves no loss.
-    if (this.backendName === 'redlock') return;
     if (hold.loseAtRelease('gone')) this.logGone(hold, this.lossEvent(hold, 'gone'));
   }
 

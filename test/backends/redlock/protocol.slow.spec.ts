@@ -203,6 +203,164 @@ describe('a holder', () => {
   });
 });
 
+describe('a release', () => {
+  const setDown = (numbers: readonly number[]): void =>
+    client.connections.forEach((link, index) => (link.isDown = numbers.includes(index + 1)));
+  const release = (grant: Grant, lingerMs = 0): Promise<string> =>
+    client.backend.release(grant, lingerMs).catch(() => 'unknown');
+
+  /** Evicts the holder on nodes 3 to 5, where another process then acquires and releases the lock. */
+  async function displace(): Promise<void> {
+    const { backend, connections } = await quorum.connect();
+    for (const link of connections.slice(0, 2)) link.isDown = true;
+    await backend.evict(KEY);
+    await clock.advance(1);
+    await backend.release(await granted(backend));
+  }
+
+  it('counts a node that has never voted in place of an unreachable voter', async () => {
+    const grant = await grantedByThree();
+    setDown([1, 2]);
+    expect(await release(grant)).toBe('released');
+  });
+
+  it('has an unknown outcome without fencing, because no token shows what such a node has seen', async () => {
+    client = await quorum.connect(false);
+    const grant = await grantedByThree();
+    setDown([1]);
+    expect(await release(grant)).toBe('unknown');
+  });
+
+  it('lingers on a majority although some voters are unreachable', async () => {
+    const grant = await grantedByThree();
+    setDown([1, 2]);
+    expect(await release(grant, 60_000)).toBe('released');
+    expect(holders().slice(2)).toEqual(Array(3).fill(`|${grant.claim.owner}`));
+  });
+
+  it('is not confirmed while only a minority can linger', async () => {
+    const grant = await grantedByThree();
+    for (const link of client.connections.slice(3))
+      await link.vote({ claim: claimOf(), round: '1' }, undefined);
+    setDown([1]);
+    expect(await release(grant, 60_000)).toBe('unknown');
+    setDown([]);
+    expect(await release(grant, 60_000)).toBe('released');
+  });
+
+  it('is not confirmed by an entry that has been cleared since an earlier attempt', async () => {
+    const grant = await granted(client.backend);
+    setDown([3, 4, 5]);
+    expect(await release(grant, 60_000)).toBe('unknown');
+    quorum.nodes[0]!.evict(KEY);
+    setDown([4, 5]);
+    expect(await release(grant, 60_000)).toBe('unknown');
+  });
+
+  it('does not hide a forced release while one of its nodes is unreachable', async () => {
+    const grant = await granted(client.backend);
+    await displace();
+    setDown([5]);
+    expect(await release(grant)).toBe('unknown');
+    setDown([]);
+    expect(await release(grant)).toBe('gone');
+  });
+
+  it('counts the votes that an earlier attempt has removed', async () => {
+    const grant = await grantedByThree();
+    setDown([2, 3, 4, 5]);
+    expect(await release(grant)).toBe('unknown');
+    setDown([]);
+    expect(await release(grant)).toBe('released');
+  });
+
+  it('counts an entry whose linger period has ended while the retry was on its way', async () => {
+    const grant = await grantedByThree();
+    for (const link of client.connections.slice(3))
+      await link.vote({ claim: claimOf(), round: '1' }, undefined);
+    setDown([2, 3]);
+    expect(await release(grant, 100)).toBe('unknown');
+    await clock.advance(90);
+    setDown([]);
+    set([1], (link) => link.freeze());
+    const retry = release(grant, 10);
+    await clock.advance(11);
+    set([1], (link) => link.thaw());
+    expect(await retry).toBe('released');
+  });
+
+  it.each([
+    { what: 'counts the vote of a node in quarantine at first', isRetry: false, verdict: 'released' },
+    { what: 'does not count it on a retry', isRetry: true, verdict: 'gone' },
+  ])('$what', async ({ isRetry, verdict }) => {
+    const grant = await grantedByThree();
+    setDown([1, 2, 3, 4, 5]);
+    if (isRetry) await release(grant);
+    quorum.nodes[0]!.abstainsUntilMs = Infinity;
+    setDown([]);
+    expect(await release(grant)).toBe(verdict);
+  });
+});
+
+describe('a new holder', () => {
+  const queuedOn = ({ owner }: Claim): boolean[] => quorum.nodes.map((node) => node.isQueued(KEY, owner));
+  const NOWHERE = Array(5).fill(false);
+
+  it.each([
+    { when: 'before', rivalOn: [0, 1] },
+    { when: 'after', rivalOn: [3, 4] },
+  ])('leaves the queue of a node that has refused it $when the grant', async ({ rivalOn }) => {
+    for (const index of rivalOn)
+      await client.connections[index]!.vote({ claim: claimOf(), round: '1' }, undefined);
+    // Lets it learn the node clocks.
+    await granted(client.backend, claimOf({ key: 'app:other' }));
+    const { claim } = await granted(client.backend, claimOf({ queue: true }));
+    expect(queuedOn(claim).filter(Boolean)).toHaveLength(2);
+    await clock.advance(10);
+    expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
+  /** Returns a waiter to which nodes 1 to 3 have handed off their votes. The release has not reached the others. */
+  async function handedOffByThree() {
+    const holder = await granted(client.backend);
+    const { backend, connections } = await quorum.connect();
+    const claim = claimOf({ queue: true });
+    const place = await backend.claim(claim);
+    assert(!isGrant(place));
+    place.onHint(() => undefined);
+    await clock.advance(1);
+    set([4, 5], (link) => link.freeze());
+    await client.backend.release(holder);
+    await clock.settle();
+    return { claim, place, connections };
+  }
+
+  it('leaves the queues of the nodes that have not handed off their votes', async () => {
+    const { claim, place } = await handedOffByThree();
+    assert(place.takeOver?.());
+    await clock.advance(10);
+    expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
+  it('leaves the queue of a node that its winning attempt has not reached', async () => {
+    const { claim, place, connections } = await handedOffByThree();
+    connections[4]!.isDown = true;
+    assert(isGrant(await place.retry()));
+    connections[4]!.isDown = false;
+    await clock.advance(10);
+    expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
+  it("still receives the votes of the nodes that its predecessor's release reaches a moment later", async () => {
+    const { claim, place } = await handedOffByThree();
+    assert(place.takeOver?.());
+    await clock.advance(1);
+    set([4, 5], (link) => link.thaw());
+    await clock.advance(10);
+    expect(holders()).toEqual(Array(5).fill(claim.owner));
+  });
+});
+
 describe('a claim', () => {
   it('fails and leaves no key if voting outlasts its TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });

@@ -17,11 +17,6 @@ export default {
       internal: 'a race: the lock must be held for over 1 ms, or its release tries the fast path first',
     },
     {
-      file: 'backends/redlock/operations.*',
-      titles: ['leaves no votes or queues after a mix of attempts'],
-      internal: 'a race with a limit of every release: a node that misses a lingering release keeps its vote',
-    },
-    {
       file: 'backends/mysql/wake-ups.*',
       titles: ['the query that has the old ID of a wake-up connection'],
       internal: 'a race: the test must get that connection ID before the backends reconnect',

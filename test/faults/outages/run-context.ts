@@ -20,7 +20,7 @@ export class RunContext {
     readonly report: Report,
   ) {
     this.deadlines = new DeadlineOracle(report);
-    this.losses = new LossOracle(report, !features.isRedlock);
+    this.losses = new LossOracle(report);
     setMaxListeners(0, this.end.signal);
   }
 

@@ -7,11 +7,7 @@ import type { Report } from '../report.js';
 export class LossOracle {
   private readonly expiriesMs = new BoundedMap<number>();
 
-  /** @param judgesLosses false for Redlock, whose manual allows a lock to be reported as gone in an outage */
-  constructor(
-    private readonly report: Report,
-    private readonly judgesLosses: boolean,
-  ) {}
+  constructor(private readonly report: Report) {}
 
   /** Call it when the work ends. A release that is delayed past the end of the lease may find the lock gone. */
   endWork(key: string, fence: bigint, expiresInMs: number): void {
@@ -25,7 +21,7 @@ export class LossOracle {
       report.note(event.key, `${name} lost it: ${event.reason}`);
       const isValid = report.now() < (this.expiriesMs.get(`${event.key} ${event.fence}`) ?? Infinity);
       // Nothing forces a release, and the servers lose no data.
-      if (event.reason === 'gone' && isValid && this.judgesLosses)
+      if (event.reason === 'gone' && isValid)
         report.violate('unexplained-loss', event.key, `of ${name} after ${Math.round(event.heldMs)} ms`);
       if (event.reason === 'silent' && isRival) report.rivalTimedOut(`it could not renew ${event.key}`);
     } else if (event.type === 'released') {

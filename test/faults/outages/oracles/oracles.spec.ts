@@ -111,12 +111,11 @@ describe('LossOracle', () => {
     return { type: 'lost', reason, key: KEY, fence: 1n, mode: 'exclusive', pattern: undefined, heldMs: 1 };
   };
 
-  it.each<[string, LossReason, boolean, string[]]>([
-    ['a lock that is gone', 'gone', true, ['unexplained-loss']],
-    ['a lock that is gone on Redlock', 'gone', false, []],
-    ['a lease that could not be renewed', 'silent', true, []],
-  ])('judges %s', (_, reason, judgesLosses, expected) => {
-    new LossOracle(report, judgesLosses).observe(victim, lost(reason));
+  it.each<[string, LossReason, string[]]>([
+    ['a lock that is gone', 'gone', ['unexplained-loss']],
+    ['a lease that could not be renewed', 'silent', []],
+  ])('judges %s', (_, reason, expected) => {
+    new LossOracle(report).observe(victim, lost(reason));
     expect(violations()).toEqual(expected);
   });
 
@@ -126,7 +125,7 @@ describe('LossOracle', () => {
   ])(
     'judges a release that finds the lock gone %d ms into the last second of its lease',
     (atMs, expected) => {
-      const oracle = new LossOracle(report, true);
+      const oracle = new LossOracle(report);
       oracle.endWork(KEY, 1n, 1_000);
       nowMs = atMs;
       oracle.observe(victim, lost('gone'));
@@ -135,7 +134,7 @@ describe('LossOracle', () => {
   );
 
   it('voids the run if the rival cannot renew', () => {
-    new LossOracle(report, true).observe({ name: 'rival', index: -1, isRival: true }, lost('silent'));
+    new LossOracle(report).observe({ name: 'rival', index: -1, isRival: true }, lost('silent'));
     expect(report.summarize().voidReasons).toContain('timeouts of the rival: 1');
   });
 });
