@@ -466,6 +466,27 @@ describe('with faults', () => {
     expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
   });
 
+  test('each key whose marker is not confirmed is logged while the outage lasts', async () => {
+    const { locks, backend } = await world.start();
+    const gate = new Gate();
+    for (const key of ['a', 'b']) await world.watch(locks.once(key, hour, () => gate.opened));
+    backend.plan = () => 'before';
+    gate.open();
+    await world.clock.advance(10_000);
+    const keys = world.warnings.flatMap(
+      (line) => /has not confirmed that .* for "(.)" is done/.exec(line)?.[1] ?? [],
+    );
+    expect(keys).toEqual(['a', 'b']);
+  });
+
+  test('a marker that a retry of its release confirms is not logged', async () => {
+    const { locks, backend } = await world.start();
+    jest.spyOn(backend, 'release').mockRejectedValueOnce(new Error('the connection broke'));
+    await world.watch(locks.once('k', hour, ran));
+    await world.clock.advance(10_000);
+    expect([await locks.inspectOnce('k'), world.warnings]).toMatchObject([{ state: 'done' }, []]);
+  });
+
   test('a marker that cannot be written is logged', async () => {
     const { locks, backend } = await world.start();
     await world.watch(locks.once('k', { within: '40s' }, () => void (backend.plan = () => 'before')));
