@@ -10,6 +10,7 @@ const STAGES = [
   'npm run smoke',
   'npm run model',
   'npm run simulate -- --seeds 100000 --for 300',
+  'npm run simulate -- --redlock --seeds 20000 --for 300',
   'npm run versions',
 ];
 

@@ -74,8 +74,9 @@ export class Caller {
 
   async callOnce(): Promise<void> {
     const kind = this.random.next();
+    // On Redlock, a forced release matters only if it coincides with a partition, so it is more frequent there.
     if (kind < 0.25) await this.useOnce();
-    else if (kind < 0.29) await this.forceRelease();
+    else if (kind < (this.plan.quorum ? 0.4 : 0.29)) await this.forceRelease();
     else await this.acquireOnce();
   }
 

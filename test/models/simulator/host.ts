@@ -68,6 +68,11 @@ export class Host implements Clock {
     return this.originMs + this.time.nowMs * this.rate + this.jumpsMs;
   }
 
+  /** Converts a past reading of `now()`. A clock jump since then makes the result too early. */
+  simulationTimeOf(ms: number): number {
+    return this.time.nowMs - (this.now() - ms) / this.rate;
+  }
+
   get pendingTimers(): number {
     return this.timers.size;
   }

@@ -1,11 +1,11 @@
 /**
  * `npm run simulate -- --seeds 100000` runs that many simulations. `--first N` sets the first seed and `--for 240` a
- * time limit in seconds. `--seed N` replays one with a trace. `--mutant NAME` injects a bug. `--processes N` instead
- * measures the server load of N processes contending for 100 keys.
+ * time limit in seconds. `--seed N` replays one with a trace. `--mutant NAME` injects a bug. `--redlock` simulates
+ * a quorum instead of a single server. `--processes N` instead measures the server load of N processes contending for 100 keys.
  */
 import { parseArgs } from 'node:util';
 import { simulate, formatFailure, type Failure } from './worker-pool.js';
-import { HARMLESS, MUTANTS, plant } from './mutants.js';
+import { HARMLESS, MUTANTS, plant, REDLOCK_MUTANTS } from './mutants.js';
 
 const { values } = parseArgs({
   options: {
@@ -13,11 +13,13 @@ const { values } = parseArgs({
     seeds: { type: 'string', default: '10000' },
     first: { type: 'string', default: '1' },
     for: { type: 'string' },
+    redlock: { type: 'boolean' },
     mutant: { type: 'string' },
     processes: { type: 'string' },
   },
 });
-const mutantNames = [...MUTANTS, ...HARMLESS].map(({ name }) => name);
+const { redlock } = values;
+const mutantNames = [...MUTANTS, ...REDLOCK_MUTANTS, ...HARMLESS].map(({ name }) => name);
 if (values.mutant !== undefined && !mutantNames.includes(values.mutant)) {
   throw new Error(`There is no mutant "${values.mutant}"; there are ${mutantNames.join(', ')}.`);
 }
@@ -41,7 +43,7 @@ async function countSteps(processes: number): Promise<void> {
 async function runOne(seed: number): Promise<number> {
   const flaws = values.mutant === undefined ? {} : await plant(values.mutant);
   const { runSeed } = await import('./run-seed.js');
-  const { trace, problems, acquired } = await runSeed(seed, flaws, true);
+  const { trace, problems, acquired } = await runSeed(seed, { redlock, flaws, traces: true });
   for (const line of trace) console.log(line);
   console.log(problems.length > 0 ? `\n${problems.join('\n')}` : `\n${acquired} leases, no violations`);
   return problems.length > 0 ? 1 : 0;
@@ -54,6 +56,7 @@ async function runMany(): Promise<number> {
   const { failures, seeds, acquired, writes, batches, cpuMs } = await simulate({
     firstSeed: Number(values.first),
     seeds: Number(values.seeds),
+    redlock,
     mutant: values.mutant,
     maxFailures: 20,
     ...(values.for === undefined ? {} : { forMs: Number(values.for) * 1_000 }),
@@ -70,6 +73,6 @@ async function runMany(): Promise<number> {
   console.log(
     `${seeds} simulations in ${seconds} s (${each} ms of one core each): ${acquired} leases, ${writes} guarded writes, ${failures.length} simulations with problems`,
   );
-  console.log(`Batches: ${JSON.stringify(batches)}`);
+  if (!redlock) console.log(`Batches: ${JSON.stringify(batches)}`);
   return failures.length > 0 ? 1 : 0;
 }

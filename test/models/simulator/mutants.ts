@@ -183,14 +183,57 @@ export const MUTANTS: readonly Mutant[] = [
   },
 ];
 
+/** Bugs that only a simulation of Redlock can detect. */
+export const REDLOCK_MUTANTS: readonly Mutant[] = [
+  redlockMutant(
+    'any majority of responses confirms a release',
+    'release-verdict.ts',
+    'held + untouched >= majority',
+    'held + notHeld >= majority',
+  ),
+  redlockMutant(
+    'a retry forgets the first responses',
+    'quorum-releaser.ts',
+    'this.firstResponses.set(claim, first);',
+    '',
+  ),
+  redlockMutant(
+    'a cleanup before the verdict',
+    'quorum-releaser.ts',
+    'const isFirstOnRetry =',
+    'response?.catch(() => voter.completeRelease(claim, lingersUntilMs)); const isFirstOnRetry =',
+  ),
+  redlockMutant(
+    'no cleanup after the verdict',
+    'quorum-releaser.ts',
+    'voter.completeRelease(claim, lingersUntilMs)',
+    'undefined',
+  ),
+  redlockMutant(
+    'a holder stays queued',
+    'stale-queue-entries.ts',
+    'this.voters[each]?.dequeue(claim);',
+    'void each;',
+  ),
+  redlockMutant('no restart quarantine', 'restart-quarantine.ts', 'this.isDurable && hasAof &&', 'true ||'),
+  {
+    name: 'an unconfirmed marker is not logged',
+    patches: [{ file: 'locks/once/once-call-runner.ts', find: 'this.warnUnconfirmed(marker);', replace: '' }],
+  },
+];
+
 /** Flaws that the core compensates for, so they must cause no violation. */
 export const HARMLESS: readonly Mutant[] = [
   { name: 'a server whose renewals revive', flaws: { server: 'renew revives' } },
 ];
 
+function redlockMutant(name: string, file: string, find: string, replace: string): Mutant {
+  return { name, patches: [{ file: `backends/redlock/${file}`, find, replace }] };
+}
+
 /** Applies to modules that are loaded afterwards. */
 export async function plant(name: string): Promise<Flaws> {
-  const mutant = [...MUTANTS, ...HARMLESS].find((candidate) => candidate.name === name);
+  const mutant = [...MUTANTS, ...REDLOCK_MUTANTS, ...HARMLESS].find((candidate) => candidate.name === name);
   if (!mutant) throw new Error(`There is no mutant "${name}".`);
   if (mutant.patches) plantPatches(mutant.patches);
   return mutant.flaws ?? {};

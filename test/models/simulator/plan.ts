@@ -1,3 +1,4 @@
+import type { QuorumPlan } from './redlock/quorum-plan.js';
 import { Random } from './random.js';
 import type { NetworkConditions } from './network-link.js';
 
@@ -21,6 +22,8 @@ export interface Plan {
   readonly seed: number;
   /** The simulator's reference server or the library's memory server. */
   readonly server: 'plain' | 'memory';
+  /** Replaces `server` with Redlock nodes. */
+  readonly quorum?: QuorumPlan;
   readonly processes: number;
   readonly callers: number;
   readonly keys: readonly [string, ...string[]];

@@ -1,19 +1,22 @@
-import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
-import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { worstOverlap, type PerceivedHold } from '../../faults/checkers/overlaps.js';
 import { fencedViolation, type FencedHold } from '../../faults/checkers/fenced-holds.js';
 import { misreportedLosses } from '../../faults/checkers/loss-reports.js';
-import { applyEntry, sumBatchCounts, type BatchCounts } from './batches.js';
+import { sumBatchCounts, type BatchCounts } from './batches.js';
 import { Caller, type CallerObserver } from './caller.js';
 import type { LeaseRecord } from './lease-record.js';
 import { Host } from './host.js';
-import { LockServer, type ServerFlaw } from './lock-server.js';
-import { withoutFaults, planOf, type Plan } from './plan.js';
+import { LeaseLedger } from './lease-ledger.js';
+import type { ServerFlaw } from './lock-server.js';
+import { callOncePerKey, silentRepeats, type OnceRun } from './once-caller.js';
+import type { Plan } from './plan.js';
 import { Process, SHUTDOWN_TIMEOUT_MS } from './process.js';
+import { QuorumServers } from './redlock/quorum-servers.js';
 import { Random } from './random.js';
 import { Resource } from './resource.js';
+import type { ScheduleFault, Servers } from './servers.js';
+import { SingleServer } from './single-server.js';
 import { VirtualTime } from './virtual-time.js';
-import { unprefixed, confirmationId, NetworkLink, type Confirmation, type LinkFlaw } from './network-link.js';
+import { unprefixed, type LinkFlaw } from './network-link.js';
 
 /** Less clock drift than the library tolerates. */
 const MAX_DRIFT = 0.004;
@@ -44,7 +47,7 @@ export interface SimulationResult {
 }
 
 /**
- * Runs processes and a lock server under faults in virtual time and checks the invariants. Deterministic for a seed.
+ * Runs processes and lock servers under faults in virtual time and checks the invariants. Deterministic for a seed.
  */
 export class Simulation implements CallerObserver {
   readonly resource: Resource;
@@ -52,39 +55,35 @@ export class Simulation implements CallerObserver {
   private readonly lines: string[] = [];
   private readonly time = new VirtualTime();
   private readonly random: Random;
-  private readonly plan: Plan;
-  private readonly serverHost: Host;
-  private readonly server: LockServer | undefined;
-  private readonly memoryServer: MemoryServer | undefined;
+  private readonly servers: Servers;
   private readonly processes: Process[] = [];
   private readonly running = new Map<Promise<void>, Process>();
-  private readonly confirmations = new Map<string, Confirmation>();
+  private readonly ledger = new LeaseLedger();
   private readonly fences = new Map<string, bigint>();
-  /** When a lease was evicted, by key and fencing token. */
-  private readonly evictedAtMs = new Map<string, number>();
-  /** Leases transferred with a handle, by key and token and by owner. */
-  private readonly handedOver = new Set<string>();
   private readonly waiting = new Map<string, Map<Caller, number>>();
-  private wasWiped = false;
+  private readonly onceRuns: OnceRun[] = [];
   private isOver = false;
 
   constructor(
-    seed: number,
+    private readonly plan: Plan,
     private readonly flaws: Flaws = {},
     private readonly traces = false,
   ) {
-    this.plan = planOf(seed);
-    this.random = new Random(seed ^ 0x5eed);
+    this.random = new Random(plan.seed ^ 0x5eed);
     this.resource = new Resource(this.time, this.random);
-    this.serverHost = this.host('server');
-    const { pollMs, directHandoff } = this.plan;
-    if (this.plan.server === 'plain') {
-      this.server = new LockServer(this.serverHost, pollMs, directHandoff, this.serverFlaw);
-      this.server.onHandOver = (claim, fence) => this.recordHandoff(claim, fence);
-      this.server.onGrant = (key, freeForMs) => this.checkLiveness(key, freeForMs);
-    } else {
-      this.memoryServer = new MemoryServer({ clock: this.serverHost });
-    }
+    const world = {
+      plan,
+      flaws,
+      time: this.time,
+      random: this.random,
+      ledger: this.ledger,
+      processes: this.processes,
+      trace: traces ? (line: string): void => this.trace(line) : undefined,
+      host: (name: string) => this.host(name),
+      reportViolation: (problem: string) => this.reportViolation(problem),
+      checkLiveness: (key: string, freeForMs: number) => this.checkLiveness(key, freeForMs),
+    };
+    this.servers = plan.quorum ? new QuorumServers(world, plan.quorum) : new SingleServer(world);
     for (let n = 1; n <= this.plan.processes; n++) this.processes.push(this.process(`p${n}`));
   }
 
@@ -126,7 +125,7 @@ export class Simulation implements CallerObserver {
   }
 
   waitEnds(key: string, caller: Caller, timedOut: boolean): void {
-    if (timedOut && this.server) this.checkLiveness(key, this.server.freeForMs(`sim:${key}`));
+    if (timedOut) this.checkLiveness(key, this.servers.freeForMs(`sim:${key}`));
     this.waiting.get(key)?.delete(caller);
   }
 
@@ -135,10 +134,8 @@ export class Simulation implements CallerObserver {
     const [first, ...more] = others;
     const { lease, share } = record;
     const handle = lease.handle();
-    for (const [key, fence] of lease.fences) {
-      const name = `${key} ${fence}`;
-      this.handedOver.add(name).add(this.confirmations.get(name)?.owner ?? name);
-    }
+    for (const [key, fence] of lease.fences)
+      this.ledger.handedOver.add(`${key} ${fence}`).add(this.ledger.ownerOf(key, fence) ?? `${key} ${fence}`);
     // The adopter owns it from now on.
     record.end();
     if (!first) return;
@@ -163,6 +160,7 @@ export class Simulation implements CallerObserver {
     for (const process of this.processes) {
       process.host.receive(() => {
         for (let n = 0; n < callers; n++) this.start(process, this.caller(process).run(forMs));
+        if (this.plan.quorum) this.start(process, callOncePerKey(process, this.random, forMs, this.onceRuns));
       });
     }
     this.scheduleFaults();
@@ -172,12 +170,9 @@ export class Simulation implements CallerObserver {
     await this.shutDown();
     this.checkInvariants();
     if (this.plan.observed) this.checkLossReports();
-  }
-
-  /** Reviving renewals are tolerated only without faults, when none can be in flight during a release. */
-  private get serverFlaw(): ServerFlaw | undefined {
-    const { server } = this.flaws;
-    return server === 'renew revives' && this.plan.healAtMs > 0 ? undefined : server;
+    this.servers.check?.();
+    if (!this.servers.wasWiped)
+      for (const problem of silentRepeats(this.onceRuns)) this.reportViolation(problem);
   }
 
   private get callersAreDone(): boolean {
@@ -230,48 +225,16 @@ export class Simulation implements CallerObserver {
 
   /** Exempts killed processes and dropped cleanups, whose entries are left to expire. */
   private async expectNothingLeft(when: string): Promise<void> {
-    if (this.wasWiped) return;
+    if (this.servers.wasWiped) return;
     const ours = this.alive.filter(
       ({ gaveUp, stoppedAtMs = 0 }) => !gaveUp && stoppedAtMs >= this.plan.healAtMs,
     );
-    for (const { key, owner, fence } of await this.onServer()) {
+    for (const { key, owner, fence } of await this.servers.holders()) {
       const process = ours.find(({ name }) => owner.startsWith(`${name}~`));
-      if (!process || this.handedOver.has(`${key} ${fence}`) || this.handedOver.has(owner)) continue;
+      if (!process || this.ledger.handedOver.has(`${key} ${fence}`) || this.ledger.handedOver.has(owner))
+        continue;
       this.reportViolation(`I5: ${when}, ${process.name} had left ${key} (fence ${fence}) on the server`);
     }
-  }
-
-  private async onServer(): Promise<{ key: string; owner: string; fence: bigint }[]> {
-    if (this.server) {
-      const holders = [...this.server.holders()].filter(({ released }) => !released);
-      return holders.map(({ claim, fence }) => ({ key: unprefixed(claim.key), owner: claim.owner, fence }));
-    }
-    const found: { key: string; owner: string; fence: bigint }[] = [];
-    const inspector = await this.inspector();
-    for (const key of [...this.plan.keys, ...this.plan.burstKeys]) {
-      const snapshot = await inspector.inspect(`sim:${key}`);
-      for (const { owner, fence } of snapshot?.holders ?? []) {
-        // Released entries that linger do not count.
-        if (!this.lingers.has(owner)) found.push({ key, owner, fence });
-      }
-    }
-    return found;
-  }
-
-  /** Owners that linger on the memory server. */
-  private readonly lingers = new Set<string>();
-
-  private async inspector(): Promise<LockBackend> {
-    const backend = memory({ server: this.memoryServer as MemoryServer });
-    const ignore = (): void => undefined;
-    await backend.start({
-      clock: this.serverHost,
-      identity: 'judge',
-      revalidate: ignore,
-      doubt: ignore,
-      report: ignore,
-    });
-    return backend;
   }
 
   private checkInvariants(): void {
@@ -288,10 +251,10 @@ export class Simulation implements CallerObserver {
           this.reportViolation(`I6: ${host.name} lost ${record.lease.key} without a fault`);
         }
         for (const [key, fence] of record.lease.fences) {
-          const evictedAtMs = this.evictedAtMs.get(`${key} ${fence}`) ?? Infinity;
+          const evictedAtMs = this.servers.evictedAtMs(key, fence);
           const untilMs = Math.min(record.untilMs, evictedAtMs);
           const { share, fromMs } = record;
-          const sharesGrant = this.handedOver.has(`${key} ${fence}`);
+          const sharesGrant = this.ledger.handedOver.has(`${key} ${fence}`);
           beliefs.push({ key, who: host.name, fence, share, sharesGrant, fromMs, untilMs });
           if (record.share.mode !== 'exclusive' || this.plan.allModes) continue;
           this.noteHold(holds, key, fence, record, evictedAtMs);
@@ -316,17 +279,15 @@ export class Simulation implements CallerObserver {
   }
 
   private checkLossReports(): void {
-    const evictedOwners = new Set(
-      [...this.evictedAtMs.keys()].map((id) => this.confirmations.get(id)?.owner),
-    );
     const holds = this.processes.flatMap(({ host, records, losses }) =>
       records.flatMap(({ lease, share, fromMs, workEndedAtMs: untilMs }) =>
         [...lease.fences].map(([key, fence]) => {
           const id = `${key} ${fence}`;
           // Only the response to a release reveals a recent eviction. A fault can lose it, and a handoff sends no release.
           const mayLackResponse =
-            untilMs < this.recoveredAtMs || this.plan.turnsMs > 0 || this.handedOver.has(id);
-          const isExcused = host.isDead || (mayLackResponse && evictedOwners.has(this.ownerOf(key, fence)));
+            untilMs < this.recoveredAtMs || this.plan.turnsMs > 0 || this.ledger.handedOver.has(id);
+          const isExcused =
+            host.isDead || (mayLackResponse && this.servers.wasEvicted(this.ledger.ownerOf(key, fence)));
           const lossReports = losses.filter((loss) => loss === id).length;
           return { key, who: host.name, fence, share, fromMs, untilMs, lossReports, isExcused };
         }),
@@ -344,11 +305,11 @@ export class Simulation implements CallerObserver {
   ): void {
     const ofKey = holds.get(key) ?? [];
     holds.set(key, ofKey);
-    const confirmation = this.confirmations.get(`${key} ${fence}`);
+    const confirmation = this.ledger.confirmations.get(`${key} ${fence}`);
     // A transferred lease has no single holder interval.
-    if (!confirmation || this.handedOver.has(`${key} ${fence}`)) return;
+    if (!confirmation || this.ledger.handedOver.has(`${key} ${fence}`)) return;
     const expiresAtMs =
-      confirmation.sentAtMs + (confirmation.untilMs - confirmation.sentAtMs) / this.serverHost.rate;
+      confirmation.sentAtMs + (confirmation.untilMs - confirmation.sentAtMs) / this.servers.clockRate;
     const endsAtMs = Math.min(record.endedAtMs ?? record.lostAtMs ?? Infinity, expiresAtMs, evictedAtMs);
     const { calledAtMs: inv, fromMs: ret, host } = record;
     ofKey.push({ owner: host.name, fence, inv, ret, endsAtMs });
@@ -367,7 +328,8 @@ export class Simulation implements CallerObserver {
     const sinceMs = Math.max(nowMs - freeForMs, waitingSinceMs, this.recoveredAtMs, congestedUntilMs);
     // A batched heartbeat skips recently seen waiters, and the retry takes another call.
     const pollsMs = (batchedHeartbeats ? 1.5 * pollMs + 2 * network.maxMs : pollMs) + 10;
-    const limitMs = PROMPT_MS + 6 * network.maxMs + (network.lostHints + network.lateHints > 0 ? pollsMs : 0);
+    const mayMissWakeUp = network.lostHints + network.lateHints > 0 || this.plan.quorum !== undefined;
+    const limitMs = PROMPT_MS + 6 * network.maxMs + (mayMissWakeUp ? pollsMs : 0);
     if (nowMs - sinceMs > limitMs) {
       this.reportViolation(
         `I4: ${key} was free for ${Math.round(nowMs - sinceMs)} ms despite waiters, instead of ${Math.round(limitMs)} ms`,
@@ -375,123 +337,43 @@ export class Simulation implements CallerObserver {
     }
   }
 
-  private ownerOf(key: string, fence: bigint | undefined): string | undefined {
-    return this.confirmations.get(`${key} ${fence}`)?.owner;
-  }
-
   /** The time by which all effects of the faults must have ended. */
   private get recoveredAtMs(): number {
     const { network, pollMs, healAtMs, callTimeoutMs } = this.plan;
     if (healAtMs === 0) return 0;
     // A server that lost its tombstones may queue late claims of abandoned owners.
-    const lateMs = this.wasWiped ? network.strayMs + 3 * pollMs : 0;
+    const lateMs = this.servers.wasWiped ? network.strayMs + 3 * pollMs : 0;
     return healAtMs + callTimeoutMs + MAX_BACKOFF_MS + 3 * pollMs + 400 + lateMs;
   }
 
-  /** Periodically checks that idle processes have no orphaned state on the server. */
   private sample(): void {
     if (this.isOver) return;
     this.time.after(SAMPLE_MS, () => this.sample());
-    if (!this.server || this.wasWiped) return;
-    const holders = [...this.server.holders()].filter(({ released }) => !released);
-    const waiters = [...this.server.waiters()];
-    if (holders.length + waiters.length === 0) return;
-    for (const process of this.processes) {
-      if (!isIdle(process)) continue;
-      for (const { claim, fence } of holders) {
-        const name = `${unprefixed(claim.key)} ${fence}`;
-        if (!claim.owner.startsWith(`${process.name}~`) || this.handedOver.has(name)) continue;
-        const isKnown = process.records.some(
-          ({ lease, isOver, endedAtMs }) =>
-            // The remaining keys of a lost multi-key lease stay held until its release.
-            (!isOver || (lease.keys.length > 1 && endedAtMs === undefined)) &&
-            this.ownerOf(unprefixed(claim.key), lease.fences.get(unprefixed(claim.key))) === claim.owner,
-        );
-        if (!isKnown) this.reportViolation(`I5: ${process.name} orphaned ${name} on the server`);
-      }
-      const isOurs = ({ owner }: Claim): boolean =>
-        owner.startsWith(`${process.name}~`) && !this.handedOver.has(owner);
-      if (waiters.some(isOurs)) {
-        this.reportViolation(`I5: ${process.name} left an orphaned queue entry`);
-      }
-    }
+    this.servers.sample();
   }
 
   private scheduleFaults(): void {
     const { faults, healAtMs } = this.plan;
     if (healAtMs === 0) return;
-    this.time.at(healAtMs, () => {
-      for (const { link } of this.processes) link.network = withoutFaults(link.network);
-    });
-    const some = (count: number, maxMs: number, act: (process: Process, forMs: number) => void): void => {
+    const schedule: ScheduleFault = (what, count, maxMs, act) => {
       for (let n = 0; n < count; n++) {
         const atMs = this.random.between(0, healAtMs * 0.9);
         const forMs = Math.min(this.random.between(1, maxMs), healAtMs - atMs);
         const process = this.random.pick(this.processes as [Process, ...Process[]]);
-        this.time.at(atMs, () => act(process, forMs));
+        this.time.at(atMs, () => {
+          this.trace(`fault: ${what} (${process.name}, ${forMs.toFixed(1)} ms)`);
+          act(process, forMs);
+        });
       }
     };
-    const named =
-      (what: string, act: (process: Process, forMs: number) => void) =>
-      (process: Process, forMs: number): void => {
-        this.trace(`fault: ${what} (${process.name}, ${forMs.toFixed(1)} ms)`);
-        act(process, forMs);
-      };
-    some(
-      faults.pauses,
-      700,
-      named('freeze', ({ host }, forMs) => host.pause(forMs)),
+    schedule('freeze', faults.pauses, 700, ({ host }, forMs) => host.pause(forMs));
+    schedule('suspend', faults.suspensions, 700, ({ host }, forMs) => host.suspend(forMs));
+    schedule('leap', faults.clockJumps, 900, ({ host }, byMs) =>
+      host.jumpClock(this.flaws.wallClock ? -byMs : byMs),
     );
-    some(
-      faults.suspensions,
-      700,
-      named('suspend', ({ host }, forMs) => host.suspend(forMs)),
-    );
-    some(
-      faults.clockJumps,
-      900,
-      named('leap', ({ host }, byMs) => host.jumpClock(this.flaws.wallClock ? -byMs : byMs)),
-    );
-    some(
-      faults.partitions,
-      600,
-      named('cut', ({ link }, forMs) => link.partition(forMs)),
-    );
-    some(
-      faults.disconnects,
-      200,
-      named('break', ({ link }, forMs) => link.disconnect(forMs)),
-    );
-    some(
-      faults.serverPauses,
-      500,
-      named('server freezes', (_, forMs) => this.serverHost.pause(forMs)),
-    );
-    some(
-      faults.restarts,
-      300,
-      named('restart', (_, forMs) => this.restart(forMs, false)),
-    );
-    some(
-      faults.wipes,
-      300,
-      named('restart without data', (_, forMs) => this.restart(forMs, true)),
-    );
-    some(
-      faults.evictions,
-      1,
-      named('key deleted', () => this.deleteKey()),
-    );
-    some(
-      faults.kills,
-      1,
-      named('kill', (process) => this.kill(process)),
-    );
-    some(
-      faults.stops,
-      1,
-      named('stop', (process) => this.stopEarly(process)),
-    );
+    this.servers.scheduleFaults(schedule);
+    schedule('kill', faults.kills, 1, (process) => this.kill(process));
+    schedule('stop', faults.stops, 1, (process) => this.stopEarly(process));
   }
 
   private scheduleBursts(): void {
@@ -512,37 +394,6 @@ export class Simulation implements CallerObserver {
     }
   }
 
-  private restart(forMs: number, isEmpty: boolean): void {
-    for (const { link } of this.processes) link.disconnect(forMs);
-    this.serverHost.receive(() => {
-      if (isEmpty && this.server) {
-        this.wasWiped = true;
-        for (const { claim, fence } of this.server.holders()) this.recordEviction(claim.key, fence);
-        this.server.wipe();
-      }
-      this.server?.dropSubscriptions();
-    });
-  }
-
-  private deleteKey(): void {
-    const key = `sim:${this.random.pick(this.plan.keys)}`;
-    this.serverHost.receive(() => {
-      for (const { fence } of this.server?.evict(key, true) ?? []) this.recordEviction(key, fence);
-    });
-  }
-
-  /** Records a direct handoff, which bounds how long the new holder may rely on the lease. */
-  private recordHandoff(claim: Claim, fence: bigint): void {
-    const { nowMs } = this.time;
-    this.confirmations.set(confirmationId({ claim, fence }), {
-      isHandoff: true,
-      owner: claim.owner,
-      sentAtMs: nowMs,
-      untilMs: nowMs + claim.ttlMs,
-    });
-    this.trace(`server hands ${unprefixed(claim.key)} over with fence ${fence}`);
-  }
-
   private kill(process: Process): void {
     if (this.alive.length < 2) return;
     process.host.kill();
@@ -551,11 +402,6 @@ export class Simulation implements CallerObserver {
 
   private stopEarly(process: Process): void {
     process.host.receive(() => void process.stop());
-  }
-
-  private recordEviction(name: string, fence: bigint): void {
-    const id = `${unprefixed(name)} ${fence}`;
-    if (!this.evictedAtMs.has(id)) this.evictedAtMs.set(id, this.time.nowMs);
   }
 
   private caller(process: Process, plan = this.plan): Caller {
@@ -569,62 +415,8 @@ export class Simulation implements CallerObserver {
 
   private process(name: string): Process {
     const host = this.host(name);
-    const { network, batchedHeartbeats } = this.plan;
-    const trace = this.traces ? (line: string): void => this.trace(line) : undefined;
-    const { time, random, serverHost, confirmations, flaws } = this;
-    const reportViolation = (problem: string): void => this.reportViolation(problem);
-    const inner = this.backend();
-    const wants = (key: string): boolean => client.wants(key);
-    const observer = { reportViolation, trace, wants };
-    const link = new NetworkLink(
-      time,
-      random,
-      host,
-      serverHost,
-      inner,
-      batchedHeartbeats,
-      network,
-      confirmations,
-      flaws.wire,
-      observer,
-    );
-    const client = new Process(host, link, confirmations, this.plan);
+    const link = this.servers.connect(host, (key) => client.wants(key));
+    const client: Process = new Process(host, link, this.ledger.confirmations, this.plan);
     return client;
   }
-
-  /** The server's end of a link. Records evictions, which excuse overlapping holders. */
-  private backend(): LockBackend {
-    const inner = this.server?.session() ?? memory({ server: this.memoryServer as MemoryServer });
-    const evict = async (key: string): Promise<boolean> => {
-      const snapshot = await inner.inspect(key);
-      for (const { fence } of snapshot?.holders ?? []) this.recordEviction(key, fence);
-      return inner.evict(key);
-    };
-    const release: LockBackend['release'] = (grant, lingerMs = 0) => {
-      if (lingerMs > 0) this.lingers.add(grant.claim.owner);
-      return inner.release(grant, lingerMs);
-    };
-    const { groupCommit, skippedEntries } = this.plan;
-    const tryBatch: LockBackend['tryBatch'] = (entries) =>
-      Promise.all(
-        entries.map(async (entry) =>
-          this.random.chance(skippedEntries) ? 'skipped' : applyEntry(inner, entry),
-        ),
-      );
-    const traits = { ...inner.traits, maxConcurrency: this.plan.maxConcurrency };
-    return Object.assign(Object.create(inner) as LockBackend, {
-      traits,
-      evict,
-      release,
-      ...(groupCommit && { tryBatch }),
-    });
-  }
-}
-
-function isIdle({ host, link, locks, gaveUp, calling, stopped, stoppedAtMs }: Process): boolean {
-  if (stopped && stoppedAtMs === undefined) return false;
-  if (!host.isAwake || gaveUp || calling + link.open + link.inFlight > 0) return false;
-  const { waiting } = locks.gauges;
-  const owed = locks.pendingCleanups;
-  return waiting + owed + locks.unsent === 0;
 }

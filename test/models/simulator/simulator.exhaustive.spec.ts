@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { measureContention } from './contention.js';
 import { simulate, formatFailure } from './worker-pool.js';
-import { HARMLESS, MUTANTS } from './mutants.js';
+import { HARMLESS, MUTANTS, REDLOCK_MUTANTS } from './mutants.js';
 import { planOf } from './plan.js';
 import { runSeed } from './run-seed.js';
 
@@ -63,7 +63,7 @@ describe('the simulator', () => {
     const plans = Array.from({ length: 40 }, (_, seed) => planOf(seed));
     let sent = 0;
     for (const { seed } of plans.filter(({ groupCommit, bursts }) => groupCommit && bursts > 0)) {
-      const [one, again] = [await runSeed(seed, {}, true), await runSeed(seed, {}, true)];
+      const [one, again] = [await runSeed(seed, { traces: true }), await runSeed(seed, { traces: true })];
       expect(again.trace).toEqual(one.trace);
       sent += one.batches.sent;
     }
@@ -72,7 +72,43 @@ describe('the simulator', () => {
 
   it('is deterministic for a seed', async () => {
     for (const seed of [3, 9, 27, 51]) {
-      const [one, again] = [await runSeed(seed, {}, true), await runSeed(seed, {}, true)];
+      const [one, again] = [await runSeed(seed, { traces: true }), await runSeed(seed, { traces: true })];
+      expect(one.trace.length).toBeGreaterThan(20);
+      expect(again.trace).toEqual(one.trace);
+    }
+  });
+});
+
+describe('the simulator of Redlock', () => {
+  it(
+    'finds no violation in thousands of simulations',
+    async () => {
+      const { failures, acquired } = await simulate({ firstSeed: 1, seeds: SEEDS, redlock: true });
+      expect(failures.map(formatFailure)).toEqual([]);
+      expect(acquired).toBeGreaterThan(10 * SEEDS);
+    },
+    LIMIT_MS,
+  );
+
+  it.each(REDLOCK_MUTANTS.map(({ name }) => name))(
+    'detects the mutant: %s',
+    async (mutant) => {
+      const { failures } = await simulate({
+        firstSeed: 1,
+        seeds: SEEDS,
+        redlock: true,
+        mutant,
+        maxFailures: 1,
+      });
+      expect(failures).not.toEqual([]);
+    },
+    LIMIT_MS,
+  );
+
+  it('is deterministic for a seed', async () => {
+    for (const seed of [3, 8, 12, 87]) {
+      const options = { redlock: true, traces: true };
+      const [one, again] = [await runSeed(seed, options), await runSeed(seed, options)];
       expect(one.trace.length).toBeGreaterThan(20);
       expect(again.trace).toEqual(one.trace);
     }

@@ -6,6 +6,7 @@ import { sumBatchCounts, type BatchCounts } from './batches.js';
 /** A seed whose simulation violated an invariant. */
 export interface Failure {
   readonly seed: number;
+  readonly redlock: boolean;
   readonly problems: readonly string[];
 }
 
@@ -23,6 +24,8 @@ export interface Summary {
 export interface RunOptions {
   readonly firstSeed: number;
   readonly seeds: number;
+  /** Simulates Redlock instead of a single server. */
+  readonly redlock?: boolean | undefined;
   /** The name of a mutant from mutants.ts. */
   readonly mutant?: string | undefined;
   /** Stops after this many failures. Default: unlimited. */
@@ -37,6 +40,7 @@ export interface RunOptions {
 export interface SeedRange {
   readonly firstSeed: number;
   readonly seeds: number;
+  readonly redlock: boolean;
 }
 export interface RangeResult {
   readonly failures: readonly Failure[];
@@ -53,7 +57,13 @@ const WORKER = fileURLToPath(new URL('worker.ts', import.meta.url));
 
 /** Runs simulations in parallel child processes. */
 export async function simulate(options: RunOptions): Promise<Summary> {
-  const { seeds, firstSeed, workers = availableParallelism(), maxFailures = Infinity } = options;
+  const {
+    seeds,
+    firstSeed,
+    redlock = false,
+    workers = availableParallelism(),
+    maxFailures = Infinity,
+  } = options;
   const endMs = performance.now() + (options.forMs ?? Infinity);
   const rangeSize = Math.min(RANGE_SIZE, Math.max(1, Math.ceil(seeds / workers)));
   const last = firstSeed + seeds;
@@ -64,7 +74,7 @@ export async function simulate(options: RunOptions): Promise<Summary> {
   const nextRange = (): SeedRange | undefined => {
     const isEnough = failures.length >= maxFailures || performance.now() >= endMs;
     if (next >= last || isEnough) return undefined;
-    const range = { firstSeed: next, seeds: Math.min(rangeSize, last - next) };
+    const range = { firstSeed: next, seeds: Math.min(rangeSize, last - next), redlock };
     next += range.seeds;
     return range;
   };
@@ -120,6 +130,7 @@ function runWorker(
 }
 
 /** Formats a failure with the command that reproduces it. */
-export function formatFailure({ seed, problems }: Failure): string {
-  return [`seed ${seed}: npm run simulate -- --seed ${seed}`, ...problems.slice(0, 5)].join('\n    ');
+export function formatFailure({ seed, redlock, problems }: Failure): string {
+  const command = `npm run simulate -- ${redlock ? '--redlock ' : ''}--seed ${seed}`;
+  return [`seed ${seed}: ${command}`, ...problems.slice(0, 5)].join('\n    ');
 }

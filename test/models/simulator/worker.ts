@@ -11,17 +11,17 @@ const { runSeed } = await import('./run-seed.js');
 
 process.on('message', (range: SeedRange) => void runRange(range).then((found) => process.send?.(found)));
 
-async function runRange({ firstSeed, seeds }: SeedRange): Promise<RangeResult> {
+async function runRange({ firstSeed, seeds, redlock }: SeedRange): Promise<RangeResult> {
   const startUs = process.cpuUsage().user;
   const failures: Failure[] = [];
   let [acquired, writes] = [0, 0];
   let batches = sumBatchCounts([]);
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
-    const result = await runSeed(seed, flaws);
+    const result = await runSeed(seed, { redlock, flaws });
     acquired += result.acquired;
     writes += result.writes;
     batches = sumBatchCounts([batches, result.batches]);
-    if (result.problems.length > 0) failures.push({ seed, problems: result.problems });
+    if (result.problems.length > 0) failures.push({ seed, redlock, problems: result.problems });
   }
   return { failures, acquired, writes, batches, cpuMs: (process.cpuUsage().user - startUs) / 1_000 };
 }
