@@ -1,6 +1,6 @@
 /** Parses and validates the CLI arguments. */
 import { parseArgs } from 'node:util';
-import { durationMs } from '../common/input/duration.js';
+import { durationMs, unitlessMs } from '../common/input/duration.js';
 import { errorMessage, quote, show } from '../common/errors/errors.js';
 import { hasUrlPassword } from './password-mask.js';
 
@@ -86,8 +86,8 @@ export interface CommandCall {
   /** The port of the web console. */
   readonly port: number;
   readonly write: boolean;
-  /** The flags that were given, but have no effect on this call. */
-  readonly ignoredFlags: readonly string[];
+  /** Describes the flags that have no effect on this call, and the durations that lack a unit. */
+  readonly warnings: readonly string[];
 }
 
 /** An invalid command line. */
@@ -158,7 +158,9 @@ export const USAGE = `nestjs-interlock <command> [options]
   --port PORT           Port of \`console\`, 0 for any free port; default: 4680
   --write               Enable admin actions in \`console\`: release, pause, run, cancel
   -h, --help            Show this help
-  -v, --version         Show the package version`;
+  -v, --version         Show the package version
+
+  A DURATION has a unit, as in 500ms, 30s or 5m. A number without one means milliseconds.`;
 
 /** These write any name that they are given to the server, from which other commands and the console list it. */
 const STORES_SUBJECT: ReadonlySet<CommandName> = new Set(['lock', 'pause-queue']);
@@ -195,6 +197,8 @@ const OPTIONS = {
 } as const;
 
 type Flag = keyof typeof OPTIONS;
+
+const DURATION_FLAGS = ['interval', 'for', 'wait', 'ttl'] as const;
 
 /** The commands that use each flag. A script may pass those marked `all` to any command. */
 const COMMANDS_BY_FLAG: Readonly<Record<Flag, readonly CommandName[] | 'all'>> = {
@@ -236,6 +240,10 @@ export function parseCommandLine(
   // Checked before --help, or `lock KEY psql -h HOST` would succeed without running anything.
   if (command === 'lock' && more.length > 0)
     throw new UsageError('lock takes one KEY; put -- before the command to run.');
+  if (childCommand && (values.help || values.version))
+    throw new UsageError(
+      `lock with ${values.help ? '-h or --help' : '-v or --version'} would not run the command; remove the flag, or move it after the command.`,
+    );
   if (values.help || command === 'help') return 'help';
   if (values.version) return 'version';
   if (command === undefined) throw new UsageError('Missing command.');
@@ -245,6 +253,7 @@ export function parseCommandLine(
   checkSubject(name, subject, more);
   if (name === 'reschedule' && values.reset === (values.cron !== undefined))
     throw new UsageError('reschedule needs either --cron or --reset.');
+  const ignoredFlags = ignoredFlagsOf(name, tokens, childCommand !== undefined);
   return {
     command: name,
     ...(values.cron !== undefined && { schedule: { cron: values.cron, timeZone: values['time-zone'] } }),
@@ -274,8 +283,20 @@ export function parseCommandLine(
     create: values.create,
     port: portOf(values.port),
     write: values.write,
-    ignoredFlags: ignoredFlagsOf(name, tokens, childCommand !== undefined),
+    warnings: [
+      ...ignoredFlags.map((flag) => `${name} ignores --${flag} here; see nestjs-interlock --help.`),
+      ...unitWarningsOf(values, ignoredFlags),
+    ],
   };
+}
+
+/** `flock` and `etcdctl` read a number without a unit as seconds. */
+function unitWarningsOf(values: Parsed['values'], ignoredFlags: readonly Flag[]): string[] {
+  return DURATION_FLAGS.flatMap((flag) => {
+    const ms = unitlessMs(values[flag]);
+    if (!ms || ignoredFlags.includes(flag)) return [];
+    return `--${flag} ${ms} means ${ms} milliseconds; write ${ms}ms for that, or ${ms}s for seconds.`;
+  });
 }
 
 function ignoredFlagsOf(command: CommandName, tokens: Parsed['tokens'], hasChildCommand: boolean): Flag[] {

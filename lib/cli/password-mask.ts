@@ -1,11 +1,12 @@
 /** Keeps the password of a URL that was typed in place of a key, name or ID out of the output. */
 
-/**
- * Each captures the text before a password, and the password. An unescaped one may contain any character, but the port
- * and path of a web address in a key, as in `https://host:8443/@shop`, are no password.
- */
+const HOST = String.raw`(?:\[[^\]/]*\]|[^:/?@,[]+)(?::\d+)?`;
+/** An optional user and the hosts, up to the path or query, as in `imaps://host:993/ann@example.com`. */
+const AUTHORITY_WITHOUT_PASSWORD = `(?:[^:/?]*@)?${HOST}(?:,${HOST})*[/?]`;
+
+/** Each captures the text before a password, and the password. An unescaped one may contain any character. */
 const PASSWORD_PATTERNS = [
-  /(?!(?<=https?):\/\/[^:/]*:\d+\/)(:\/\/[^:/]*:)(.+)@/s,
+  new RegExp(`(://(?!${AUTHORITY_WITHOUT_PASSWORD})[^:/]*:)(.+)@`, 's'),
   /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is,
 ];
 

@@ -22,8 +22,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     }
     mask = passwordMaskOf([call.subject, call.messageId]);
     const io = createCommandIo(call.json, terminal, mask);
-    for (const flag of call.ignoredFlags)
-      io.note(`Warning: ${call.command} ignores --${flag} here; see nestjs-interlock --help.`);
+    for (const warning of call.warnings) io.note(`Warning: ${warning}`);
     return await COMMANDS[call.command](call, io, terminal.environment);
   } catch (error) {
     terminal.notes.write(escaped(mask(redactArguments(withHints(error), args))));

@@ -46,6 +46,29 @@ describe('a flag that a command ignores', () => {
   });
 });
 
+describe('a duration without a unit', () => {
+  it.each([
+    ['lock k --ttl 30000 -- true', '--ttl 30000'],
+    ['lock k --wait 600 -- true', '--wait 600'],
+    ['lock k --for 60', '--for 60'],
+    ['lock k --for 60.0', '--for 60'],
+    ['watch --interval 60 --for 0', '--interval 60'],
+  ])('causes a warning for "%s", and the command still runs', async (args, flag) => {
+    const { code, notes } = await run(args);
+    expect(notes.match(/(?<=^Warning: ).*(?= means \d+ milliseconds)/gm)).toEqual([flag]);
+    expect(code).toBe(0);
+  });
+
+  it.each([
+    'lock k --wait 0 --for 0',
+    'lock k --ttl 30s --wait 600ms --for 60ms',
+    'lock k --for 60 -- true',
+    'console --port 0 --for 1ms',
+  ])('is not reported for "%s"', async (args) => {
+    expect(await run(args)).toMatchObject({ code: 0, notes: expect.not.stringContaining('milliseconds') });
+  });
+});
+
 describe('a URL in place of an argument', () => {
   const COMMANDS = [
     ...'ls inspect release inspect-once clear-once schedules runs trigger pause resume cancel show rerun remove messages resume-queue dead redrive sql'
@@ -64,6 +87,10 @@ describe('a URL in place of an argument', () => {
     ['a password', 'redis://app:s3cret@127.0.0.1:1'],
     ['unescaped characters', 'redis://:s3cret"/@\\s3cret@127.0.0.1'],
     ['a web address', 'https://app:12s3cret/@127.0.0.1:1'],
+    ['digits before a hash sign', 'redis://app:12#s3cret@127.0.0.1:1'],
+    ['digits without a user', 'redis://:12/s3cret@127.0.0.1:1'],
+    ['a user with an at sign', 'postgres://app@shop:s3cret@127.0.0.1:1/shop'],
+    ['a second URL', 'copy:imaps://host:993/a:imaps://app:s3cret@host'],
     ['a long token', `rediss://app:${'s3cret'.repeat(60)}@127.0.0.1`],
     ['a parameter', 'postgres://127.0.0.1/shop?password=s3cret'],
   ])('is printed without its secret: %s', async (_, url) => {
@@ -79,7 +106,15 @@ describe('a URL in place of an argument', () => {
     'user:a@example.com:12',
     'page:https://example.com/@shop',
     'page:https://example.com:8443/u/a@b.c',
-  ])('leaves the key %s unchanged', async (key) => {
+    'imaps://host:993/ann@example.com',
+    'imaps://bob@host:993/ann@example.com',
+    'imaps://[::1]/ann@example.com',
+    'smtp://host:25?from=ann@example.com',
+    'smtp://host?from=mailto:ann@example.com',
+    'kafka://a:9092,b:9092/ann@example.com',
+    'postgres://db:5432/shop?user=ann@example.com',
+  ])('accepts the key %s, and prints it unchanged', async (key) => {
+    expect(await run(`lock ${key} --for 0`)).toMatchObject({ code: 0, notes: expect.stringContaining(key) });
     expect(JSON.parse((await run(`release ${key} --json`)).output)).toEqual({ key, released: false });
   });
 });
