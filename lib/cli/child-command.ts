@@ -7,13 +7,18 @@ import type { CommandIo, Terminal } from './command-io.js';
 import { runningGroupsOf, signalGroup } from './process-groups.js';
 
 const HAS_SESSIONS = process.platform !== 'win32';
-const KILL_AFTER_MS = 5_000;
+export const KILL_AFTER_MS = 5_000;
 const POLL_MS = 100;
 const POLLS_BEFORE_NOTE = 10;
 /** The exit codes of a shell. */
 const NOT_EXECUTABLE = 126;
 const NOT_FOUND = 127;
 const SIGNAL_BASE = 128;
+/** On Windows, npm installs each tool as a `.cmd` file, which only a shell can start. */
+const SHELL_ADVICE =
+  process.platform === 'win32'
+    ? 'for shell syntax, a .cmd file or a tool from npm, use cmd /c'
+    : 'for shell syntax, use sh -c';
 
 /**
  * The user's command that `lock` runs, with its children.
@@ -25,12 +30,19 @@ const SIGNAL_BASE = 128;
 export class ChildCommand {
   private child: ChildProcess | undefined;
   private isStopping = false;
+  private hasForwardedSigint = false;
+  private fatalSignal: NodeJS.Signals | null = null;
   private killTimer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly argv: readonly string[],
     private readonly io: CommandIo,
   ) {}
+
+  /** Whether the command has died of a SIGINT that this process received. */
+  get wasInterrupted(): boolean {
+    return this.hasForwardedSigint && this.fatalSignal === 'SIGINT';
+  }
 
   /** Starts the command synchronously, and resolves with its exit code. After `stop`, it also awaits the children. */
   async run(env: Terminal['environment']): Promise<number> {
@@ -39,14 +51,15 @@ export class ChildCommand {
       const child = spawn(file, args, { env, stdio: 'inherit', detached: HAS_SESSIONS });
       this.child = child;
       await once(child, 'exit');
+      this.fatalSignal = child.signalCode;
       if (this.isStopping) await this.awaitChildren();
       return child.signalCode ? SIGNAL_BASE + constants.signals[child.signalCode] : (child.exitCode ?? 1);
     } catch (error) {
       const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT';
       const reason = isMissing
-        ? 'it was not found. Check the path; for shell syntax, use sh -c'
+        ? 'it was not found. Check the path'
         : `${errorMessage(error)}. Check that it is an executable file`;
-      this.io.note(`Could not run ${show(file)}: ${reason}.`);
+      this.io.note(`Could not run ${show(file)}: ${reason}; ${SHELL_ADVICE}.`);
       return isMissing ? NOT_FOUND : NOT_EXECUTABLE;
     } finally {
       this.child = undefined;
@@ -65,14 +78,15 @@ export class ChildCommand {
   /** Sends a signal that asks them to end. */
   stop(signal: NodeJS.Signals): void {
     this.isStopping = true;
+    this.hasForwardedSigint ||= signal === 'SIGINT';
     if (HAS_SESSIONS) this.send(signal);
     // On Windows, the console has sent Ctrl+C to the command too, and `kill` would cut its cleanup short.
     else if (signal !== 'SIGINT') this.child?.kill();
   }
 
-  /** Sends SIGTERM, and later SIGKILL. */
+  /** Sends SIGTERM, and later SIGKILL. Further calls have no effect. */
   terminate(): void {
-    if (!this.child) return;
+    if (!this.child || this.killTimer) return;
     this.stop('SIGTERM');
     this.killTimer = setTimeout(() => {
       this.stop('SIGKILL');

@@ -1,11 +1,13 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { hostname } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { redis } from '../../lib/backends/redis/index.js';
 import { runningGroupsOf, signalGroup } from '../../lib/cli/process-groups.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockMessage } from '../../lib/core/telemetry/events.js';
 import { checkTiming } from '../../lib/testing/contract/overload-detector.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
@@ -116,10 +118,39 @@ describe('lock with a command', () => {
     checkTiming(() => expect(cli.notes).toMatch(/it is held by .*web-1.*increase --wait/));
   });
 
+  it('does not count the time to connect towards --wait', async () => {
+    await using proxy = await FaultProxy.to(server.port);
+    await proxy.refuse();
+    await using cli = start('--url', proxy.url, '--wait', '0', '--', 'echo', 'ran');
+    await cli.prints(`127.0.0.1:${proxy.port}`);
+    // longer than the call timeout, which limits a single attempt
+    await sleep(1_500);
+    await proxy.listen();
+    expect([await cli.exitCode, cli.output]).toEqual([0, 'ran\n']);
+  });
+
+  it.each([
+    ['linux', 'typeorm-missing', 'use sh -c.'],
+    ['win32', 'typeorm-missing', 'use cmd /c.'],
+    ['win32', '/', 'use cmd /c.'],
+  ])('names the shell of %s if it cannot run %s', async (platform, file, advice) => {
+    const setPlatform = `data:text/javascript,Object.defineProperty(process, 'platform', { value: '${platform}' })`;
+    await using cli = new ShellProcess(commandOf(['--', file]).toSpliced(1, 0, '--import', setPlatform));
+    await cli.exitCode;
+    expect(cli.notes).toContain(advice);
+  });
+
   it('does not wait for a process that the command has left in the background', async () => {
     await using cli = start('--', 'sh', '-c', 'sleep 300 >&- 2>&- & echo $!');
     expect([await cli.exitCode, await isHeld()]).toEqual([0, false]);
     expect(process.kill(Number.parseInt(cli.output))).toBe(true);
+  });
+
+  it('lets the command outlast its --ttl while renewals succeed', async () => {
+    const { code, notes } = await run('--ttl', '2s', '--', 'sleep', '3');
+    checkTiming(() =>
+      expect([code, notes]).toEqual([0, expect.stringMatching(/^Holding .*\nReleasing .*\n$/)]),
+    );
   });
 
   it('outlives the reader of its standard error', async () => {
@@ -133,6 +164,8 @@ describe('lock with a command', () => {
   it.each([
     ['k psql -h db', 'put -- before the command'],
     ['k psql -U app', 'put -- before the command'],
+    ['k -v -- true', '--version would not run the command'],
+    ['k -h -- true', '--help would not run the command'],
     ['k --', 'needs a command after --'],
     ['-- true', 'needs a KEY'],
     ['k --wait soon', '--wait is "soon"'],
@@ -172,6 +205,36 @@ describe('a signal to lock', () => {
     expect(await isHeld()).toBe(true);
     cli.type('\n');
     expect([await cli.exitCode, await isHeld()]).toEqual([143, false]);
+  });
+
+  it('ends it with SIGINT after the release, if the command has died of that', async () => {
+    await using cli = start('--ttl', '1h', '--', 'sh', '-c', 'echo ready; exec sleep 100');
+    await cli.prints('ready');
+    cli.child.kill('SIGINT');
+    await cli.exitCode;
+    expect([cli.child.signalCode, await isHeld()]).toEqual(['SIGINT', false]);
+  });
+
+  it('does not end it with SIGINT if the command has handled that', async () => {
+    await using cli = start('--', 'sh', '-c', 'trap "exit 130" INT; echo ready; while :; do sleep 1; done');
+    await cli.prints('ready');
+    cli.child.kill('SIGINT');
+    expect(await cli.exitCode).toBe(130);
+  });
+
+  it('is not raised if only the command has received SIGINT', async () => {
+    await using cli = start('--', 'sh', '-c', 'kill -INT $$');
+    expect(await cli.exitCode).toBe(130);
+  });
+
+  it('ends the attempts to connect', async () => {
+    await using proxy = await FaultProxy.to(server.port);
+    await proxy.refuse();
+    await using cli = start('--url', proxy.url, '--', 'echo', 'ran');
+    await cli.prints(`127.0.0.1:${proxy.port}`);
+    cli.child.kill('SIGTERM');
+    expect([await cli.exitCode, cli.output]).toEqual([75, '']);
+    expect(cli.notes).toContain('SIGTERM ended the wait');
   });
 
   it('leaves a command behind nohup running under the lock', async () => {
@@ -263,6 +326,31 @@ describe('a lock that is lost under a command', () => {
     expect(await cli.exitCode).toBe(1);
     expect(cli.notes).toContain('no renewal was confirmed');
     expect(cli.notes).not.toContain('SIGKILL');
+  });
+
+  it('stops the command before the lease ends, and exits with 1 even if the server returns', async () => {
+    await using proxy = await FaultProxy.to(server.port);
+    const script = 'trap "echo stopping; read line; exit 0" TERM; echo ready; sleep 100 & wait';
+    await using cli = start('--url', proxy.url, '--ttl', '9s', '--', 'sh', '-c', script);
+    await cli.prints('ready');
+    proxy.pause();
+    await cli.prints('stopping');
+    proxy.resume();
+    cli.type('\n');
+    expect([await cli.exitCode, await isHeld()]).toEqual([1, false]);
+    expect(cli.notes).toContain('Stopping the command');
+    checkTiming(() => expect(cli.notes).not.toContain('Lost the lock'));
+  });
+
+  it('sends SIGTERM only once when the lease then ends', async () => {
+    await using proxy = await FaultProxy.to(server.port);
+    await using cli = start('--url', proxy.url, '--ttl', '3s', '--', ...WORKER_COMMAND);
+    await cli.prints('ready');
+    proxy.pause();
+    await cli.prints('Sent SIGKILL');
+    proxy.resume();
+    expect([await cli.exitCode, cli.output]).toEqual([1, 'ready\ngot SIGTERM\n']);
+    expect(cli.notes).toContain('Lost the lock');
   });
 
   it('fails a successful command even if only the release reveals it', async () => {

@@ -1,6 +1,7 @@
 /** The `lock` command: holds a lock until it is interrupted, or while the user's command runs. */
 import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { unlessAborted } from '../../common/async/abort.js';
 import {
   LockConfigurationError,
   LockKeyError,
@@ -8,15 +9,18 @@ import {
   quote,
   type LossReason,
 } from '../../common/errors/errors.js';
+import { systemClock } from '../../common/time/clock.js';
 import { describeHolder } from '../../core/holders/holder-text.js';
+import { DEFAULT_TTL_MS } from '../../core/input/options.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { describeLoss } from '../../core/lease/loss-text.js';
 import { Locks } from '../../core/locks.js';
 import type { LockEvent } from '../../core/telemetry/events.js';
-import { ChildCommand } from '../child-command.js';
-import type { CommandIo, Terminal } from '../command-io.js';
+import { ChildCommand, KILL_AFTER_MS } from '../child-command.js';
+import { msText, type CommandIo, type Terminal } from '../command-io.js';
 import { underPrefix, UsageError, type CommandCall } from '../command-line.js';
 import { isStorageMissing, withHints } from '../error-hints.js';
+import { watchExpiry } from '../expiry-watch.js';
 import { backendAt } from '../lock-url.js';
 
 /** `EX_TEMPFAIL` of sysexits.h. */
@@ -32,6 +36,8 @@ export class LockCommand {
   private readonly interruption = new AbortController();
   private isWaiting = true;
   private isLost = false;
+  /** Whether the command was stopped because renewals failed. It then counts as failed, even if they resume. */
+  private wasCutShort = false;
   private lastWarning: string | undefined;
 
   constructor(
@@ -57,11 +63,13 @@ export class LockCommand {
       if (!lease) return NOT_ACQUIRED;
       const code = await this.hold(lease);
       await this.release(lease);
-      return this.isLost ? 1 : code;
+      return this.isLost || this.wasCutShort ? 1 : code;
     } finally {
       await locks?.stop();
       clearInterval(keepAlive);
       for (const [signal, handler] of handlers) process.off(signal, handler);
+      // After Ctrl+C, bash continues its script unless the program has died of SIGINT. Exit code 130 is not enough.
+      if (this.child?.wasInterrupted) process.once('exit', () => process.kill(process.pid, 'SIGINT'));
     }
   }
 
@@ -95,6 +103,8 @@ export class LockCommand {
   private async acquire(locks: Locks): Promise<Lease | undefined> {
     const { signal } = this.interruption;
     try {
+      // Otherwise the time to connect would count towards --wait.
+      await unlessAborted(signal, locks.start());
       const lease = await locks.acquire(this.key, { wait: this.call.waitMs, signal });
       // A signal that arrives together with the grant is delivered after it. Stopping the service releases the lock.
       await nextTurn();
@@ -111,15 +121,26 @@ export class LockCommand {
     }
   }
 
-  private async hold({ fence }: Lease): Promise<number> {
+  private async hold(lease: Lease): Promise<number> {
     const { call, child, interruption } = this;
     const hint = child || call.forMs !== undefined ? '' : ' Press Ctrl+C to release it.';
-    this.io.note(`Holding ${quote(this.key)} ${underPrefix(call)}, with fence ${fence}.${hint}`);
-    if (child) return child.run({ ...this.environment, INTERLOCK_FENCE: String(fence) });
+    this.io.note(`Holding ${quote(this.key)} ${underPrefix(call)}, with fence ${lease.fence}.${hint}`);
+    if (child) return this.runChild(child, lease);
     const limit = call.forMs === undefined ? undefined : setTimeout(() => interruption.abort(), call.forMs);
     if (!interruption.signal.aborted) await once(interruption.signal, 'abort');
     clearTimeout(limit);
     return 0;
+  }
+
+  /** While renewals fail, the command gets its time to stop before the lease ends and the next holder starts. */
+  private async runChild(child: ChildCommand, lease: Lease): Promise<number> {
+    const leadMs = Math.min(KILL_AFTER_MS, (this.call.ttlMs ?? DEFAULT_TTL_MS) / 3);
+    const watch = watchExpiry(lease, leadMs, systemClock, () => this.onExpiring(child, lease));
+    try {
+      return await child.run({ ...this.environment, INTERLOCK_FENCE: String(lease.fence) });
+    } finally {
+      watch.clear();
+    }
   }
 
   private async release(lease: Lease): Promise<void> {
@@ -139,6 +160,15 @@ export class LockCommand {
       this.onLoss(event.reason);
     else if (event.type === 'backend-error') this.warn(withHints(event.error));
     else if (event.type === 'node-down') this.warn(`${event.node} is down: ${withHints(event.error)}`);
+  }
+
+  private onExpiring(child: ChildCommand, { expiresInMs }: Lease): void {
+    if (this.isLost) return;
+    this.wasCutShort = true;
+    this.io.note(
+      `Stopping the command: the lock ${quote(this.key)} expires in ${msText(expiresInMs)}, because no renewal was confirmed.`,
+    );
+    child.terminate();
   }
 
   private onLoss(reason: LossReason): void {
