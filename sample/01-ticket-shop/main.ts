@@ -76,6 +76,7 @@ async function run(cluster: Cluster, store: GuardedSeatStore, locked: boolean): 
   if (!locked || summary.problems().length > 0) return summary.problems();
 
   console.log('\nPhase 2: faults while a replica holds a lock');
+  if (cluster.skippedFault) console.log(`  ${cluster.skippedFault}`);
   const problems = await Promise.all(
     cluster.faults.map((fault, index) =>
       checkFault(fault, `${VIP}-${index + 1}`, cluster.replicas[0], store),

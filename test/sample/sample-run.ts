@@ -14,6 +14,17 @@ export interface Run {
   readonly output: string;
 }
 
+interface StartedRun {
+  readonly run: Promise<Run>;
+  readonly firstOutput: Promise<void>;
+  readonly interrupt: () => void;
+}
+
+/** Only the samples get the other platform, because the compiler loads a native module for the real one. */
+const PRETEND_WINDOWS = `const { platform } = process;
+const get = () => (new Error().stack.split('\\n')[2].includes('/sample/') ? 'win32' : platform);
+Object.defineProperty(process, 'platform', { get });`;
+
 /** Runs samples as a user would and detects leaked processes and files. */
 export class SampleRuns implements AsyncDisposable {
   /** @param scratch the TMPDIR of every process in a run, which also identifies those processes */
@@ -27,11 +38,20 @@ export class SampleRuns implements AsyncDisposable {
   }
 
   /** `npm start -- <args>` */
-  start(...args: string[]): { run: Promise<Run>; interrupt: () => void; firstOutput: Promise<void> } {
+  start(...args: string[]): StartedRun {
+    return this.startWith('', args);
+  }
+
+  /** Like `start`, but the sample reads `win32` in `process.platform`. */
+  startAsOnWindows(...args: string[]): StartedRun {
+    return this.startWith(`--import=data:text/javascript,${encodeURIComponent(PRETEND_WINDOWS)}`, args);
+  }
+
+  private startWith(nodeOptions: string, args: readonly string[]): StartedRun {
     const child = spawn(process.execPath, ['scripts/start.mjs', ...args], {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, NODE_OPTIONS: '', TMPDIR: this.scratch },
+      env: { ...process.env, NODE_OPTIONS: nodeOptions, TMPDIR: this.scratch },
     });
     const closed = once(child, 'close');
     const output = Promise.all([text(child.stdout), text(child.stderr)]);

@@ -66,10 +66,20 @@ describe('The ticket shop', () => {
     expect(output).toContain('GET /health         up, up, up');
     expectToAddUp(output);
     expect(output).toContain('replica-3 is killed (SIGKILL)');
+    expect(output).not.toContain('Windows');
     expect(output).toMatch(/replica-2 resumes, and its write is rejected: stale token \d+/);
     expect(output).toContain('✔ Every seat was sold exactly once.');
     expect(code).toBe(0);
     expect(await samples.leftovers()).toEqual([]);
+  });
+
+  it('suspends no replica on Windows, and says so', async () => {
+    const { code, output } = await samples.startAsOnWindows('--backend', 'redis').run;
+
+    expect(output).toContain('Windows has no SIGSTOP');
+    expect(output).toContain('replica-3 is killed (SIGKILL)');
+    expect(output).not.toContain('replica-2 is suspended');
+    expect(code).toBe(0);
   });
 
   it('sells each seat exactly once on Redlock while two of five servers stop', async () => {

@@ -21,4 +21,6 @@ export interface Cluster {
   readonly stopMinority?: () => Promise<number>;
   /** Faults for phase 2. None targets the first replica, which takes over the locks. */
   readonly faults: readonly Fault[];
+  /** Explains a fault that this system cannot inject. */
+  readonly skippedFault?: string;
 }

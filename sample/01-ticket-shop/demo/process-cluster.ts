@@ -6,7 +6,7 @@ import { replicaProcesses } from '../../shared/replica-processes.js';
 import { withoutPassword } from '../../shared/server.js';
 import { serveStore } from '../shop/remote-seat-store.js';
 import type { GuardedSeatStore } from '../shop/seat-store.js';
-import type { Cluster } from './cluster.js';
+import type { Cluster, Fault } from './cluster.js';
 
 /** Startup configuration. Sent over IPC because a URL may contain a password. */
 export interface ReplicaConfig {
@@ -48,17 +48,22 @@ export async function startProcessCluster(
     start('replica-2'),
     start('replica-3'),
   ]);
+  const kill: Fault = {
+    target: third,
+    description: 'is killed (SIGKILL)',
+    inject: () => third.child.kill('SIGKILL'),
+  };
+  const suspend: Fault = {
+    target: second,
+    description: 'is suspended (SIGSTOP)',
+    inject: () => second.child.kill('SIGSTOP'),
+    recover: () => second.child.kill('SIGCONT'),
+  };
   return {
     title: `three processes, ${serverUrls.map(withoutPassword).join(', ')}`,
     replicas: [first, second, third],
-    faults: [
-      { target: third, description: 'is killed (SIGKILL)', inject: () => third.child.kill('SIGKILL') },
-      {
-        target: second,
-        description: 'is suspended (SIGSTOP)',
-        inject: () => second.child.kill('SIGSTOP'),
-        recover: () => second.child.kill('SIGCONT'),
-      },
-    ],
+    ...(process.platform === 'win32'
+      ? { faults: [kill], skippedFault: 'No replica is suspended, because Windows has no SIGSTOP.' }
+      : { faults: [kill, suspend] }),
   };
 }
