@@ -1,26 +1,39 @@
 /** Installs and builds a fresh clone, so that `npm start` and `npm test` need no other command. Imports no package. */
 import { spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from './run.mjs';
+import { root, script } from './run.mjs';
 
-/** npm writes this file when an install is complete. */
-const INSTALLED = join(root, 'node_modules/.package-lock.json');
+/** With `NODE_ENV=production`, a plain `npm ci` leaves out the development dependencies. */
+const INSTALL = 'npm ci --include=dev';
+/** With `ignore-scripts`, the install does not build. Otherwise this finds nothing to do. */
+const BUILD = 'npm run build';
 
-/** On Node 20, npm warns about the `engines` of packages that Nest 12 pins, although they work there. */
-const install = () =>
-  spawnSync('npm ci --include=dev --loglevel=error', { cwd: root, stdio: 'inherit', shell: true }).status ===
-  0;
+/** npm writes `.package-lock.json` when an install is complete, even one without the development dependencies. */
+function isInstalled() {
+  const { devDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const names = ['.package-lock.json', ...Object.keys(devDependencies)];
+  return names.every((name) => existsSync(join(root, 'node_modules', name)));
+}
+
+/**
+ * Hides npm's warnings, because on Node 20 it warns about the `engines` of packages that Nest 12 pins, although they
+ * work there.
+ * @param {string} command
+ */
+const succeeds = (command) =>
+  spawnSync(`${command} --loglevel=error`, { cwd: root, stdio: 'inherit', shell: true }).status === 0;
 
 // The versions in our own `engines` are those that can require an ES module.
 if (!process.features.require_module)
   console.error(`This project needs Node 20.19+ or 22.12+, and may fail on ${process.version}.`);
 
-if (!existsSync(INSTALLED)) {
-  console.error('Installing the dependencies with `npm ci` …');
+await script(async () => {
+  if (isInstalled()) return;
+  console.error(`Installing the dependencies with \`${INSTALL}\` …`);
   // npm does not retry an interrupted download
-  if (!install() && !install()) {
-    console.error('The dependencies could not be installed. Fix the error above, then run `npm ci`.');
-    process.exitCode = 1;
-  }
-}
+  if (!succeeds(INSTALL) && !succeeds(INSTALL))
+    throw new Error(`The dependencies could not be installed. Fix the error above, then run \`${INSTALL}\`.`);
+  if (!succeeds(BUILD))
+    throw new Error(`The package could not be built. Fix the error above, then run \`${BUILD}\`.`);
+});

@@ -25,7 +25,7 @@ export function hasPackages(folder) {
 export async function installPackages(folder) {
   /** @param {string} cacheFlag */
   const install = (cacheFlag) =>
-    run('npm', ['ci', cacheFlag], { cwd: join(root, folder), timeout: TIMEOUT_MS });
+    run('npm', ['ci', '--include=dev', cacheFlag], { cwd: join(root, folder), timeout: TIMEOUT_MS });
   // npm does not retry an interrupted download, and its cached list of versions may be older than the lockfile.
   await install('--prefer-offline').catch(() => install('--prefer-online'));
   copyFileSync(lockfile(folder), marker(folder));
