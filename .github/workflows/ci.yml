@@ -55,7 +55,9 @@ jobs:
             ~/.npm
             .tmp/servers
             .tmp/conda
-          key: ${{ matrix.step }}-${{ matrix.node }}-${{ hashFiles('.ci/run', 'scripts/servers/*', '**/package-lock.json') }}
+          # GitHub computes the key again after the tests, not as root. A leading wildcard would then fail on the
+          # servers' private folders in .tmp.
+          key: ${{ matrix.step }}-${{ matrix.node }}-${{ hashFiles('.ci/run', 'scripts/servers/*', 'package-lock.json', 'bench/package-lock.json', 'site/package-lock.json', 'bench/*/package-lock.json', 'test/*/package-lock.json') }}
       - run: .ci/run install ${{ matrix.step }}
 
   # Not a merge check, because another project's release can fail it at any time.
