@@ -29,7 +29,7 @@ export interface CallerHost {
 /** Has its own deadline, signal and async context, so that it can leave without affecting the other callers. */
 export class FlightCaller {
   readonly result: Promise<unknown>;
-  /** Whether its wait is over, and it stays only for the first response of the lock server. */
+  /** Whether its wait is over, and it stays only for the next response of the lock server. */
   isOverdue: boolean;
   private readonly context = new AsyncResource('nestjs-interlock.flight');
   private timer: Timer | undefined;

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { of } from 'rxjs';
 import { LockKeyError, LockTimeoutError, LockUnavailableError, type LoadContext } from 'nestjs-interlock';
-import { Instances, inTransaction, requestsOf } from '../../support/apps/instances.js';
+import { Instances, inTransaction, requestsOf, type Outcome } from '../../support/apps/instances.js';
 import { Gate } from '../../support/gate.js';
 
 const world = new Instances();
@@ -243,6 +243,43 @@ describe('when the lock server is down', () => {
     expect(patient.state).toBe('pending');
     expect(await locks.singleFlight('k', { cached, onUnavailable: 'run' }, quickLoad)).toBe('quick');
     expect(load).not.toHaveBeenCalled();
+  });
+
+  describe("a caller with 'run' whose wait ends during the next attempt", () => {
+    /** The first attempt fails, and the second one lasts until `arrival` opens. */
+    async function overdueCaller(arrival: Gate): Promise<Outcome> {
+      const { locks, backend } = await world.start({ callTimeout: '5s' });
+      backend.plan = () => 'before';
+      await world.watch(locks.singleFlight('k', { cached }, load));
+      backend.plan = [];
+      const claim = backend.claim.bind(backend);
+      jest.spyOn(backend, 'claim').mockImplementationOnce((one) => arrival.opened.then(() => claim(one)));
+      const call = await world.watch(
+        locks.singleFlight('k', { cached, wait: 200, onUnavailable: 'run' }, quickLoad),
+      );
+      await world.clock.advance(600);
+      expect(call.state).toBe('pending');
+      return call;
+    }
+
+    test.each(['another instance', 'an earlier caller'])('times out if %s loads', async (loader) => {
+      const [other, arrival] = [await world.start(), new Gate()];
+      if (loader === 'another instance') await world.watch(other.locks.singleFlight('k', { cached }, load));
+      const call = await overdueCaller(arrival);
+      arrival.open();
+      await world.clock.advance(0);
+      const { state } = call;
+      gate.open('value');
+      expect(state).toBeInstanceOf(LockTimeoutError);
+    });
+
+    test('loads without the lock if that attempt fails too', async () => {
+      const arrival = new Gate();
+      const call = await overdueCaller(arrival);
+      await world.clock.advance(5_000);
+      arrival.open();
+      expect(call.state).toBe('quick');
+    });
   });
 
   test("'run' does not abort a load that loses its lock", async () => {
