@@ -20,7 +20,7 @@ export class DirectCallWarner {
   /** By job, for intervals. */
   private readonly lastSkipsMs = new Map<string, number>();
 
-  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'shutdown'>) {}
+  constructor(private readonly context: Pick<RuntimeContext, 'log' | 'startup' | 'shutdown'>) {}
 
   /** Call when a call of `@OncePerTick` that no cron timer has made is skipped. */
   onSkipped({ site, schedule, settings: { job } }: TickCall, why: string): void {
@@ -33,8 +33,18 @@ export class DirectCallWarner {
    * Any other caller may run on every instance, so that one of them does the work. So may a timer that a route has restarted.
    */
   warningFor(call: ScheduledCall): ((why: string) => void) | undefined {
-    if (!isInRoute() || isInTick() || runStorage.getStore()) return undefined;
+    if (!isInRoute() || isInJob()) return undefined;
     return (why) => this.warn(call.site, jobNameOf(call), why);
+  }
+
+  /**
+   * Whether the application is bootstrapping, and no timer can have made the call. Only cron timers mark their calls, but
+   * an interval does not fire before its first period has passed.
+   */
+  isStartupCall({ schedule }: ScheduledCall): boolean {
+    if (!this.context.startup.isBootstrapping || isInJob()) return false;
+    if (schedule.kind === 'interval') return wallNowMs() - this.createdMs < schedule.everyMs / 2;
+    return schedule.kind === 'cron';
   }
 
   private warn(site: string, job: string, why: string): void {
@@ -51,6 +61,10 @@ export class DirectCallWarner {
     this.lastSkipsMs.set(job, wallNowMs());
     return everyMs >= MIN_INTERVAL_MS && sinceMs >= 0 && sinceMs <= everyMs / 2;
   }
+}
+
+function isInJob(): boolean {
+  return isInTick() || Boolean(runStorage.getStore());
 }
 
 /** Does not use the registry, because a process without a scheduler can call a job that only other processes have. */
