@@ -180,7 +180,7 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('trigger', 'Reports.daily')).toMatchObject({
       code: 1,
       notes:
-        'No instance has registered the job "Reports.daily" under the prefix "interlock" (the default; choose another with --prefix); use a name from `jobs`.\n',
+        'No instance has registered the job "Reports.daily" under the prefix "interlock" (the default; choose another with --prefix); use a name from `jobs`. If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.\n',
     });
     expect(await run('cancel', 'nightly')).toMatchObject({
       code: 2,

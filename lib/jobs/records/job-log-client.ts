@@ -53,9 +53,13 @@ interface CachedLog<S> {
 }
 
 const HEAD_LENGTH = 40;
+/** No log has this generation, so the server returns all of a log that it has. */
+const FULL_READ = { generation: -1, length: 0 };
 
 /** Keeps local copies of the logs up to date and compacts long ones. Out-of-order responses never roll a copy back. */
 export class JobLogClient {
+  /** How often the heartbeat log has begun anew. Document stores do not show that. */
+  replicaLogRestarts = 0;
   private readonly jobs = new Map<string, CachedLog<JobState>>();
   /** The last copy of each job log that the server has since lost or deleted. */
   private readonly erasedJobs = new WeakMap<CachedLog<JobState>, JobState>();
@@ -64,6 +68,8 @@ export class JobLogClient {
   private readonly replicaLog = emptyLog(REPLICA_LOG, new ReplicaState(undefined));
   private readonly changeLog = emptyLog(CHANGE_LOG, new ChangeState(undefined));
   private readonly failureLogs = new Map<string, CachedLog<UnreportedState>>();
+  /** The job logs that the server may have lost. It omits a missing log like an unchanged one, so these are read in full. */
+  private readonly unverified = new Set<string>();
   private sent = 0;
   private readonly store = new Lazy(async () => {
     const link = await this.access.link('Job records', JOB_STORE_KINDS);
@@ -209,6 +215,11 @@ export class JobLogClient {
     this.forgetLog(log);
   }
 
+  /** Has the next read of each job check that its log still exists, and empty the local copy if it does not. */
+  revalidate(jobs: readonly string[]): void {
+    for (const job of jobs) this.unverified.add(logName(job));
+  }
+
   /** Frees the cached state of a job. */
   forget(job: string): void {
     this.forgetLog(logName(job));
@@ -302,12 +313,17 @@ export class JobLogClient {
 
   private forgetLog(log: string): void {
     this.jobs.delete(log);
+    this.unverified.delete(log);
     this.outputs.delete(OUTPUT + log);
     this.controls.delete(CONTROL + log);
   }
 
   private positionsOf(jobs: readonly string[]): LogPosition[] {
-    return jobs.flatMap((job) => [this.jobLogOf(job).position, this.controlOf(job).position]);
+    return jobs.flatMap((job) => {
+      const { position } = this.jobLogOf(job);
+      const wanted = this.unverified.has(position.log) ? { ...position, ...FULL_READ } : position;
+      return [wanted, this.controlOf(job).position];
+    });
   }
 
   private async exchange(
@@ -325,6 +341,7 @@ export class JobLogClient {
           const result = await store.exchange(added, part);
           // also after the timeout, so that a slow server can confirm a claim
           this.applyPages(sequence, result.pages);
+          if (part !== 'all') this.verify(sequence, part, result.pages);
           return result;
         },
         route,
@@ -356,6 +373,16 @@ export class JobLogClient {
     }
   }
 
+  /** Empties the copy of each unverified log that a full read has not returned. */
+  private verify(sequence: number, wanted: readonly LogPosition[], pages: readonly LogPage[]): void {
+    if (this.unverified.size === 0) return;
+    const returned = new Set(pages.map(({ log }) => log));
+    for (const { log, generation } of wanted) {
+      if (generation !== FULL_READ.generation || !this.unverified.delete(log) || returned.has(log)) continue;
+      this.applyJobPage(sequence, { log, generation: 0, base: undefined, tail: '' });
+    }
+  }
+
   private applyJobPage(sequence: number, page: LogPage): void {
     const cached = logIn(this.jobs, page.log, JobState);
     const { state: before } = cached;
@@ -379,10 +406,11 @@ export class JobLogClient {
     if (isOld && !isRecreated && sequence <= cached.updatedAtSequence) return;
     const isNext = no === position.generation && !isRecreated && !isOld;
     cached.updatedAtSequence = this.sent;
+    if (log === REPLICA_LOG && (isRecreated || no < position.generation)) this.replicaLogRestarts++;
     if (!isNext) {
       // the log was recreated with the same generation, so the server omitted its base: force a full read
       if (base === undefined && no > 0) {
-        Object.assign(cached, emptyLog(log, cached.state), { position: { log, generation: -1, length: 0 } });
+        Object.assign(cached, emptyLog(log, cached.state), { position: { log, ...FULL_READ } });
         return;
       }
       cached.state = new type(base);

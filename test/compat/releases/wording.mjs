@@ -26,6 +26,9 @@ export function renameTerms(source) {
     .replaceAll('after the guard has ended', 'after the decorated call has ended');
 }
 
+const DATA_LOSS_HINT =
+  'If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.';
+
 const REWORDED = {
   'because a consumer rejected it': 'because it was rejected',
   'in unit tests use provideLocks()': 'in unit tests use LockTestingModule or provideLocks()',
@@ -36,6 +39,8 @@ const REWORDED = {
   '(there are: _seatId, _more)': '(there are: _seatId, _more, buyer)',
   '@Cron or @Interval, or use @Locked or @LeaderOnly instead.':
     '@Cron or @Interval, or if its schedule is set at run time, use a stored job: JobService.schedule() with @JobHandler.',
+  "use a name from JobService.list.'": `use a name from JobService.list. ${DATA_LOSS_HINT}'`,
+  'use a name from `jobs`.\\n': `use a name from \`jobs\`. ${DATA_LOSS_HINT}\\n`,
   // The MySQL lock procedures, which some tests call or drop by name.
   _v10: '_v11',
 };

@@ -1,7 +1,8 @@
-/** Ticks around the moment at which the lock server loses the job records. */
-import { beforeEach, describe, expect, it } from '@jest/globals';
+/** Jobs and their ticks around the moment at which the lock server loses the job records. */
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { LeaderOnly, OnJobFailed, type JobRecord } from 'nestjs-interlock';
+import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import type { LeaderApp } from '../../support/apps/leader-app.js';
 import { jobsOf } from '../support/job-apps.js';
 import { JobFixture } from '../support/job-fixture.js';
@@ -110,4 +111,91 @@ it('reports no tick that this instance ran just before the loss', async () => {
   await fixture.apps.start(leaderJob(DAILY));
   await fixture.until('03:01:00');
   expect([fixture.ran, fixture.alerts]).toEqual([['invoices'], []]);
+});
+
+describe('a job whose next tick is far away', () => {
+  const YEARLY = '0 0 3 1 1 *';
+  const DAILY_REPORT = { handler: 'report', cron: '0 9 * * *' };
+
+  /** Reads the server like the command line does, from a process that has neither jobs nor cached records. */
+  async function listed(): Promise<string[]> {
+    const jobs = await jobsOf(await fixture.apps.start()).list();
+    return jobs.filter(({ replicas }) => replicas.length > 0).map(({ job }) => job);
+  }
+
+  it.each([
+    ['@LeaderOnly', 'Tasks.invoices', () => leaderJob(YEARLY)],
+    ['@OncePerTick', 'invoices', () => fixture.job('invoices', YEARLY)],
+  ])('is registered again and can be triggered, under %s', async (_, job, jobOf) => {
+    await fixture.apps.start(jobOf());
+    await fixture.apps.start(jobOf());
+    await fixture.apps.pass(15_000);
+    documents.stored.clear();
+    await fixture.apps.pass(7_000);
+    expect(await listed()).toEqual([job]);
+    await jobsOf(await fixture.apps.start()).trigger(job);
+    await fixture.apps.pass(60_000);
+    expect([fixture.ran.length, fixture.alerts, fixture.logged]).toEqual([1, [], []]);
+  });
+
+  it('is registered again with more jobs than one heartbeat reads', async () => {
+    const jobs = jobsOf(await fixture.apps.start());
+    const names = Array.from({ length: 60 }, (_, index) => `sync-${100 + index}`);
+    for (const name of names) await jobs.register(name, { cron: YEARLY }, fixture.handler);
+    await fixture.apps.pass(15_000);
+    documents.stored.clear();
+    await fixture.apps.pass(7_000);
+    expect(await listed()).toEqual(names);
+  });
+
+  it('is registered again after an outage that ends with an empty server', async () => {
+    await restartEmpty('03:02:00', await fixture.apps.start(leaderJob(YEARLY)));
+    await fixture.apps.pass(7_000);
+    expect(await listed()).toEqual(['Tasks.invoices']);
+  });
+
+  it('is registered at the start of an instance if a backup knows the running one, but not the job', async () => {
+    await fixture.apps.start(leaderJob(YEARLY));
+    for (const name of documents.stored.keys()) if (name.startsWith('jobs-1/')) documents.stored.delete(name);
+    await fixture.apps.pass(15_000);
+    await expect(jobsOf(await fixture.apps.start()).trigger('Tasks.invoices')).rejects.toThrow(
+      /has lost data.*at their next tick/,
+    );
+    await fixture.apps.start(leaderJob(YEARLY));
+    expect(await listed()).toEqual(['Tasks.invoices']);
+  });
+
+  it('keeps its pause and history if the server has only forgotten a silent instance', async () => {
+    const replica = await fixture.apps.start(fixture.job('invoices', YEARLY));
+    await jobsOf(replica).trigger('invoices');
+    await fixture.apps.pass(4_000);
+    await jobsOf(replica).pause('invoices');
+    fixture.apps.cut(replica, 'records');
+    await fixture.apps.pass(70_000);
+    await fixture.apps.start(fixture.job('other', YEARLY));
+    const writes = documents.writes.length;
+    fixture.apps.heal(replica);
+    await fixture.apps.pass(15_000);
+    expect(documents.writes.slice(writes).filter(({ name }) => name.startsWith('jobs-1'))).toEqual([]);
+    expect((await jobsOf(replica).list())[0]).toMatchObject({ paused: true, last: { outcome: 'done' } });
+  });
+
+  it('is not read in full again while the server keeps its data', async () => {
+    const revalidate = jest.spyOn(JobLogClient.prototype, 'revalidate');
+    await fixture.apps.start(leaderJob(YEARLY));
+    await fixture.apps.stop(await fixture.apps.start(leaderJob(YEARLY)));
+    await fixture.apps.pass(600_000);
+    expect(revalidate).not.toHaveBeenCalled();
+  });
+
+  it('is found by other processes if it was stored after the loss', async () => {
+    const jobs = jobsOf(await fixture.apps.start());
+    await jobs.schedule('before', DAILY_REPORT);
+    await fixture.apps.pass(4_000);
+    documents.stored.clear();
+    await jobs.schedule('after', DAILY_REPORT);
+    await fixture.apps.pass(7_000);
+    const other = jobsOf(await fixture.apps.start());
+    expect((await other.schedules()).jobs.map(({ job }) => job)).toEqual(['after']);
+  });
 });

@@ -191,7 +191,8 @@ describe('a manual run', () => {
     const jobs = jobsOf(await apps.start(Reports));
     expect(await failureOf(jobs.trigger('Report.nightly'))).toMatchObject({
       code: 'JOB_NOT_FOUND',
-      message: 'No instance has registered the job "Report.nightly"; use a name from JobService.list.',
+      message:
+        'No instance has registered the job "Report.nightly"; use a name from JobService.list. If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.',
     });
   });
 });

@@ -81,6 +81,11 @@ export class ReplicaState {
     return nowMs - seenMs <= REPLICA_TTL_MS;
   }
 
+  /** False for an instance that has left, has been silent for long, or was lost with the server's data. */
+  has(replica: string): boolean {
+    return this.state.replicas[replica] !== undefined;
+  }
+
   /** If false, the instance must announce its jobs again. */
   knows(replica: string, version?: string): boolean {
     const known = this.state.replicas[replica];

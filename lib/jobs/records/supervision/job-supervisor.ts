@@ -216,6 +216,7 @@ export class JobSupervisor {
       for (const { dueMs } of logs.job(job.name).data.orders)
         if (dueMs > logs.nowMs) nextMs = Math.min(nextMs, dueMs);
     }
+    await membership.announceStoredJobs().catch((error: unknown) => this.warn('stored jobs', error));
     await this.droppedRetries.report().catch((error: unknown) => this.warn('dropped retries', error));
     await this.counts.countClaimed().catch((error: unknown) => this.warn('interrupted runs', error));
     await this.leaders.check().catch((error: unknown) => this.warn('the leaders', error));
