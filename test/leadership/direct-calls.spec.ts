@@ -11,6 +11,7 @@ import {
   MemoryServer,
   OnElected,
   Sharded,
+  type Shard,
 } from 'nestjs-interlock';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { filter, firstValueFrom } from 'rxjs';
@@ -170,12 +171,12 @@ describe('a rolling deployment', () => {
   it('does not warn of a sharded job, whose shards run where they are', async () => {
     class Catalog {
       async onApplicationBootstrap(): Promise<void> {
-        await this.scan();
+        await this.scan([]);
       }
 
       @Cron(YEARLY)
       @Sharded({ group: 'catalog', shards: 1 })
-      async scan(): Promise<void> {
+      async scan(_shards: readonly Shard[]): Promise<void> {
         calls.run++;
       }
     }

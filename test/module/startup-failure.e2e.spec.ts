@@ -110,3 +110,8 @@ test('a start that a shutdown cancels logs no error', async () => {
   await app.get(LockService).stop();
   expect([await line, log.error]).toEqual([expect.stringContaining('shut down'), []]);
 });
+
+test('a script that starts a service itself gets the error without a log line', async () => {
+  await expect(new LockService(refusing()).start()).rejects.toThrow('invalid password');
+  expect(log.error).toEqual([]);
+});
