@@ -1,5 +1,5 @@
 /** Nest only rejects `listen()` when a hook fails, and an error tracker's `unhandledRejection` listener swallows that. */
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { Global, Module, type INestApplication, type ModuleMetadata } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -56,14 +56,22 @@ test('an unresponsive server is logged after startTimeout', async () => {
 });
 
 test('a refusal is logged if an earlier hook of the application meets it first', async () => {
-  @Global()
-  @Module({})
-  class DatabaseModule {
+  class Migrations {
     @Locked('migrate')
     async onModuleInit(): Promise<void> {}
   }
-  await expectedLineOf(await create({ backend: refusing() }, { imports: [DatabaseModule] }));
-  expect(log.error).toEqual([REFUSAL]);
+  @Global()
+  @Module({ providers: [Migrations], exports: [Migrations] })
+  class DatabaseModule {}
+  const ownHook = jest.spyOn(LockService.prototype, 'onModuleInit');
+  const locks = LockModule.forRootAsync({
+    imports: [DatabaseModule],
+    inject: [Migrations],
+    useFactory: () => ({ backend: refusing() }),
+  });
+  const testing = await Test.createTestingModule({ imports: [DatabaseModule, locks] }).compile();
+  await expectedLineOf(testing.createNestApplication({ logger: false }));
+  expect([log.error, ownHook.mock.calls.length]).toEqual([[REFUSAL], 0]);
 });
 
 class Mails {
