@@ -319,9 +319,7 @@ export function jobOfRun(id: string): string {
 function refuseUnknown(job: string): never {
   throw new LockError(
     `No instance has registered the job ${quote(job)}; use a name from JobService.list. If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.`,
-    {
-      code: 'JOB_NOT_FOUND',
-    },
+    { code: 'JOB_NOT_FOUND' },
   );
 }
 

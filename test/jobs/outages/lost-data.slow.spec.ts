@@ -1,7 +1,7 @@
 /** Jobs and their ticks around the moment at which the lock server loses the job records. */
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
-import { LeaderOnly, OnJobFailed, type JobRecord } from 'nestjs-interlock';
+import { LeaderOnly, OnJobFailed, type JobRecord, type JobService } from 'nestjs-interlock';
 import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import type { LeaderApp } from '../../support/apps/leader-app.js';
 import { jobsOf } from '../support/job-apps.js';
@@ -111,6 +111,55 @@ it('reports no tick that this instance ran just before the loss', async () => {
   await fixture.apps.start(leaderJob(DAILY));
   await fixture.until('03:01:00');
   expect([fixture.ran, fixture.alerts]).toEqual([['invoices'], []]);
+});
+
+describe('a dependency that has failed before the loss', () => {
+  /** Returns the runs of the dependent job, which is due at 03:02. */
+  async function dependentRunsAfter(act: (jobs: JobService) => unknown): Promise<string[]> {
+    const work = (): void => {
+      if (fixture.ran.length === 1) throw new Error('no invoices');
+    };
+    const dependent = fixture.job('summary', '0 2 3 * * *', { after: 'invoices' });
+    const replica = await fixture.apps.start(fixture.job('invoices', DAILY, { work }), dependent);
+    await fixture.until('03:00:00');
+    await fixture.apps.tick('invoices', replica);
+    await fixture.until('03:00:30');
+    documents.stored.clear();
+    await fixture.until('03:01:00');
+    await act(jobsOf(replica));
+    await fixture.until('03:02:00');
+    await fixture.apps.tick('summary', replica);
+    await fixture.until('03:03:00');
+    return fixture.ran.filter((run) => run.startsWith('summary'));
+  }
+
+  it('still stops the job that depends on it', async () => {
+    expect(await dependentRunsAfter(() => undefined)).toEqual([]);
+    expect(fixture.alerts.at(-1)).toMatchObject({ job: 'summary', outcome: 'skipped', reason: 'dependency' });
+  });
+
+  it('does not stop it after a manual run', async () => {
+    expect(await dependentRunsAfter((jobs) => jobs.trigger('invoices'))).toEqual(['summary 03:02:00']);
+  });
+});
+
+it('does not take the removal of a failed dependency for a loss', async () => {
+  const jobs = jobsOf(await fixture.apps.start());
+  const register = (): Promise<void> =>
+    jobs.register('invoices', { cron: DAILY, timeZone: 'UTC' }, () =>
+      Promise.reject(new Error('no invoices')),
+    );
+  await register();
+  const replica = await fixture.apps.start(fixture.job('summary', '0 2 3 * * *', { after: 'invoices' }));
+  await fixture.until('03:00:30');
+  expect(await jobs.runs('invoices')).toMatchObject([{ outcome: 'failed' }]);
+  await jobs.remove('invoices');
+  await fixture.until('03:01:00');
+  await register();
+  await fixture.until('03:02:00');
+  await fixture.apps.tick('summary', replica);
+  await fixture.until('03:03:00');
+  expect(fixture.ran).toEqual(['summary 03:02:00']);
 });
 
 describe('a job whose next tick is far away', () => {

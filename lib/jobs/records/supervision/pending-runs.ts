@@ -5,7 +5,7 @@ import type { RunRequest } from '../../definitions/run-request.js';
 import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun, StoredRun } from '../state/job-data.js';
-import { RETAINED_RUNS } from '../state/job-state.js';
+import { RETAINED_RUNS, type JobState } from '../state/job-state.js';
 import { isCatchUp, isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
@@ -150,10 +150,15 @@ export class PendingRuns {
   }
 
   private recordedStatusOf(job: string | undefined, tickMs: number): ReturnType<typeof dependencyStatus> {
+    if (job === undefined) return 'done';
     const { logs, schedules } = this.recorder;
-    return job === undefined
-      ? 'done'
-      : dependencyStatus(logs.job(job), tickMs, (plan) => schedules.timelineOf(plan));
+    const statusIn = (state: JobState): ReturnType<typeof dependencyStatus> =>
+      dependencyStatus(state, tickMs, (plan) => schedules.timelineOf(plan));
+    const state = logs.job(job);
+    // After a loss of data, the new log does not show a failure. The old copy does, until the job has run again.
+    const erased = state.data.runs.length === 0 ? logs.erasedJob(job) : undefined;
+    const wasRemoved = logs.control(job).removedMs >= (erased?.data.plan?.auditedSinceMs ?? 0);
+    return erased && !wasRemoved && statusIn(erased) === 'failed' ? 'failed' : statusIn(state);
   }
 
   private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
