@@ -38,10 +38,17 @@ export class MarkerWriter {
     private readonly markers: OnceMarkers,
   ) {}
 
-  /** Releases the lease, even a lost one, and resolves with whether the marker is confirmed. Never rejects. */
-  write(lease: HeldLease): Promise<boolean> {
-    const again = async (): Promise<boolean> =>
-      (await this.writeAgain(0).catch(() => undefined)) === 'confirmed';
+  /**
+   * Releases the lease, even a lost one, and resolves with whether the marker is confirmed. Never rejects.
+   *
+   * @param onUnconfirmed called if that release does not confirm the marker. A further attempt may then find the marker
+   *   of a call that has repeated the work
+   */
+  write(lease: HeldLease, onUnconfirmed: () => void): Promise<boolean> {
+    const again = async (): Promise<boolean> => {
+      onUnconfirmed();
+      return (await this.writeAgain(0).catch(() => undefined)) === 'confirmed';
+    };
     return this.release(lease).then((isConfirmed) => isConfirmed || again());
   }
 

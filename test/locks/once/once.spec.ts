@@ -479,6 +479,20 @@ describe('with faults', () => {
     expect(keys).toEqual(['a', 'b']);
   });
 
+  test('the key is logged if another instance has repeated the work before its release was confirmed', async () => {
+    const [{ locks, backend }, other] = [await world.start(), await world.start()];
+    const work = jest.fn(ran);
+    jest.spyOn(backend, 'release').mockImplementationOnce(async ({ claim }) => {
+      await backend.evict(claim.key);
+      await detached(() => other.locks.once('k', hour, work));
+      throw new Error('the connection broke');
+    });
+    await world.watch(locks.once('k', hour, work));
+    await world.clock.advance(1_000);
+    expect(work).toHaveBeenCalledTimes(2);
+    expect(world.warnings).toEqual([expect.stringContaining('"k" is done')]);
+  });
+
   test('a marker that a retry of its release confirms is not logged', async () => {
     const { locks, backend } = await world.start();
     jest.spyOn(backend, 'release').mockRejectedValueOnce(new Error('the connection broke'));

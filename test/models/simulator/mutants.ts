@@ -218,7 +218,9 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   redlockMutant('no restart quarantine', 'restart-quarantine.ts', 'this.isDurable && hasAof &&', 'true ||'),
   {
     name: 'an unconfirmed marker is not logged',
-    patches: [{ file: 'locks/once/once-call-runner.ts', find: 'this.warnUnconfirmed(marker);', replace: '' }],
+    patches: [
+      { file: 'locks/once/once-call-runner.ts', find: 'this.warnUnconfirmed(marker)', replace: 'undefined' },
+    ],
   },
 ];
 
