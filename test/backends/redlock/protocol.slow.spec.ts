@@ -274,19 +274,16 @@ describe('a release', () => {
     expect(await release(grant)).toBe('released');
   });
 
-  it('counts an entry whose linger period has ended while the retry was on its way', async () => {
+  it('reports no loss if an entry that an earlier attempt has left is gone', async () => {
     const grant = await grantedByThree();
     for (const link of client.connections.slice(3))
       await link.vote({ claim: claimOf(), round: '1' }, undefined);
     setDown([2, 3]);
     expect(await release(grant, 100)).toBe('unknown');
-    await clock.advance(90);
+    quorum.nodes[0]!.evict(KEY);
     setDown([]);
-    set([1], (link) => link.freeze());
-    const retry = release(grant, 10);
-    await clock.advance(11);
-    set([1], (link) => link.thaw());
-    expect(await retry).toBe('released');
+    expect(await release(grant, 50)).toBe('unknown');
+    expect(await release(grant, 0)).toBe('released');
   });
 
   it.each([

@@ -188,8 +188,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   redlockMutant(
     'any majority of responses confirms a release',
     'release-verdict.ts',
-    'held + untouched >= majority',
-    'held + notHeld >= majority',
+    'isOver && held +',
+    'isOver && countOf(responses, false) + held +',
   ),
   redlockMutant(
     'a retry forgets the first responses',
