@@ -12,11 +12,13 @@ for i, vote in ipairs(KEYS) do
   local value = redis.pcall('GET', vote)
   results[i] = '0'
   if type(value) == 'string' and string.sub(value, 1, #owner + 1) == owner .. '|' then
-    local head, before, rest = string.match(value, '^([^|]+|%d+|)(%d+)(|.*)$')
-    if before == ttl then
-      call('PEXPIRE', vote, ttl)
-    else
-      call('SET', vote, head .. ttl .. rest, 'PX', ttl)
+    -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
+    call('PEXPIRE', vote, ttl)
+    local round, before, rest = string.match(value, '^[^|]+|(%d+)|(%d+)(|.*)$')
+    -- The holder now relies on this vote. Its round becomes 0, so that the late withdrawal of an attempt whose response
+    -- was lost spares it, even if that comes from the process that has passed the lease on.
+    if round ~= '0' or before ~= ttl then
+      call('SET', vote, owner .. '|0|' .. ttl .. rest, 'PX', ttl)
     end
     results[i] = '1'
   end
