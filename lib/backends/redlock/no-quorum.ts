@@ -22,7 +22,7 @@ export function noQuorum<T>(
     const failure = request.failures[index];
     // A late vote is withdrawn when it arrives.
     if (!failure && !request.isOver) return `${name}: response not awaited`;
-    if (!(failure instanceof BackendError && failure.certainty === 'denied')) mayHaveExecuted = true;
+    if (!isDenied(failure)) mayHaveExecuted = true;
     return `${name}: ${failure ? failure.message.replace(/\.$/, '') : timeoutReason}`;
   });
   const message = `Could not ${what}: ${quorum.majority} of ${quorum.voters.length} nodes are needed. ${nodes.join('; ')}.`;
@@ -31,4 +31,9 @@ export function noQuorum<T>(
     code: 'BACKEND_NO_QUORUM',
     isFinal: quorum.voters.length - final.length < quorum.majority || undefined,
   });
+}
+
+/** True if a node has certainly not executed the request that failed with this error. */
+export function isDenied(error: unknown): boolean {
+  return error instanceof BackendError && error.certainty === 'denied';
 }

@@ -38,11 +38,13 @@ export class QuorumRequest<T> {
    * @param send returns undefined to skip a node
    * @param evaluate returns undefined while undecided; must decide or throw once `isOver` is set
    * @param onLate receives the responses that arrive after the outcome
+   * @param onLateFailure receives the failures that arrive after it
    */
   broadcast<R>(
     send: (voter: Voter, index: number) => Promise<T> | undefined,
     evaluate: (poll: this) => R | undefined,
     onLate?: (response: T, index: number) => void,
+    onLateFailure?: (error: Error, index: number) => void,
   ): Promise<R> {
     const { quorum, timeouts } = this.context;
     const { voters, majority } = quorum;
@@ -91,7 +93,7 @@ export class QuorumRequest<T> {
           },
           (error: Error) => {
             settle();
-            if (isDecided) return;
+            if (isDecided) return onLateFailure?.(error, index);
             this.failures[index] = error;
             decide();
           },

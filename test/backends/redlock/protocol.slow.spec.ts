@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { BackendError } from '../../../lib/spi/backend-error.js';
 import {
   isGrant,
   type Claim,
@@ -313,6 +314,23 @@ describe('a new holder', () => {
     await granted(client.backend, claimOf({ key: 'app:other' }));
     const { claim } = await granted(client.backend, claimOf({ queue: true }));
     expect(queuedOn(claim).filter(Boolean)).toHaveLength(2);
+    await clock.advance(10);
+    expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
+  it.each([
+    { when: 'before', index: 0 },
+    { when: 'after', index: 4 },
+  ])('leaves the queue of a node whose refusal is lost $when the grant', async ({ index }) => {
+    const link = client.connections[index]!;
+    await link.vote({ claim: claimOf(), round: '1' }, undefined);
+    const vote = link.vote.bind(link);
+    jest.spyOn(link, 'vote').mockImplementationOnce((attempt, ticket) => {
+      void vote(attempt, ticket);
+      return Promise.reject(new BackendError('the connection broke', 'unknown'));
+    });
+    const { claim } = await granted(client.backend, claimOf({ queue: true }));
+    expect(queuedOn(claim)[index]).toBe(true);
     await clock.advance(10);
     expect(queuedOn(claim)).toEqual(NOWHERE);
   });
