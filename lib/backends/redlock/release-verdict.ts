@@ -1,7 +1,9 @@
 /** Decides what the nodes' responses to a release prove. The rule and its reasons are in ADR 56. */
 import type { Quorum, ReleaseResponse } from './voter.js';
 
-export type ReleaseResponses = (ReleaseResponse | undefined)[];
+/** A `distrusted` vote counts towards neither verdict. */
+export type CountedResponse = ReleaseResponse | 'distrusted';
+export type ReleaseResponses = (CountedResponse | undefined)[];
 
 export function provesLoss(responses: ReleaseResponses, { majority, voters }: Quorum): boolean {
   return countOf(responses, false) + countOf(responses, 'untouched') > voters.length - majority;

@@ -26,6 +26,7 @@ export class LockEventLogger implements EventLog {
   private readonly messages: MessageLogger;
   private readonly jobs: JobFailureLogger;
   private readonly longHolds: BurstLogger;
+  private readonly markers: BurstLogger;
   /** Keys whose pending cleanup has been logged. */
   private readonly pendingCleanups = new Set<string>();
   /** When each warning was last logged, oldest first. */
@@ -44,6 +45,9 @@ export class LockEventLogger implements EventLog {
     this.jobs = new JobFailureLogger(clock, this.logger);
     this.longHolds = new BurstLogger(clock, (count, keys) =>
       this.warn(`${count} more locks have been held for many times their ttl: ${keys}.`),
+    );
+    this.markers = new BurstLogger(clock, (count, keys) =>
+      this.warn(`The lock server did not confirm at once that ${count} more calls were done: ${keys}.`),
     );
   }
 
@@ -135,6 +139,7 @@ export class LockEventLogger implements EventLog {
     this.messages.close();
     this.jobs.close();
     this.longHolds.flush();
+    this.markers.flush();
   }
 
   listenerThrew(error: unknown): void {
@@ -146,6 +151,15 @@ export class LockEventLogger implements EventLog {
   warnLocalBackend(why: string): void {
     this.warn(
       `The locks are stored in this process's memory, and ${why}: other instances do not see them. Configure a backend on LockModule, such as redis(url), unless there is only one instance.`,
+    );
+  }
+
+  /** Another instance can repeat the work before the retries end, so the key is logged even during an outage. */
+  warnUnconfirmedMarker(site: string, key: string): void {
+    this.markers.add({ source: site, name: quote(key) }, () =>
+      this.warn(
+        `The lock server has not confirmed that the call of ${site} for ${quote(key)} is done. That is being retried; until then, another instance may repeat its work.`,
+      ),
     );
   }
 

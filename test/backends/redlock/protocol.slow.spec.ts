@@ -289,9 +289,11 @@ describe('a release', () => {
 
   it.each([
     { what: 'counts the vote of a node in quarantine at first', isRetry: false, verdict: 'released' },
-    { what: 'does not count it on a retry', isRetry: true, verdict: 'gone' },
+    { what: 'counts it towards neither verdict on a retry', isRetry: true, verdict: 'unknown' },
   ])('$what', async ({ isRetry, verdict }) => {
     const grant = await grantedByThree();
+    for (const link of client.connections.slice(3))
+      await link.vote({ claim: claimOf(), round: '1' }, undefined);
     setDown([1, 2, 3, 4, 5]);
     if (isRetry) await release(grant);
     quorum.nodes[0]!.abstainsUntilMs = Infinity;
@@ -338,7 +340,7 @@ describe('a new holder', () => {
   /** Returns a waiter to which nodes 1 to 3 have handed off their votes. The release has not reached the others. */
   async function handedOffByThree() {
     const holder = await granted(client.backend);
-    const { backend, connections } = await quorum.connect();
+    const { backend, connections, revalidated } = await quorum.connect();
     const claim = claimOf({ queue: true });
     const place = await backend.claim(claim);
     assert(!isGrant(place));
@@ -347,7 +349,7 @@ describe('a new holder', () => {
     set([4, 5], (link) => link.freeze());
     await client.backend.release(holder);
     await clock.settle();
-    return { claim, place, connections };
+    return { claim, place, backend, connections, revalidated };
   }
 
   it('leaves the queues of the nodes that have not handed off their votes', async () => {
@@ -364,6 +366,30 @@ describe('a new holder', () => {
     connections[4]!.isDown = false;
     await clock.advance(10);
     expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
+  it("renews early, which restores the votes of the nodes that its predecessor's release reaches late", async () => {
+    const { claim, place, backend, revalidated } = await handedOffByThree();
+    const grant = place.takeOver?.();
+    assert(grant);
+    await clock.advance(100);
+    set([4, 5], (link) => link.thaw());
+    expect([holders().slice(3), revalidated]).toEqual([[undefined, undefined], []]);
+    await clock.advance(NODE_TIMEOUT_MS);
+    expect(revalidated).toEqual([claim.owner]);
+    await backend.renew([grant]);
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(claim.owner));
+  });
+
+  it('asks for no renewal after its release', async () => {
+    const { place, backend, revalidated } = await handedOffByThree();
+    const grant = place.takeOver?.();
+    assert(grant);
+    await clock.advance(100);
+    await backend.release(grant);
+    await clock.advance(NODE_TIMEOUT_MS);
+    expect(revalidated).toEqual([]);
   });
 
   it("still receives the votes of the nodes that its predecessor's release reaches a moment later", async () => {

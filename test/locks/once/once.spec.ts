@@ -466,17 +466,17 @@ describe('with faults', () => {
     expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
   });
 
-  test('each key whose marker is not confirmed is logged while the outage lasts', async () => {
+  test('each key whose marker is not confirmed is logged while the outage lasts, in few lines', async () => {
     const { locks, backend } = await world.start();
     const gate = new Gate();
-    for (const key of ['a', 'b']) await world.watch(locks.once(key, hour, () => gate.opened));
+    const keys = Array.from({ length: 30 }, (_, n) => `k${n}`);
+    for (const key of keys) await world.watch(locks.once(key, hour, () => gate.opened));
     backend.plan = () => 'before';
     gate.open();
-    await world.clock.advance(10_000);
-    const keys = world.warnings.flatMap(
-      (line) => /has not confirmed that .* for "(.)" is done/.exec(line)?.[1] ?? [],
-    );
-    expect(keys).toEqual(['a', 'b']);
+    await world.clock.advance(15_000);
+    const lines = world.warnings.filter((line) => /confirm.* (is|were) done/.test(line));
+    expect(lines.join().match(/k\d+/g)?.sort()).toEqual(keys.sort());
+    expect(lines).toHaveLength(11);
   });
 
   test('the key is logged if another instance has repeated the work before its release was confirmed', async () => {

@@ -212,14 +212,18 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   redlockMutant(
     'a holder stays queued',
     'stale-queue-entries.ts',
-    'this.voters[each]?.dequeue(claim);',
-    'void each;',
+    'this.voters[index]?.dequeue(claim);',
+    'void index;',
   ),
   redlockMutant('no restart quarantine', 'restart-quarantine.ts', 'this.isDurable && hasAof &&', 'true ||'),
   {
     name: 'an unconfirmed marker is not logged',
     patches: [
-      { file: 'locks/once/once-call-runner.ts', find: 'this.warnUnconfirmed(marker)', replace: 'undefined' },
+      {
+        file: 'locks/once/once-call-runner.ts',
+        find: 'this.log.warnUnconfirmedMarker(marker.call.site, marker.key)',
+        replace: 'undefined',
+      },
     ],
   },
 ];

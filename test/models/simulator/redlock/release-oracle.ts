@@ -8,8 +8,6 @@ import { MAX_TTL_MS } from './quorum-plan.js';
 
 /** A cleanup has reached a healthy node after this time, including the check of a new connection. */
 const CLEANUP_MS = 100;
-/** With the error of a node's uptime, which is in whole seconds. */
-const MAX_QUARANTINE_MS = MAX_TTL_MS + 2_000;
 
 /** The history of one owner's votes, as the nodes have seen it. Sets contain the indexes of nodes. */
 class OwnerHistory {
@@ -132,11 +130,9 @@ export class ReleaseOracle {
 
   private checkLost(grant: Grant, { releasedOn }: OwnerHistory): void {
     const { key, owner } = grant.claim;
-    const { time, plan } = this.world;
-    const voters = this.servers.filter(({ node, restartedAtMs }, index) => {
-      const mayBeQuarantined = !plan.quorum?.isDurable && time.nowMs < restartedAtMs + MAX_QUARANTINE_MS;
-      return !mayBeQuarantined && (releasedOn.has(index) || node.holderOf(key) === owner);
-    });
+    const voters = this.servers.filter(
+      ({ node }, index) => releasedOn.has(index) || node.holderOf(key) === owner,
+    );
     if (voters.length >= this.majority) this.report('R2: lost, although a majority had its vote', grant);
   }
 
