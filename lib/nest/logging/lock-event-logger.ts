@@ -155,8 +155,8 @@ export class LockEventLogger implements EventLog {
   }
 
   /** Another instance can repeat the work before the retries end, so the key is logged even during an outage. */
-  warnUnconfirmedMarker(site: string, key: string): void {
-    this.markers.add({ source: site, name: quote(key) }, () =>
+  warnUnconfirmedMarker(site: string | undefined, key: string): void {
+    this.markers.add({ source: site ?? '', name: quote(key) }, () =>
       this.warn(
         `The lock server has not confirmed that the call of ${site} for ${quote(key)} is done. That is being retried; until then, another instance may repeat its work.`,
       ),

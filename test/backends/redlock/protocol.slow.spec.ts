@@ -337,6 +337,18 @@ describe('a new holder', () => {
     expect(queuedOn(claim)).toEqual(NOWHERE);
   });
 
+  it('leaves the queue that it has joined in an attempt without a quorum', async () => {
+    await client.connections[4]!.vote({ claim: claimOf(), round: '1' }, undefined);
+    const claim = claimOf({ queue: true });
+    set([1, 2, 3], (link) => (link.isDown = true));
+    await expect(client.backend.claim(claim)).rejects.toThrow('3 of 5 nodes are needed');
+    set([1, 2, 3, 5], (link) => (link.isDown = !link.isDown));
+    await granted(client.backend, claim);
+    set([5], (link) => (link.isDown = false));
+    await clock.advance(10);
+    expect(queuedOn(claim)).toEqual(NOWHERE);
+  });
+
   /** Returns a waiter to which nodes 1 to 3 have handed off their votes. The release has not reached the others. */
   async function handedOffByThree() {
     const holder = await granted(client.backend);
