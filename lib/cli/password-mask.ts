@@ -3,10 +3,13 @@
 const HOST = String.raw`(?:\[[^\]/]*\]|[^:/?@,[]+)(?::\d+)?`;
 /** An optional user and the hosts, up to the path or query, as in `imaps://host:993/ann@example.com`. */
 const AUTHORITY_WITHOUT_PASSWORD = `(?:[^:/?]*@)?${HOST}(?:,${HOST})*[/?]`;
+/** In the URL of a lock server, that form is more likely a password that begins with digits, as in `app:7/x@host`. */
+const AFTER_SERVER_SCHEME =
+  '(?<=(?:redis|valkey|postgres|mysql|mariadb|zookeeper|zk|etcd|mongodb)[a-z+]*://)';
 
 /** Each captures the text before a password, and the password. An unescaped one may contain any character. */
 const PASSWORD_PATTERNS = [
-  new RegExp(`(://(?!${AUTHORITY_WITHOUT_PASSWORD})[^:/]*:)(.+)@`, 's'),
+  new RegExp(`(://(?:${AFTER_SERVER_SCHEME}|(?!${AUTHORITY_WITHOUT_PASSWORD}))[^:/]*:)(.+)@`, 's'),
   /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is,
 ];
 
