@@ -4,6 +4,7 @@ import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { LeaderOnly, OnJobFailed, type JobRecord, type JobService } from 'nestjs-interlock';
 import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import type { LeaderApp } from '../../support/apps/leader-app.js';
+import { Gate } from '../../support/gate.js';
 import { jobsOf } from '../support/job-apps.js';
 import { JobFixture } from '../support/job-fixture.js';
 import type { SimulatedDocuments } from '../support/simulated-documents.js';
@@ -141,6 +142,26 @@ describe('a dependency that has failed before the loss', () => {
   it('does not stop it after a manual run', async () => {
     expect(await dependentRunsAfter((jobs) => jobs.trigger('invoices'))).toEqual(['summary 03:02:00']);
   });
+});
+
+it('starts no job while its dependency, whose record the server has lost, is still running', async () => {
+  const load = new Gate();
+  const replica = await fixture.apps.start(
+    fixture.job('invoices', DAILY, { work: () => load.opened }),
+    fixture.job('summary', '0 1 3 * * *', { after: 'invoices' }),
+  );
+  await fixture.until('03:00:00');
+  const ticks = [fixture.apps.tick('invoices', replica)];
+  await fixture.until('03:00:20');
+  documents.stored.clear();
+  await fixture.until('03:01:00');
+  ticks.push(fixture.apps.tick('summary', replica));
+  await fixture.until('03:01:30');
+  expect(fixture.ran).toEqual(['invoices 03:00:00']);
+  load.open();
+  await fixture.until('03:02:00');
+  await Promise.all(ticks);
+  expect(fixture.ran).toEqual(['invoices 03:00:00', expect.stringContaining('summary')]);
 });
 
 it('does not take the removal of a failed dependency for a loss', async () => {
