@@ -5,11 +5,11 @@ const HOST = String.raw`(?:\[[^\]/]*\]|[^:/?@,[]+)(?::\d+)?`;
 const AUTHORITY_WITHOUT_PASSWORD = `(?:[^:/?]*@)?${HOST}(?:,${HOST})*[/?]`;
 /** In the URL of a lock server, that form is more likely a password that begins with digits, as in `app:7/x@host`. */
 const AFTER_SERVER_SCHEME =
-  '(?<=(?:redis|valkey|postgres|mysql|mariadb|zookeeper|zk|etcd|mongodb)[a-z+]*://)';
+  '(?<=(?:redis|valkey|postgres|mysql|mariadb|zookeeper|zk|etcd|mongodb)[a-z+-]*://)';
 
 /** Each captures the text before a password, and the password. An unescaped one may contain any character. */
 const PASSWORD_PATTERNS = [
-  new RegExp(`(://(?:${AFTER_SERVER_SCHEME}|(?!${AUTHORITY_WITHOUT_PASSWORD}))[^:/]*:)(.+)@`, 's'),
+  new RegExp(`(://(?:${AFTER_SERVER_SCHEME}|(?!${AUTHORITY_WITHOUT_PASSWORD}))[^:/]*:)(.+)@`, 'is'),
   /:\/\/.*?([?&;]\w*(?:password|pwd)=)(.+)/is,
 ];
 
