@@ -51,6 +51,8 @@ export class StaleQueueEntries {
 
   private remove(claim: Claim, entries: StaleEntries): void {
     for (const index of entries.indexes) this.voters[index]?.dequeue(claim);
+    // An unrenewed lease would only be inspected, which restores nothing and takes an adopter's release for a loss.
+    if (claim.firm) return this.cancel(claim.owner);
     entries.indexes.clear();
     const renew = (): void => {
       this.byOwner.delete(claim.owner);

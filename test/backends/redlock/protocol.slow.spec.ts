@@ -394,6 +394,13 @@ describe('a new holder', () => {
     expect(holders()).toEqual(Array(5).fill(claim.owner));
   });
 
+  it('asks for no revalidation of an unrenewed lease, which its adopter may have released', async () => {
+    await client.connections[0]!.vote({ claim: claimOf(), round: '1' }, undefined);
+    const { claim } = await granted(client.backend, claimOf({ queue: true, firm: true }));
+    await clock.advance(2 * NODE_TIMEOUT_MS);
+    expect([queuedOn(claim), client.revalidated]).toEqual([NOWHERE, []]);
+  });
+
   it('asks for no renewal after its release', async () => {
     const { place, backend, revalidated } = await handedOffByThree();
     const grant = place.takeOver?.();
