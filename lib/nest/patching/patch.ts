@@ -47,7 +47,11 @@ export class Patch<Member extends string> {
 
   /** Like {@link wrap}, for a method without which the library is not observed at all. Warns if it is missing. */
   wrapRequired<M extends Method>(target: object | undefined, name: Member, wrap: (original: M) => M): void {
-    if (!this.wrap(target, name, wrap)) this.warn(name, 'this version does not have it');
+    if (!this.wrap(target, name, wrap)) this.warnOfMissing(name);
+  }
+
+  warnOfMissing(name: Member): void {
+    this.warn(name, 'this version does not have it');
   }
 
   /** Gives the object itself a wrapper of its method, whatever that is. Returns false if the library refuses. */
