@@ -7,6 +7,16 @@ export function isHandlerMethod(method: unknown): boolean {
   return typeof method === 'function' && HANDLER_KEYS.some((key) => Reflect.hasMetadata(key, method));
 }
 
+export function isHttpRoute(method: unknown): boolean {
+  return typeof method === 'function' && Reflect.hasMetadata('path', method);
+}
+
+/** Whether Nest sends the result of an HTTP route as it is, and not as events, a view or a redirect. */
+export function sendsResultAsBody(method: object, type: object, property: string | symbol): boolean {
+  const isConverted = ['__renderTemplate__', '__redirect__'].some((key) => Reflect.hasMetadata(key, method));
+  return !isConverted && !isSseHandler(method) && !sendsOwnResponse(type, property);
+}
+
 export function isSseHandler(method: object): boolean {
   return Reflect.getMetadata('__sse__', method) === true;
 }

@@ -1,6 +1,7 @@
 /** Recognizes the ways in which a handler fails without throwing. */
 import { isNativeError } from 'node:util/types';
 import { sendsOwnResponse } from '../internals/handler-metadata.js';
+import { isWebResponse } from '../internals/streamed-results.js';
 import type { HandlerCall } from './handler-call.js';
 import { FIRST_ERROR_STATUS, rawResponseOf } from './handler-response.js';
 import { HttpReplyWatcher } from './http-reply-watcher.js';
@@ -20,8 +21,7 @@ export function watchReply(call: HandlerCall, terms: ReplyTerms): ReplyWatcher |
 /** Whether the handler has answered with an error by returning one. A missing result is no failure. */
 export function isErrorResult({ type }: HandlerCall, value: unknown): boolean {
   if (type === 'graphql' && Array.isArray(value)) return value.some(isError);
-  const isWebResponse = type === 'http' && Object.prototype.toString.call(value) === '[object Response]';
-  return isWebResponse ? (value as Response).status >= FIRST_ERROR_STATUS : isError(value);
+  return type === 'http' && isWebResponse(value) ? value.status >= FIRST_ERROR_STATUS : isError(value);
 }
 
 function isError(value: unknown): boolean {

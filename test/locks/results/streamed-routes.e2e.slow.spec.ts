@@ -1,0 +1,484 @@
+/** From 12.4 on, Nest streams a `Response`, a generator or another async iterable that an HTTP route returns. */
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { finished } from 'node:stream/promises';
+import { describe, expect, test } from '@jest/globals';
+import { Controller, Get, Injectable, Redirect, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { ExternalContextCreator } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import {
+  currentLease,
+  LeaderOnly,
+  LeaderService,
+  Locked,
+  LockInterceptor,
+  LockModule,
+  LockService,
+  memory,
+  MemoryServer,
+  OncePerKey,
+  OncePerKeyInterceptor,
+  OncePerTick,
+  type LockedOptions,
+  type LockModuleOptions,
+} from 'nestjs-interlock';
+import { ManualClock } from 'nestjs-interlock/testing';
+import { map, mergeMap } from 'rxjs';
+import { turns } from '../../support/apps/guarded-app.js';
+import { closeLater, serve } from '../../support/apps/http-app.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
+import { adapterOf, IS_NEWEST_NEST, PLATFORMS, type Platform } from '../../support/apps/platforms.js';
+import { Gate, until } from '../../support/gate.js';
+
+const log = recordLog();
+const TTL_MS = 10_000;
+const ONCE = { within: '1h', onDuplicate: () => 'duplicate' } as const;
+
+/** Produces two chunks; the second follows when the gate opens. */
+class Work {
+  readonly gate = new Gate();
+  /** The key of the current lease at each step. */
+  readonly keys: unknown[] = [];
+  isClosed = false;
+
+  /** @param isEndless whether large chunks follow for as long as they are read */
+  constructor(private readonly isEndless = false) {}
+
+  async *chunks(): AsyncGenerator<Buffer> {
+    try {
+      this.keys.push(currentLease()?.key);
+      yield Buffer.from('one, ');
+      if (this.isEndless) for (;;) yield Buffer.alloc(1 << 20);
+      await this.gate.opened;
+      this.keys.push(currentLease()?.key);
+      yield Buffer.from('two');
+    } finally {
+      this.isClosed = true;
+    }
+  }
+}
+
+/** Has private state, and a `next` that is not that of an iterator, like a cursor of MongoDB. */
+class Cursor {
+  readonly #chunks: AsyncGenerator<Buffer>;
+
+  constructor(work: Work) {
+    this.#chunks = work.chunks();
+  }
+
+  async next(): Promise<{ done: true; content: Buffer | undefined }> {
+    return { done: true, content: (await this.#chunks.next()).value as Buffer | undefined };
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Buffer> {
+    try {
+      for (let row = await this.next(); row.content; row = await this.next()) yield row.content;
+    } finally {
+      await this.#chunks.return(undefined);
+    }
+  }
+}
+
+function responseOf(work: Work): Response {
+  const chunks = work.chunks();
+  const body = new ReadableStream(
+    {
+      async pull(stream) {
+        const step = await chunks.next();
+        if (step.done) stream.close();
+        else stream.enqueue(step.value);
+      },
+      cancel: async () => void (await chunks.return(undefined)),
+    },
+    { highWaterMark: 0 },
+  );
+  return new Response(body);
+}
+
+const RESULTS = [
+  { result: 'a Response', create: responseOf },
+  { result: 'a generator', create: (work: Work) => work.chunks() },
+  { result: 'a cursor', create: (work: Work) => new Cursor(work) },
+];
+
+const intercepted = (interceptor: NestInterceptor['intercept']) =>
+  UseInterceptors({ intercept: interceptor });
+const envelope = intercepted((_, next) => next.handle().pipe(map((data: unknown) => ({ data }))));
+const locked = (options?: LockedOptions) => Locked('k', options);
+const lockInterceptor = (options?: LockedOptions) => UseInterceptors(LockInterceptor.on('k', options));
+const onceInterceptor = () => UseInterceptors(OncePerKeyInterceptor.on('k', ONCE));
+
+interface Guard {
+  readonly name: string;
+  /** Decorators innermost first, and interceptors outermost first. */
+  readonly decorators: () => MethodDecorator[];
+  readonly options?: LockModuleOptions;
+}
+
+const GUARDS: readonly Guard[] = [
+  { name: '@Locked', decorators: () => [locked()] },
+  { name: '@Locked with strict', decorators: () => [locked()], options: { strict: true } },
+  { name: "@Locked with holdUntil: 'request'", decorators: () => [locked({ holdUntil: 'request' })] },
+  { name: '@OncePerKey', decorators: () => [OncePerKey('k', ONCE)] },
+  { name: 'LockInterceptor', decorators: () => [lockInterceptor()] },
+  { name: 'OncePerKeyInterceptor', decorators: () => [onceInterceptor()] },
+  { name: 'LockInterceptor inside an envelope', decorators: () => [envelope, lockInterceptor()] },
+  { name: 'LockInterceptor around an envelope', decorators: () => [lockInterceptor(), envelope] },
+  { name: '@Locked inside OncePerKeyInterceptor', decorators: () => [locked(), onceInterceptor()] },
+];
+
+async function start(
+  run: () => unknown,
+  decorators: readonly MethodDecorator[],
+  options: LockModuleOptions = {},
+  platform: Platform = 'Express',
+) {
+  @Controller()
+  class Chat {
+    declare answer: () => unknown;
+  }
+  const descriptor = { value: run, writable: true, configurable: true };
+  Object.defineProperty(Chat.prototype, 'answer', descriptor);
+  for (const decorate of [...decorators, Get()]) decorate(Chat.prototype, 'answer', descriptor);
+  Object.defineProperty(Chat.prototype, 'answer', descriptor);
+  const clock = new ManualClock();
+  const backend = memory({ server: new MemoryServer({ clock }) });
+  const imports = [LockModule.forRoot({ backend, clock, ttl: TTL_MS, ...options })];
+  const module = await Test.createTestingModule({ imports, controllers: [Chat] }).compile();
+  const settings = { logger: false, forceCloseConnections: true } as const;
+  const app = closeLater(module.createNestApplication(await adapterOf(platform), settings));
+  await app.listen(0, '127.0.0.1');
+  const url = await app.getUrl();
+  const locks = app.get(LockService);
+  return {
+    clock,
+    locks,
+    url,
+    chat: app.get(Chat),
+    isFree: () => locks.gauges.held === 0,
+    onceState: async () => (await locks.inspectOnce('k'))?.state ?? 'free',
+    /** The response is paused until the test reads it. */
+    request: async () => ((await once(get(url, { agent: false }), 'response')) as [IncomingMessage])[0],
+  };
+}
+
+// This test comes first, because the hook lasts for the process.
+test('a locked route is followed with requestScope: false too, if Nest streams it', async () => {
+  const work = new Work();
+  const { request, isFree } = await start(() => new Cursor(work), [locked()], { requestScope: false });
+  const content = text(await request());
+  expect(isFree()).toBe(!IS_NEWEST_NEST);
+  work.gate.open();
+  expect(await content).toBe(IS_NEWEST_NEST ? 'one, two' : '{}');
+});
+
+describe.each(RESULTS.filter(({ result }) => result !== 'a generator'))(
+  '$result keeps no lock',
+  ({ create }) => {
+    test('if a service returns it, also to a route', async () => {
+      const work = new Work();
+      @Injectable()
+      class Model {
+        @Locked('k') async ask(): Promise<unknown> {
+          return create(work);
+        }
+      }
+      @Controller()
+      class Chat {
+        constructor(private readonly model: Model) {}
+
+        @Get() @Locked('route') async answer(): Promise<unknown> {
+          await this.model.ask();
+          return app.get(LockService).inspect('k');
+        }
+      }
+      const metadata = { imports: [LockModule.forRoot()], providers: [Model], controllers: [Chat] };
+      const { app, url } = await serve(metadata);
+      expect(await (await fetch(url)).text()).toBe('');
+    });
+
+    test('if other code calls the route', async () => {
+      const { chat, isFree } = await start(() => create(new Work()), [locked()]);
+      await chat.answer();
+      expect(isFree()).toBe(true);
+    });
+
+    test('if the route redirects', async () => {
+      const { request, isFree } = await start(() => create(new Work()), [locked(), Redirect('/other')]);
+      await request();
+      expect(isFree()).toBe(true);
+    });
+
+    test.each(['graphql', 'rpc', 'ws'])(
+      'if a %s handler returns it, as a subscription does',
+      async (type) => {
+        const result = create(new Work());
+        @Injectable()
+        class Feed {
+          @Locked('a') @OncePerKey('b', ONCE) @UseInterceptors(LockInterceptor.on('c')) async changes() {
+            return result;
+          }
+        }
+        const { app } = await serve({ imports: [LockModule.forRoot()], providers: [Feed] });
+        const feed = app.get(Feed);
+        const method = Reflect.get(feed, 'changes') as () => unknown;
+        const enhancers = { interceptors: true };
+        const none = [undefined, undefined, undefined, undefined] as const;
+        const handler = app
+          .get(ExternalContextCreator)
+          .create(feed, method, 'changes', ...none, enhancers, type);
+        expect(await handler({}, {}, {}, {})).toBe(result);
+        expect(app.get(LockService).gauges.held).toBe(0);
+      },
+    );
+  },
+);
+
+if (!IS_NEWEST_NEST)
+  describe('on a Nest that does not stream results', () => {
+    test.each([locked, lockInterceptor])('a Response keeps no lock', async (guard) => {
+      const { request, isFree } = await start(() => responseOf(new Work()), [guard()]);
+      expect([await text(await request()), isFree()]).toEqual(['{}', true]);
+    });
+
+    test('@Locked refuses a returned generator', async () => {
+      const { request } = await start(() => new Work().chunks(), [locked()]);
+      expect((await request()).statusCode).toBe(500);
+    });
+  });
+
+if (IS_NEWEST_NEST) {
+  describe.each(RESULTS)('a route that returns $result', ({ create }) => {
+    test.each(GUARDS)('runs it under the lock of $name', async ({ decorators, options }) => {
+      const work = new Work();
+      const { request, clock, isFree } = await start(() => create(work), decorators(), options);
+      const content = text(await request());
+      await turns();
+      await clock.advance(6 * TTL_MS);
+      expect(isFree()).toBe(false);
+      work.gate.open();
+      expect(await content).toBe('one, two');
+      await until(isFree);
+      expect([work.keys, log.warn]).toEqual([[expect.stringMatching(/k$/), expect.stringMatching(/k$/)], []]);
+    });
+
+    test('gives an outer interceptor the same object, without enumerable additions', async () => {
+      const work = new Work();
+      const result = create(work);
+      let seen: unknown[] = [];
+      const inspect = intercepted((_, next) =>
+        next.handle().pipe(map((value: object) => ((seen = [value === result, Object.keys(value)]), value))),
+      );
+      const { request } = await start(() => result, [locked(), inspect, lockInterceptor()]);
+      work.gate.open();
+      expect([await text(await request()), seen]).toEqual(['one, two', [true, []]]);
+    });
+
+    test('releases its lock after a HEAD request, without a timer', async () => {
+      const work = new Work();
+      work.gate.open();
+      const { url, isFree } = await start(() => create(work), [locked()]);
+      await fetch(url, { method: 'HEAD' });
+      await until(isFree);
+    });
+
+    describe.each(PLATFORMS)('on %s', (platform) => {
+      test('is done when its client has left', async () => {
+        const work = new Work(true);
+        const app = await start(() => create(work), [locked(), OncePerKey('k', ONCE)], {}, platform);
+        (await app.request()).destroy();
+        await until(() => app.isFree() && work.isClosed);
+        expect([await app.onceState(), log.warn]).toEqual(['done', []]);
+      });
+
+      test('is closed after one TTL if its client stalls, and does not look complete', async () => {
+        const work = new Work(true);
+        const app = await start(() => create(work), [OncePerKey('k', ONCE)], {}, platform);
+        const response = await app.request();
+        const outcome = finished(response).catch(() => 'aborted');
+        await app.clock.advance(TTL_MS - 1_000);
+        expect(app.isFree()).toBe(false);
+        await until(() => app.clock.advance(1_000).then(app.isFree));
+        expect([work.isClosed, await app.onceState()]).toEqual([true, 'done']);
+        expect(log.warn).toEqual([expect.stringContaining('Chat.answer has not been read')]);
+        response.resume();
+        expect(await outcome).toBe('aborted');
+      });
+    });
+
+    test.each([
+      ['inside', () => [locked({ atMost: '2s' }), onceInterceptor()]],
+      ['around', () => [OncePerKey('k', ONCE), lockInterceptor({ atMost: '2s' })]],
+    ])('is not done if the atMost of a lock %s its once-per-key guard closes it', async (_, decorators) => {
+      const work = new Work(true);
+      const { request, clock, isFree, onceState } = await start(() => create(work), decorators());
+      const response = (await request()).on('error', () => undefined);
+      await until(() => clock.advance(500).then(isFree));
+      expect([work.isClosed, await onceState()]).toEqual([true, 'free']);
+      response.destroy();
+    });
+  });
+
+  test.each([locked, lockInterceptor])(
+    'a call with wait: 0 that follows a streamed reply waits for the release of its lock',
+    async (guard) => {
+      const release = new Gate();
+      const backend = memory();
+      const send = backend.release.bind(backend);
+      backend.release = (...args) => release.opened.then(() => send(...args));
+      const { request, locks } = await start(() => Response.json('answer'), [guard()], { backend });
+      expect(await text(await request())).toBe('"answer"');
+      const next = locks.using('k', { wait: 0 }, () => 'ran').catch(String);
+      await turns();
+      release.open();
+      expect(await next).toBe('ran');
+    },
+  );
+
+  describe('a generator', () => {
+    test('keeps its lock after its client has left, until its running step has ended', async () => {
+      const work = new Work();
+      const { request, clock, isFree } = await start(() => work.chunks(), [locked()]);
+      (await request()).destroy();
+      await turns();
+      await clock.advance(6 * TTL_MS);
+      expect(isFree()).toBe(false);
+      work.gate.open();
+      await until(isFree);
+      expect([work.keys, work.isClosed]).toEqual([['k', 'k'], true]);
+    });
+
+    test('keeps its lock while a slow outer interceptor holds it back', async () => {
+      const [work, audit, reached] = [new Work(), new Gate(), new Gate()];
+      const delay = async (value: unknown) => (reached.open(), await audit.opened, value);
+      const slow = intercepted((_, next) => next.handle().pipe(mergeMap(delay)));
+      const { request, clock } = await start(() => work.chunks(), [slow, lockInterceptor()]);
+      const content = request().then(text);
+      await reached.opened;
+      await turns();
+      await clock.advance(TTL_MS / 2);
+      audit.open();
+      work.gate.open();
+      expect([await content, work.keys]).toEqual(['one, two', ['k', 'k']]);
+    });
+
+    test("fails on a loss with onLost: 'throw'", async () => {
+      const work = new Work();
+      const { request, locks, clock } = await start(() => work.chunks(), [locked({ onLost: 'throw' })]);
+      const outcome = text(await request()).catch(() => 'aborted');
+      await locks.forceRelease('k');
+      await clock.settle();
+      expect(await outcome).toBe('aborted');
+      work.gate.open();
+    });
+
+    test('method is not done unless Nest has started it', async () => {
+      async function* answer(): AsyncGenerator<string> {
+        yield 'ran';
+      }
+      const { url, request, isFree, onceState } = await start(answer, [onceInterceptor()]);
+      await fetch(url, { method: 'HEAD' });
+      await until(isFree);
+      expect([await onceState(), await text(await request())]).toEqual(['free', 'ran']);
+      await until(isFree);
+      expect(await onceState()).toBe('done');
+    });
+  });
+
+  test.each([...RESULTS, { result: 'a Readable', create: (work: Work) => Readable.from(work.chunks()) }])(
+    "a lock of the route's service with holdUntil: 'request' ends before $result is sent",
+    async ({ create }) => {
+      const work = new Work();
+      const run = () =>
+        app.locks.using('k', { holdUntil: 'request' }, () => undefined).then(() => create(work));
+      const app: Awaited<ReturnType<typeof start>> = await start(run, []);
+      const content = text(await app.request());
+      expect(app.isFree()).toBe(true);
+      work.gate.open();
+      expect(await content).toBe('one, two');
+    },
+  );
+
+  describe('an async iterable', () => {
+    test('that serves several requests is left as it was', async () => {
+      const feed = { [Symbol.asyncIterator]: () => Object.freeze(finishedWork().chunks()) };
+      const before = Object.getOwnPropertyDescriptors(feed);
+      const { request, isFree } = await start(() => feed, [locked(), lockInterceptor()]);
+      for (const _ of [1, 2]) expect(await text(await request())).toBe('one, two');
+      await until(isFree);
+      expect([Object.getOwnPropertyDescriptors(feed), log.warn]).toEqual([before, []]);
+    });
+
+    test('without return() releases its lock when its client leaves', async () => {
+      const next = async () => ({ done: false, value: Buffer.alloc(1 << 16) });
+      const { request, isFree } = await start(
+        () => ({ [Symbol.asyncIterator]: () => ({ next }) }),
+        [locked()],
+      );
+      const response = await request();
+      expect(isFree()).toBe(false);
+      response.destroy();
+      await until(isFree);
+    });
+
+    test('that is frozen is sent, with one warning', async () => {
+      const { request } = await start(() => Object.freeze(new Cursor(finishedWork())), [locked()]);
+      for (const _ of [1, 2]) expect(await text(await request())).toBe('one, two');
+      expect(log.warn).toEqual([expect.stringContaining('Chat.answer returned a frozen async iterable')]);
+    });
+  });
+
+  describe.each([
+    { name: '@LeaderOnly', guards: () => [LeaderOnly()] },
+    { name: '@OncePerTick', guards: () => [OncePerTick(), Cron('0 0 1 1 *')] },
+  ])('$name, which holds nothing for a stream,', ({ name, guards }) => {
+    async function warningsOf(create: () => unknown, isCalledDirectly = false): Promise<string[]> {
+      @Controller()
+      class Chat {
+        @Get('direct') async direct(): Promise<void> {
+          await this.answer();
+        }
+
+        @Get() async answer(): Promise<unknown> {
+          return create();
+        }
+      }
+      const descriptor = Object.getOwnPropertyDescriptor(Chat.prototype, 'answer')!;
+      for (const decorate of guards()) decorate(Chat.prototype, 'answer', descriptor);
+      Object.defineProperty(Chat.prototype, 'answer', descriptor);
+      const imports = [LockModule.forRoot(), ScheduleModule.forRoot()];
+      const { app, get: send } = await serve({ imports, controllers: [Chat] });
+      if (name === '@LeaderOnly') await until(() => app.get(LeaderService).isLeader());
+      log.warn.length = 0;
+      for (const _ of [1, 2]) expect((await send(isCalledDirectly ? '/direct' : '/')).status).toBe(200);
+      // A direct call of a job has a warning of its own.
+      return log.warn.filter((line) => !line.includes('was called directly'));
+    }
+
+    test.each([responseOf, (work: Work) => new Cursor(work)])(
+      'warns once of a streamed result',
+      async (create) => {
+        expect(await warningsOf(() => create(finishedWork()))).toEqual([
+          expect.stringContaining(
+            `Chat.answer returned a stream, which is read outside the guarantee of ${name}`,
+          ),
+        ]);
+      },
+    );
+
+    test('does not warn of JSON, an empty Response, or a Response that Nest does not get', async () => {
+      expect(await warningsOf(() => ({ text: 'answer' }))).toEqual([]);
+      expect(await warningsOf(() => new Response(null))).toEqual([]);
+      expect(await warningsOf(() => responseOf(finishedWork()), true)).toEqual([]);
+    });
+  });
+}
+
+function finishedWork(): Work {
+  const work = new Work();
+  work.gate.open();
+  return work;
+}

@@ -1,0 +1,21 @@
+/** The HTTP platforms of Nest. */
+import type { AbstractHttpAdapter } from '@nestjs/core';
+
+export type Platform = 'Express' | 'Fastify' | 'Node';
+
+/** Undefined in a script, which loads the newest Nest. */
+declare const NEST_MAJOR: number | undefined;
+
+export const IS_NEWEST_NEST = typeof NEST_MAJOR === 'undefined' || NEST_MAJOR >= 12;
+
+/** Only Nest 12 has `@nestjs/platform-node`. */
+export const NODE_PLATFORM: readonly Platform[] = IS_NEWEST_NEST ? ['Node'] : [];
+
+/** To save time, Fastify runs only on the newest Nest. */
+export const PLATFORMS: readonly Platform[] = IS_NEWEST_NEST ? ['Express', 'Fastify', 'Node'] : ['Express'];
+
+export async function adapterOf(platform: Platform): Promise<AbstractHttpAdapter> {
+  if (platform === 'Express') return new (await import('@nestjs/platform-express')).ExpressAdapter();
+  if (platform === 'Fastify') return new (await import('@nestjs/platform-fastify')).FastifyAdapter();
+  return new (await import('@nestjs/platform-node')).NodeAdapter();
+}
