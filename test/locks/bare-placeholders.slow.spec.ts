@@ -12,6 +12,7 @@ import { Test } from '@nestjs/testing';
 import { catchError, of } from 'rxjs';
 import { currentLease, LockInterceptor, LockModule, OncePerKeyInterceptor } from 'nestjs-interlock';
 import { closeLater } from '../support/apps/http-app.js';
+import { adapterOf } from '../support/apps/platforms.js';
 import { recordLog } from '../support/apps/log-recorder.js';
 import { until } from '../support/until.js';
 import { GATEWAY, serveHandler } from './once/transports.js';
@@ -27,6 +28,7 @@ interface Platform {
   readonly name: string;
   /** The options of its adapter. */
   readonly fastify?: object;
+  readonly isNode?: true;
   readonly middleware?: (request: object) => unknown;
   /** The fields that a guard sets on the request. */
   readonly fields?: object;
@@ -43,7 +45,12 @@ function pinoHttp(bindingsOf: (id: number) => object = (id) => ({ req: { id } })
 }
 
 /** Returns a function that posts to a path, and resolves with the locked key or the error. */
-async function serve({ fastify, middleware, fields }: Platform, route: string, key: string, isOnce = false) {
+async function serve(
+  { fastify, isNode, middleware, fields }: Platform,
+  route: string,
+  key: string,
+  isOnce = false,
+) {
   const interceptor = isOnce
     ? OncePerKeyInterceptor.on(key, { within: '1h', onDuplicate: () => 'duplicate' })
     : LockInterceptor.on(key);
@@ -69,7 +76,7 @@ async function serve({ fastify, middleware, fields }: Platform, route: string, k
         new (await import('@nestjs/platform-fastify')).FastifyAdapter(fastify),
         options,
       )
-    : module.createNestApplication(options);
+    : module.createNestApplication(await adapterOf(isNode ? 'Node' : 'Express'), options);
   if (middleware) app.use((request: object, _: unknown, next: () => void) => (middleware(request), next()));
   await closeLater(app).listen(0, '127.0.0.1');
   const url = await app.getUrl();
@@ -79,13 +86,15 @@ async function serve({ fastify, middleware, fields }: Platform, route: string, k
 
 /** To save time, Fastify runs only on the newest Nest. */
 const available = <T extends Platform>(platforms: T[]): T[] =>
-  platforms.filter(({ fastify }) => !fastify || NEST_MAJOR >= 12);
+  platforms.filter(({ fastify, isNode }) => (!fastify && !isNode) || NEST_MAJOR >= 12);
 
 describe.each(
   available<Platform>([
     { name: 'Express' },
     { name: 'Express with pino-http', middleware: pinoHttp() },
     { name: 'Express with pino-http that logs no ID', middleware: pinoHttp(() => ({})) },
+    { name: 'Node', isNode: true },
+    { name: 'Node with pino-http', isNode: true, middleware: pinoHttp() },
     { name: 'Fastify', fastify: {} },
     { name: 'Fastify with pino-http', fastify: {}, middleware: pinoHttp() },
     { name: 'Fastify whose ID header is absent', fastify: { requestIdHeader: 'x-other' } },

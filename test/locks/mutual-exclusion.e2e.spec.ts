@@ -39,9 +39,9 @@ import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { Gate } from '../support/gate.js';
 import { guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 import { closeLater, serve } from '../support/apps/http-app.js';
+import { adapterOf, PLATFORMS } from '../support/apps/platforms.js';
 import { until } from '../support/until.js';
 
-declare const NEST_MAJOR: number;
 const HOLD = { holdUntil: 'request' } as const;
 const thrice = (call: () => Promise<unknown>) => Promise.all([1, 2, 3].map(call));
 
@@ -175,8 +175,7 @@ describe('the subscriber of a locked Observable', () => {
   });
 });
 
-// To save time, Fastify runs only on the newest Nest.
-describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s', (platform) => {
+describe.each(PLATFORMS)('on %s', (platform) => {
   async function start() {
     const probe = new ConcurrencyProbe();
     const timeout = new Subject<void>();
@@ -218,14 +217,7 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
       controllers: [Api],
     }).compile();
     const options = { logger: false, forceCloseConnections: true } as const;
-    const app = closeLater(
-      platform === 'Express'
-        ? module.createNestApplication(options)
-        : module.createNestApplication(
-            new (await import('@nestjs/platform-fastify')).FastifyAdapter(),
-            options,
-          ),
-    );
+    const app = closeLater(module.createNestApplication(await adapterOf(platform), options));
     await app.listen(0, '127.0.0.1');
     const url = await app.getUrl();
     const timeOut = async (path: string): Promise<void> => {

@@ -9,8 +9,10 @@ import { fieldOf, fieldsOf } from '../../common/reflection.js';
  */
 export function adoptCarriedTransactions([request, response]: readonly unknown[]): void {
   adoptManualTransactions(() => {
+    // On `@nestjs/platform-node`, `locals` is a getter.
+    const locals: unknown = Reflect.get(Object(response) as object, 'locals');
     // On Fastify, middleware sets its fields on the raw request.
-    const values = [request, fieldOf(request, 'raw'), fieldOf(response, 'locals')].flatMap(fieldsOf);
+    const values = [request, fieldOf(request, 'raw'), locals].flatMap(fieldsOf);
     // The client of a TypeORM query runner is its manager.
     return new Set([...values, ...values.map((value) => fieldOf(value, 'manager'))]);
   });

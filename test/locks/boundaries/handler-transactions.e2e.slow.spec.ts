@@ -10,6 +10,7 @@ import {
   Injectable,
   Param,
   Req,
+  Res,
   SetMetadata,
   type INestApplication,
   type INestApplicationContext,
@@ -34,6 +35,7 @@ import { Consumes, QueueModule, QueueService, type Message } from 'nestjs-interl
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { currentTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import { closeLater, serve } from '../../support/apps/http-app.js';
+import { adapterOf, NODE_PLATFORM, type Platform } from '../../support/apps/platforms.js';
 import { ManualCounter, PAIRS, type Session, type Work } from '../../support/apps/manual-counter.js';
 import { freePort } from '../../support/network/ports.js';
 import { until } from '../../support/until.js';
@@ -59,11 +61,9 @@ async function start(metadata: ModuleMetadata = {}): Promise<INestApplicationCon
   return closeLater(await Test.createTestingModule(withLocks(metadata)).compile()).init();
 }
 
-async function createOn(platform: string, metadata: ModuleMetadata): Promise<INestApplication> {
+async function createOn(platform: Platform, metadata: ModuleMetadata): Promise<INestApplication> {
   const module = await Test.createTestingModule(metadata).compile();
-  if (platform === 'Express') return closeLater(module.createNestApplication());
-  const { FastifyAdapter } = await import('@nestjs/platform-fastify');
-  return closeLater(module.createNestApplication(new FastifyAdapter()));
+  return closeLater(module.createNestApplication(await adapterOf(platform)));
 }
 
 async function expectBothUpdates(app: INestApplicationContext): Promise<void> {
@@ -215,22 +215,31 @@ describe.each(PAIRS)('%s', (_, first, second) => {
 describe('a transaction that is stored on the request before its handler', () => {
   type Request = IncomingMessage & { runner?: { manager: Session }; raw?: Request };
 
-  test.each([
-    ['a guard', 'Express'],
-    ['middleware', 'Express'],
-    ...(HAS_FASTIFY ? [['middleware', 'Fastify']] : []),
-  ])('keeps its lock if %s begins it on %s', async (place, platform) => {
-    const begin = async (request: Request): Promise<true> => {
+  type Response = { locals: Pick<Request, 'runner'> };
+  type Case = readonly [place: string, holder: string, platform: Platform];
+
+  test.each<Case>([
+    ...(['Express', ...NODE_PLATFORM] as const).flatMap((platform): Case[] => [
+      ['a guard', 'the request', platform],
+      ['middleware', 'the request', platform],
+      ['a guard', 'res.locals', platform],
+      ['middleware', 'res.locals', platform],
+    ]),
+    ...(HAS_FASTIFY ? [['middleware', 'the request', 'Fastify'] as const] : []),
+  ])('keeps its lock if %s puts it in %s on %s', async (place, holder, platform) => {
+    const holderOf = (request: Request, response: Response) =>
+      holder === 'res.locals' ? response.locals : (request.raw ?? request);
+    const begin = async (request: Request, response: Response): Promise<true> => {
       const session = await app.get(ManualCounter).beginInHelper();
       session.transaction.client = session;
-      request.runner = { manager: session };
+      holderOf(request, response).runner = { manager: session };
       return true;
     };
     @Controller()
     class Api extends UsesCounter {
       @Get()
-      async run(@Req() request: Request): Promise<void> {
-        const session = (request.raw ?? request).runner!.manager;
+      async run(@Req() request: Request, @Res({ passthrough: true }) response: Response): Promise<void> {
+        const session = holderOf(request, response).runner!.manager;
         await this.counter.add(session);
         await this.counter.add(session);
         await this.counter.commit(session);
@@ -238,8 +247,11 @@ describe('a transaction that is stored on the request before its handler', () =>
     }
     const app: INestApplication = await createOn(platform, withLocks({ controllers: [Api] }));
     if (place === 'middleware')
-      app.use((request: Request, _: unknown, next: () => void) => void begin(request).then(() => next()));
-    else app.useGlobalGuards({ canActivate: (context) => begin(context.switchToHttp().getRequest()) });
+      app.use(
+        (request: Request, response: Response, next: () => void) =>
+          void begin(request, response).then(() => next()),
+      );
+    else app.useGlobalGuards({ canActivate: (context) => begin(...context.getArgs<[Request, Response]>()) });
     await app.listen(0, '127.0.0.1');
     const url = await app.getUrl();
     await Promise.all([1, 2, 3].map(() => fetch(url).then((response) => response.text())));

@@ -37,19 +37,11 @@ export class Comparison {
     const plain = await (this.plain ??= observe(transport, PLAIN, this.plainCells));
     const broken = [...plain].find(([, { hang }]) => hang);
     if (broken) return [`${broken[0].name}: hangs in plain Nest until ${broken[1].hang}`];
-    const cells = this.cells.filter(
-      (cell) => (!cell.handler.isTimed || !setup.guards) && this.isSupported(setup, cell),
-    );
+    const cells = this.cells.filter((cell) => !cell.handler.isTimed || !setup.guards);
     if (cells.length === 0) throw new Error('No handler is selected.');
     return [...(await observe(transport, setup, cells))].flatMap(([cell, seen]) =>
       this.faultsOf(setup, cell, seen, plain).map((fault) => `${cell.name}: ${fault}`),
     );
-  }
-
-  /** Without the request hook, the module neither sees a client leave nor opens a scope, as the manual says. */
-  private isSupported({ guards, holdsUntilRequest }: Setup, { isIntercepted, departure }: Cell): boolean {
-    if (!this.transport.needsInterceptor || isIntercepted || !guards) return true;
-    return !holdsUntilRequest && departure !== 'method' && departure !== 'work';
   }
 
   private faultsOf(setup: Setup, cell: Cell, seen: Observation, plain: Observations): string[] {

@@ -26,6 +26,7 @@ import {
   LockUnavailableError,
 } from 'nestjs-interlock';
 import { closeLater } from '../../support/apps/http-app.js';
+import { adapterOf, PLATFORMS } from '../../support/apps/platforms.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 
 declare const NEST_MAJOR: number;
@@ -73,17 +74,12 @@ const named = (by: string, ...types: Type[]): Type<ExceptionFilter> =>
   filterOf(({ message }, send) => send({ by, message }), ...types);
 const CatchAll = named('catch-all');
 
-// To save time, Fastify runs only on the newest Nest.
-describe.each(NEST_MAJOR === 12 ? ['Express', 'Fastify'] : ['Express'])('on %s', (platform) => {
+describe.each(PLATFORMS)('on %s', (platform) => {
   async function start(filters: Type[], inMain: Type<ExceptionFilter>[] = []) {
     const providers = filters.map((useClass): Provider => ({ provide: APP_FILTER, useClass }));
     const root = { imports: [LockModule.forRoot()], controllers: [Api], providers };
     const module = await Test.createTestingModule(root).compile();
-    const app = closeLater(
-      platform === 'Express'
-        ? module.createNestApplication()
-        : module.createNestApplication(new (await import('@nestjs/platform-fastify')).FastifyAdapter()),
-    );
+    const app = closeLater(module.createNestApplication(await adapterOf(platform)));
     app.useGlobalFilters(...inMain.map((Filter) => new Filter(app.get(HttpAdapterHost))));
     await app.listen(0, '127.0.0.1');
     const post = async (path: string) => {

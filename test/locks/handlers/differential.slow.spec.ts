@@ -3,7 +3,7 @@
 import '@nestjs/core';
 import { GRPC } from './grpc.js';
 import { describeTransports } from './suite.js';
-import { EXPRESS, FASTIFY, GATEWAY, SSE, TCP } from './transports.js';
+import { EXPRESS, FASTIFY, GATEWAY, NODE, SSE, TCP } from './transports.js';
 
 declare const NEST_MAJOR: number;
 
@@ -11,5 +11,5 @@ declare const NEST_MAJOR: number;
 // ends in the event-loop turn before their replay, and Nest 11 if it ends before the handler starts.
 const grpc = GRPC.filter(({ features }) => NEST_MAJOR >= 12 || !features.includes('request stream'));
 
-// To save time, Fastify runs only on the newest Nest.
-describeTransports([EXPRESS, SSE, GATEWAY, ...TCP, ...grpc, ...(NEST_MAJOR >= 12 ? [FASTIFY] : [])]);
+// To save time, Fastify runs only on the newest Nest. Older versions have no Node adapter.
+describeTransports([EXPRESS, SSE, GATEWAY, ...TCP, ...grpc, ...(NEST_MAJOR >= 12 ? [FASTIFY, NODE] : [])]);

@@ -1,4 +1,5 @@
 /** The kinds of handler that are compared. Each says nothing about its outcome, which plain Nest decides. */
+import { EventEmitter, on } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { pipeline, Readable, type Duplex } from 'node:stream';
@@ -20,7 +21,7 @@ import {
   toArray,
 } from 'rxjs';
 import { root } from '../../../scripts/run.mjs';
-import type { Probe } from './probe.js';
+import { tenants, type Probe } from './probe.js';
 import type { Feature } from './transport.js';
 
 export interface Handler {
@@ -68,6 +69,26 @@ function endlessFile(): Readable {
   const file = new Readable({ read: () => undefined });
   file.push('first');
   return file;
+}
+
+async function* rows(probe: Probe): AsyncGenerator<object> {
+  for (const text of ['first', 'second']) {
+    await probe.pass('row');
+    probe.note(`${text} row for ${tenants.getStore()}`);
+    yield { text };
+  }
+}
+
+async function* failingRows(probe: Probe): AsyncGenerator<object> {
+  yield await Promise.reject(probe.failure(new ConflictException()));
+}
+
+/** Has one event, and then waits for ever. */
+function endlessEvents(): AsyncIterable<unknown> {
+  const emitter = new EventEmitter();
+  const events = on(emitter, 'event');
+  emitter.emit('event', 'first');
+  return events;
 }
 
 function countTicks(probe: Probe): Observable<unknown> {
@@ -211,6 +232,33 @@ const HTTP_RESULTS = all({ needs: ['http'] }, [
     name: 'returns an endless web stream',
     isEndless: true,
     run: () => new ReadableStream({ start: (source) => source.enqueue('first') }),
+  },
+  {
+    name: 'returns an endless web Response',
+    needs: ['streamed results'],
+    isEndless: true,
+    run: () => new Response(new ReadableStream({ start: (source) => source.enqueue(Buffer.from('first')) })),
+  },
+  { name: 'returns a generator', needs: ['streamed results'], run: (probe) => rows(probe) },
+  {
+    name: 'emits a generator',
+    needs: ['streamed results'],
+    isObservable: true,
+    run: (probe) => of(rows(probe)),
+  },
+  { name: 'returns a generator that throws', needs: ['streamed results'], run: failingRows },
+  {
+    name: 'returns an async iterable',
+    run: () => ({
+      total: 2,
+      [Symbol.asyncIterator]: () => Readable.from(['a ', 'ticket'])[Symbol.asyncIterator](),
+    }),
+  },
+  {
+    name: 'returns an endless async iterable',
+    needs: ['streamed results'],
+    isEndless: true,
+    run: endlessEvents,
   },
   { name: 'returns an endless file', isEndless: true, run: () => new StreamableFile(endlessFile()) },
   {

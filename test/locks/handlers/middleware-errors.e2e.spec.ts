@@ -2,8 +2,6 @@ import type { ServerResponse } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
 import { Catch, Module, type ExceptionFilter, type MiddlewareConsumer, type Type } from '@nestjs/common';
 import { APP_FILTER, BaseExceptionFilter } from '@nestjs/core';
-import { ExpressAdapter } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import {
   DelegatingLockExceptionFilter,
@@ -12,6 +10,7 @@ import {
   LockUnavailableError,
 } from 'nestjs-interlock';
 import { closeLater } from '../../support/apps/http-app.js';
+import { adapterOf, NODE_PLATFORM } from '../../support/apps/platforms.js';
 
 @Catch()
 class Replies extends BaseExceptionFilter {}
@@ -23,9 +22,9 @@ class Returns implements ExceptionFilter {
   }
 }
 
-describe.each(Object.entries({ Express: ExpressAdapter, Fastify: FastifyAdapter }))(
+describe.each(['Express', 'Fastify', ...NODE_PLATFORM] as const)(
   'a lock error in a middleware of %s',
-  (_platform, Adapter) => {
+  (platform) => {
     async function respond(
       filters: Type[],
       before?: (response: ServerResponse) => unknown,
@@ -44,7 +43,7 @@ describe.each(Object.entries({ Express: ExpressAdapter, Fastify: FastifyAdapter 
         }
       }
       const module = await Test.createTestingModule({ imports: [App] }).compile();
-      const app = closeLater(module.createNestApplication(new Adapter()));
+      const app = closeLater(module.createNestApplication(await adapterOf(platform)));
       await app.listen(0, '127.0.0.1');
       return fetch(`${await app.getUrl()}/seats`, { signal: AbortSignal.timeout(30_000) });
     }

@@ -17,7 +17,6 @@ export interface Setup {
   /** Whether the guards are written above Nest's own decorators. */
   readonly isAbove?: boolean;
   readonly isOnce?: boolean;
-  readonly holdsUntilRequest?: boolean;
 }
 
 const ONCE = { within: '1h', onDuplicate: 'throw' } as const;
@@ -42,7 +41,6 @@ export const SETUPS: readonly Setup[] = [
     name: "@Locked with holdUntil: 'request'",
     module: strict,
     guards: [(key) => Locked(key, { holdUntil: 'request' })],
-    holdsUntilRequest: true,
   },
   { name: '@Locked above @OncePerKey', module: {}, guards: [once, locked], isOnce: true },
   { name: '@OncePerKey above @Locked', module: strict, guards: [locked, once], isOnce: true },

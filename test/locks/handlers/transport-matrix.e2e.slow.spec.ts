@@ -9,8 +9,8 @@ import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { lastValueFrom } from 'rxjs';
 import { LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
-import { interceptIfRequired } from '../../support/apps/gateways.js';
 import { closeLater } from '../../support/apps/http-app.js';
+import { adapterOf, PLATFORMS, type Platform } from '../../support/apps/platforms.js';
 import { expectedOf, hostOf, Rival, SHAPES } from '../../support/apps/lock-shapes.js';
 import { freePort } from '../../support/network/ports.js';
 import { variants } from '../../support/variants.js';
@@ -43,21 +43,13 @@ async function rpcClient(module: TestingModule) {
   return client;
 }
 
+const httpCarrier = (platform: Platform): Carrier => ({
+  decorator: Get(),
+  send: async (module) => get(module.createNestApplication(await adapterOf(platform), OPTIONS)),
+});
+
 const CARRIERS: Record<string, Carrier> = {
-  Express: { decorator: Get(), send: (module) => get(module.createNestApplication(OPTIONS)) },
-  // To save time, Fastify runs only on the newest Nest.
-  ...(NEST_MAJOR === 12 && {
-    Fastify: {
-      decorator: Get(),
-      send: async (module) =>
-        get(
-          module.createNestApplication(
-            new (await import('@nestjs/platform-fastify')).FastifyAdapter(),
-            OPTIONS,
-          ),
-        ),
-    },
-  }),
+  ...Object.fromEntries(PLATFORMS.map((platform) => [platform, httpCarrier(platform)])),
   '@MessagePattern': {
     decorator: MessagePattern('run'),
     send: async (module) => lastValueFrom((await rpcClient(module)).send<unknown>('run', {})),
@@ -99,8 +91,6 @@ describe.each(Object.entries(CARRIERS).map(([name, carrier], index) => ({ name, 
         const rival = new Rival();
         const host: Type = hostOf(shape, rival, scope, [carrier.decorator]);
         (carrier.isGateway ? WebSocketGateway() : Controller({ scope }))(host);
-        if (carrier.isGateway && shape.interceptors.length === 0 && shape.handler !== 'Locked')
-          interceptIfRequired(host);
         const module = await Test.createTestingModule({
           imports: [LockModule.forRoot({ strict })],
           [carrier.isGateway ? 'providers' : 'controllers']: [host],

@@ -3,7 +3,15 @@ import type { ModuleMetadata, Type } from '@nestjs/common';
 import type { TestingModule } from '@nestjs/testing';
 
 /** An ability that some handlers need. `empty`: Nest ends a call whose Observable has no value, or only undefined. */
-export type Feature = 'results' | 'empty' | 'http' | 'express' | 'values' | 'request stream' | 'raw call';
+export type Feature =
+  | 'results'
+  | 'empty'
+  | 'http'
+  | 'streamed results'
+  | 'express'
+  | 'values'
+  | 'request stream'
+  | 'raw call';
 
 export interface Call {
   /** Resolves with all that the client has observed. Never rejects. */
@@ -23,8 +31,6 @@ export interface Transport {
   readonly features: readonly Feature[];
   /** Whether its handlers are declared as response streams, which end with their client. */
   readonly isStreaming?: boolean;
-  /** Whether Nest bypasses the request hook for a handler without an interceptor. */
-  readonly needsInterceptor?: boolean;
   /** Selects the client's input as the first parameter. */
   readonly input?: ParameterDecorator;
   route(name: string): MethodDecorator;

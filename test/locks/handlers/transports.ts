@@ -24,11 +24,18 @@ import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websock
 import { endWith, lastValueFrom, materialize, toArray } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Gate } from '../../support/gate.js';
-import { GATEWAYS_NEED_INTERCEPTOR } from '../../support/apps/gateways.js';
+import { adapterOf, IS_NEWEST_NEST, type Platform } from '../../support/apps/platforms.js';
 import { freePort } from '../../support/network/ports.js';
-import { INPUT, type Call, type Server, type Transport } from './transport.js';
+import { INPUT, type Call, type Feature, type Server, type Transport } from './transport.js';
 
 const OPTIONS = { logger: false, forceCloseConnections: true } as const;
+
+const HTTP: readonly Feature[] = [
+  'results',
+  'empty',
+  'http',
+  ...(IS_NEWEST_NEST ? (['streamed results'] as const) : []),
+];
 
 export function controller(host: Type): ModuleMetadata {
   Controller()(host);
@@ -65,7 +72,7 @@ async function serveHttp(app: INestApplication, method = 'POST'): Promise<Server
 
 export const EXPRESS: Transport = {
   name: 'Express',
-  features: ['results', 'empty', 'http', 'express'],
+  features: [...HTTP, 'express'],
   input: Body(),
   route: Post,
   declare: controller,
@@ -74,15 +81,15 @@ export const EXPRESS: Transport = {
     (response.raw ?? response).destroyed,
 };
 
-export const FASTIFY: Transport = {
+const httpOn = (name: Platform): Transport => ({
   ...EXPRESS,
-  name: 'Fastify',
-  features: ['results', 'empty', 'http'],
-  async start(module) {
-    const { FastifyAdapter } = await import('@nestjs/platform-fastify');
-    return serveHttp(module.createNestApplication(new FastifyAdapter(), OPTIONS));
-  },
-};
+  name,
+  features: HTTP,
+  start: async (module) => serveHttp(module.createNestApplication(await adapterOf(name), OPTIONS)),
+});
+
+export const FASTIFY = httpOn('Fastify');
+export const NODE = httpOn('Node');
 
 export const SSE: Transport = {
   ...EXPRESS,
@@ -122,7 +129,6 @@ function gatewayCall(url: string, event: string): Call {
 export const GATEWAY: Transport = {
   name: 'a gateway',
   features: ['results', 'empty', 'values'],
-  needsInterceptor: GATEWAYS_NEED_INTERCEPTOR,
   input: MessageBody(),
   route: SubscribeMessage,
   declare: (host) => (WebSocketGateway()(host), { providers: [host] }),

@@ -2,8 +2,6 @@
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Body, Controller, HttpCode, Logger, Post, Res, UseInterceptors } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ExpressAdapter } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import {
   Locked,
   LockInterceptor,
@@ -15,6 +13,7 @@ import {
 } from 'nestjs-interlock';
 import { faulty } from 'nestjs-interlock/testing';
 import { closeLater } from '../../support/apps/http-app.js';
+import { adapterOf, PLATFORMS } from '../../support/apps/platforms.js';
 import { until } from '../../support/gate.js';
 
 interface Response {
@@ -69,16 +68,13 @@ class Webhooks {
 beforeEach(() => void (status = 200));
 afterEach(() => void jest.restoreAllMocks());
 
-describe.each([
-  ['Express', ExpressAdapter],
-  ['Fastify', FastifyAdapter],
-])('on %s', (_name, Adapter) => {
+describe.each(PLATFORMS)('on %s', (platform) => {
   async function start() {
     const backend = faulty(memory());
     const imports = [LockModule.forRoot({ strict: true, backend, wait: '1m' })];
     const root = { module: class App {}, imports, controllers: [Webhooks] };
     const settings = { logger: false, abortOnError: false, forceCloseConnections: true } as const;
-    const app = closeLater(await NestFactory.create(root, new Adapter(), settings));
+    const app = closeLater(await NestFactory.create(root, await adapterOf(platform), settings));
     await app.listen(0, '127.0.0.1');
     const url = await app.getUrl();
     const post = async (path: string, signal = AbortSignal.timeout(HANG_MS)): Promise<[number, string]> => {

@@ -28,6 +28,11 @@ async function* chunks(fails: boolean): AsyncGenerator<string> {
   yield 'done';
 }
 
+async function* laterChunks(fails: boolean): AsyncGenerator<string> {
+  yield 'begun';
+  yield* chunks(fails);
+}
+
 const ON_HTTP: readonly Way[] = [
   { name: 'sends a 500', parameters: own, run: send },
   {
@@ -68,7 +73,23 @@ const SINCE_NEST_12: readonly Way[] = [
     name: 'returns a web Response with a 500',
     run: (fails) => new Response('sent', { status: statusOf(fails) }),
   },
-  { name: 'is a generator that throws', needsInterceptor: true, run: chunks },
+  { name: 'returns a generator that throws', run: chunks },
+  { name: 'returns a generator that throws after a chunk', run: laterChunks },
+  {
+    name: 'returns a generator whose value cannot be sent',
+    async *run(fails) {
+      yield { amount: fails ? 1n : 1 };
+    },
+  },
+  {
+    name: 'returns an async iterable that throws',
+    run: (fails) => ({ [Symbol.asyncIterator]: () => laterChunks(fails) }),
+  },
+  {
+    name: 'returns a web Response whose body fails',
+    run: (fails) =>
+      new Response(ReadableStream.from(laterChunks(fails)).pipeThrough(new TextEncoderStream())),
+  },
 ];
 
 const ON_EXPRESS: readonly Way[] = [
@@ -103,7 +124,7 @@ for (const carrier of HTTP)
     ...EVERYWHERE,
     ...ON_HTTP,
     ...(NEST_MAJOR >= 12 ? SINCE_NEST_12 : []),
-    ...(carrier === EXPRESS ? ON_EXPRESS : ON_FASTIFY),
+    ...(carrier.name === 'Fastify' ? ON_FASTIFY : ON_EXPRESS),
   ]);
 for (const carrier of [MESSAGE, EVENT, GATEWAY]) describeFailures(carrier, EVERYWHERE);
 

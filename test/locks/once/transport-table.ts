@@ -20,8 +20,6 @@ export interface Way extends Omit<Handler, 'run'> {
   readonly inner?: NestInterceptor;
   /** Whether the client may see a success although the work has failed. */
   readonly isHidden?: true;
-  /** `@OncePerKey` refuses such a method. */
-  readonly needsInterceptor?: true;
 }
 
 export const log = recordLog();
@@ -81,37 +79,33 @@ async function sendDuplicate({ client, locks }: { client: Client; locks: LockSer
 const SAMPLE_STEP = 3;
 let columns = 0;
 
-function cellsOf(ways: readonly Way[], kind: string): Way[] {
-  const cells = ways.filter((way) => kind === 'interceptor' || !way.needsInterceptor);
+function cellsOf(cells: readonly Way[]): Way[] {
   const offset = columns++ % Math.min(SAMPLE_STEP, cells.length);
   return cells.filter((_, row) => !IS_SAMPLED || row % SAMPLE_STEP === offset);
 }
 
 export function describeFailures(carrier: Carrier, ways: readonly Way[]): void {
-  describe.each(GUARDS)(
-    `on ${carrier.name}, with the $kind, a retry runs after a handler`,
-    ({ kind, guard }) => {
-      test.each(cellsOf(ways, kind))('$name', async (way) => {
-        let fails = true;
-        const app = await serveHandler(carrier, { ...way, run: (...args) => way.run(fails, ...args) }, [
-          guard({ within: '1h', onDuplicate: 'skip' }),
-          UseInterceptors(...(way.inner ? [way.inner] : [])),
-        ]);
-        const first = await app.client.send();
-        if (!way.isHidden) expect(first).not.toBe(true);
-        await until(() => app.calls.count === 1, 'the handler runs');
-        expect(await outcomeOf(app.locks)).toBe('free');
+  describe.each(GUARDS)(`on ${carrier.name}, with the $kind, a retry runs after a handler`, ({ guard }) => {
+    test.each(cellsOf(ways))('$name', async (way) => {
+      let fails = true;
+      const app = await serveHandler(carrier, { ...way, run: (...args) => way.run(fails, ...args) }, [
+        guard({ within: '1h', onDuplicate: 'skip' }),
+        UseInterceptors(...(way.inner ? [way.inner] : [])),
+      ]);
+      const first = await app.client.send();
+      if (!way.isHidden) expect(first).not.toBe(true);
+      await until(() => app.calls.count === 1, 'the handler runs');
+      expect(await outcomeOf(app.locks)).toBe('free');
 
-        fails = false;
-        expect(await app.client.send()).not.toBe(false);
-        await until(() => app.calls.count === 2, 'the retry runs');
-        expect(await outcomeOf(app.locks)).toBe('done');
+      fails = false;
+      expect(await app.client.send()).not.toBe(false);
+      await until(() => app.calls.count === 2, 'the retry runs');
+      expect(await outcomeOf(app.locks)).toBe('done');
 
-        await sendDuplicate(app);
-        expect([app.calls.count, log.warn]).toEqual([2, []]);
-      });
-    },
-  );
+      await sendDuplicate(app);
+      expect([app.calls.count, log.warn]).toEqual([2, []]);
+    });
+  });
 }
 
 /** @param expects whether a client expects a result: always, if the handler returns one, or never */

@@ -11,11 +11,9 @@ import { lastValueFrom, Observable } from 'rxjs';
 import { LockModule, LockService, memory, MemoryServer, type LockModuleOptions } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { WebSocket } from 'ws';
-import { interceptIfRequired } from '../../support/apps/gateways.js';
 import { closeLater } from '../../support/apps/http-app.js';
+import { adapterOf, PLATFORMS } from '../../support/apps/platforms.js';
 import { freePort } from '../../support/network/ports.js';
-
-declare const NEST_MAJOR: number;
 
 export interface Client {
   /** Resolves with whether the client saw a success; undefined on a transport that need not reply. */
@@ -125,17 +123,11 @@ export const EXPRESS: Carrier = {
   connect: (module) => httpClient(module.createNestApplication(OPTIONS)),
 };
 
-const FASTIFY: Carrier = {
+export const HTTP = PLATFORMS.map((name): Carrier => ({
   ...EXPRESS,
-  name: 'Fastify',
-  async connect(module) {
-    const { FastifyAdapter } = await import('@nestjs/platform-fastify');
-    return httpClient(module.createNestApplication(new FastifyAdapter(), OPTIONS));
-  },
-};
-
-/** To save time, Fastify runs only on the newest Nest. */
-export const HTTP = NEST_MAJOR === 12 ? [EXPRESS, FASTIFY] : [EXPRESS];
+  name,
+  connect: async (module) => httpClient(module.createNestApplication(await adapterOf(name), OPTIONS)),
+}));
 
 export const MESSAGE: Carrier = {
   name: '@MessagePattern',
@@ -166,7 +158,7 @@ export const EVENT: Carrier = {
 export const GATEWAY: Carrier = {
   name: 'a gateway',
   decorator: SubscribeMessage('run'),
-  declare: (host) => (WebSocketGateway()(host), interceptIfRequired(host), { providers: [host] }),
+  declare: (host) => (WebSocketGateway()(host), { providers: [host] }),
   async connect(module) {
     const app = module.createNestApplication(OPTIONS);
     const server = await listen(app.useWebSocketAdapter(new WsAdapter(app)));

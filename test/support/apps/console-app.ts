@@ -8,12 +8,9 @@ import {
 import { Test } from '@nestjs/testing';
 import { LockConsoleModule, type ConsoleExtras, type ConsoleOptions } from 'nestjs-interlock/console';
 import { closeLater } from './http-app.js';
+import { adapterOf, type Platform } from './platforms.js';
 
-declare const NEST_MAJOR: number;
-
-export type Platform = 'Express' | 'Fastify';
-/** To save time, Fastify runs only on the newest Nest. */
-export const PLATFORMS: readonly Platform[] = NEST_MAJOR >= 12 ? ['Express', 'Fastify'] : ['Express'];
+export { PLATFORMS, type Platform } from './platforms.js';
 
 /** Admits any request that names a user, and stores that user on it. */
 @Injectable()
@@ -58,11 +55,7 @@ export async function consoleApp(
     ...rest,
   }).compile();
   const quiet = { logger: false } as const;
-  const app = closeLater<INestApplication>(
-    platform === 'Express'
-      ? module.createNestApplication(quiet)
-      : module.createNestApplication(new (await import('@nestjs/platform-fastify')).FastifyAdapter(), quiet),
-  );
+  const app = closeLater<INestApplication>(module.createNestApplication(await adapterOf(platform), quiet));
   await prepare(app);
   await app.listen(0, '127.0.0.1');
   const url = (await app.getUrl()) + path;
