@@ -10,4 +10,11 @@ export default {
   excluded: [],
   // these only let its programs compile against the public declarations
   replacements: previous.replacements,
+  changes: [
+    {
+      file: 'locks/handlers/unobserved-gateways.*',
+      titles: ['needs an interceptor from @nestjs/websockets 12.8 on'],
+      note: 'A gateway handler no longer needs an interceptor',
+    },
+  ],
 };
