@@ -4,7 +4,13 @@ import { ApplicationStores } from '../../common/async/application-stores.js';
 import { detached } from '../../core/context/scope-storage.js';
 import type { HandlerCall } from '../../nest/requests/handler-call.js';
 import { isClosed, rawResponseOf } from '../../nest/requests/handler-response.js';
-import { endByError, failedByGuard, type StreamEnd, type StreamSource } from './stream-source.js';
+import {
+  endByError,
+  failedByGuard,
+  type OnStreamEnd,
+  type StreamEnd,
+  type StreamSource,
+} from './stream-source.js';
 
 type Step = (...args: unknown[]) => unknown;
 
@@ -21,7 +27,7 @@ export class IterableSource implements StreamSource {
   /** The async context of the lock, which differs from the reader's. */
   private readonly inScope = new AsyncResource('nestjs-interlock.iterable');
   private readonly restorers: (() => void)[] = [];
-  private listener: { onDemand(): void; onEnd(end: StreamEnd): void } | undefined;
+  private listener: { onDemand(): void; onEnd: OnStreamEnd } | undefined;
   private iterator: object | undefined;
   /** The iterator's `return`, without the wrapper. */
   private close: Step | undefined;
@@ -51,7 +57,11 @@ export class IterableSource implements StreamSource {
     return !this.isRead && isGenerator(this.route.method);
   }
 
-  follow(onDemand: () => void, onEnd: (end: StreamEnd) => void): () => void {
+  get isUnreadGenerator(): boolean {
+    return !this.isRead && isGenerator(this.stream);
+  }
+
+  follow(onDemand: () => void, onEnd: OnStreamEnd): () => void {
     const { stream } = this;
     this.listener = { onDemand, onEnd };
     // An interceptor may call `next` of a generator directly. Any other iterable is followed through its iterator,
@@ -100,7 +110,7 @@ export class IterableSource implements StreamSource {
       result = await this.track(run);
     } catch (error) {
       // Node stops an iterator by throwing the reader's error into it.
-      this.end(name === 'throw' ? endByError(error) : 'failed');
+      this.end(name === 'throw' ? endByError(error) : 'failed', error);
       throw error;
     }
     if (name === 'return') this.end('left');
@@ -116,9 +126,10 @@ export class IterableSource implements StreamSource {
   }
 
   /** After a failure of its own, {@link fail} reports the end. */
-  private end(end: StreamEnd): void {
-    if (!this.failure)
-      this.listener?.onEnd(this.iterator && failedByGuard.has(this.iterator) ? 'failed' : end);
+  private end(end: StreamEnd, error?: unknown): void {
+    if (this.failure) return;
+    if (this.iterator && failedByGuard.has(this.iterator)) this.listener?.onEnd('failed');
+    else this.listener?.onEnd(end, error);
   }
 
   private async track(run: () => unknown): Promise<unknown> {

@@ -14,6 +14,8 @@ import {
 /** `left`: the reader has stopped before the end. */
 export type StreamEnd = 'complete' | 'left' | 'failed';
 
+export type OnStreamEnd = (end: StreamEnd, error?: unknown) => void;
+
 /** A result whose work runs while it is being read. */
 export interface StreamSource {
   readonly stream: object;
@@ -27,13 +29,17 @@ export interface StreamSource {
   readonly failsOnLoss: boolean;
   /** True while no code of the handler has run, so that its work cannot be done. */
   readonly isUnstarted?: boolean;
+  /** True for a generator whose body has not begun. */
+  readonly isUnreadGenerator?: boolean;
+  /** Whether its producer may stay open after `fail`, as a branch of `tee()` does while the other one is open. */
+  readonly mayStayOpen?: boolean;
   /**
    * Makes the producer run in the current async context, and returns a function that ends the observation.
    *
    * @param onDemand called whenever the producer is asked for more
    * @param onEnd called when the producer has closed
    */
-  follow(onDemand: () => void, onEnd: (end: StreamEnd) => void): () => void;
+  follow(onDemand: () => void, onEnd: OnStreamEnd): () => void;
   /** Fails it for its reader without causing an unhandled error, and closes its producer. */
   fail(reason: Error): void;
 }
@@ -65,12 +71,12 @@ export function streamSourceOf(result: unknown): StreamSource | undefined {
 function followStream(
   stream: Readable | ReadableStream,
   onDemand: () => void,
-  onEnd: (end: StreamEnd) => void,
+  onEnd: OnStreamEnd,
 ): () => void {
   bindProducer(stream, onDemand);
   // `error: false` leaves unhandled errors unhandled; Node accepts web streams too, although its types do not
   return finished(stream as Readable, { error: false, writable: false }, (error) =>
-    onEnd(error ? endByError(error) : 'complete'),
+    onEnd(error ? endByError(error) : 'complete', error),
   );
 }
 
@@ -102,7 +108,7 @@ class NodeStreamSource implements StreamSource {
     return this.stream.readableLength;
   }
 
-  follow(onDemand: () => void, onEnd: (end: StreamEnd) => void): () => void {
+  follow(onDemand: () => void, onEnd: OnStreamEnd): () => void {
     return followStream(this.stream, onDemand, onEnd);
   }
 
@@ -119,11 +125,12 @@ class NodeStreamSource implements StreamSource {
 
 class WebStreamSource implements StreamSource {
   readonly failsOnLoss = false;
+  readonly mayStayOpen = true;
   readonly isProducing = true;
   readonly bufferedLength = 0;
   /** The stream fails at once, but its producer may take longer to close. */
   private isFailing = false;
-  private onEnd: ((end: StreamEnd) => void) | undefined;
+  private onEnd: OnStreamEnd | undefined;
 
   constructor(readonly stream: ReadableStream) {}
 
@@ -135,10 +142,12 @@ class WebStreamSource implements StreamSource {
     return !this.isFailing && awaitsReader(this.stream);
   }
 
-  follow(onDemand: () => void, onEnd: (end: StreamEnd) => void): () => void {
+  follow(onDemand: () => void, onEnd: OnStreamEnd): () => void {
     this.onEnd = onEnd;
-    return followStream(this.stream, onDemand, (end) => {
-      if (!this.isFailing) onEnd(failedByGuard.has(this.stream) ? 'failed' : end);
+    return followStream(this.stream, onDemand, (end, error) => {
+      if (this.isFailing) return;
+      if (failedByGuard.has(this.stream)) onEnd('failed');
+      else onEnd(end, error);
     });
   }
 

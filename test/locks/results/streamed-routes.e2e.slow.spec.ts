@@ -338,7 +338,69 @@ if (IS_NEWEST_NEST) {
     },
   );
 
+  describe('a Response', () => {
+    test('that is a clone releases its lock if its client stalls, although the original is still open', async () => {
+      const original = responseOf(new Work(true));
+      const { request, clock, isFree } = await start(() => original.clone(), [locked()]);
+      const response = (await request()).on('error', () => undefined);
+      await until(() => clock.advance(1_000).then(isFree));
+      expect(log.warn).toEqual([expect.stringContaining('Chat.answer has not been read')]);
+      response.destroy();
+    });
+
+    test.each([locked, lockInterceptor])(
+      "is not sent with onLost: 'throw' if the lock was lost before it was returned",
+      async (guard) => {
+        const run = async (): Promise<Response> => {
+          await app.locks.forceRelease('k');
+          await app.clock.settle();
+          return Response.json('answer');
+        };
+        const app: Awaited<ReturnType<typeof start>> = await start(run, [guard({ onLost: 'throw' })]);
+        expect((await app.request()).statusCode).toBe(500);
+      },
+    );
+  });
+
+  describe.each(RESULTS)('once-per-key work that aborts $result', ({ create }) => {
+    test.each([
+      { when: 'after its client has left', hasLeft: true, state: 'done' },
+      { when: 'while its client is reading', hasLeft: false, state: 'free' },
+    ])('is $state if it does so $when', async ({ hasLeft, state }) => {
+      const work = new Work();
+      const closed = new Gate();
+      const watchClose = intercepted((context, next) => {
+        context
+          .switchToHttp()
+          .getResponse<Readable>()
+          .on('close', () => closed.open());
+        return next.handle();
+      });
+      // As with fetch(url, { signal }), the pending read fails.
+      const abort = new Gate();
+      const aborted = abort.opened.then(() => Promise.reject(new DOMException('aborted', 'AbortError')));
+      Object.defineProperty(work.gate, 'opened', { value: aborted });
+      const app = await start(() => create(work), [watchClose, OncePerKey('k', ONCE)]);
+      const response = (await app.request()).on('error', () => undefined).resume();
+      await turns();
+      if (hasLeft) await Promise.all([response.destroy(), closed.opened]);
+      abort.open();
+      await until(app.isFree);
+      expect(await app.onceState()).toBe(state);
+    });
+  });
+
   describe('a generator', () => {
+    test('that an ordinary method returns is logged if its key is done before it has started', async () => {
+      const { url, isFree, onceState } = await start(() => new Work().chunks(), [OncePerKey('k', ONCE)]);
+      await fetch(url, { method: 'HEAD' });
+      await until(isFree);
+      expect([await onceState(), log.warn]).toEqual([
+        'done',
+        [expect.stringContaining('The generator returned by Chat.answer was never started')],
+      ]);
+    });
+
     test('keeps its lock after its client has left, until its running step has ended', async () => {
       const work = new Work();
       const { request, clock, isFree } = await start(() => work.chunks(), [locked()]);
@@ -458,21 +520,18 @@ if (IS_NEWEST_NEST) {
       return log.warn.filter((line) => !line.includes('was called directly'));
     }
 
-    test.each([responseOf, (work: Work) => new Cursor(work)])(
-      'warns once of a streamed result',
-      async (create) => {
-        expect(await warningsOf(() => create(finishedWork()))).toEqual([
-          expect.stringContaining(
-            `Chat.answer returned a stream, which is read outside the guarantee of ${name}`,
-          ),
-        ]);
-      },
-    );
+    test('warns once of a streamed iterable', async () => {
+      expect(await warningsOf(() => new Cursor(finishedWork()))).toEqual([
+        expect.stringContaining(
+          `Chat.answer returned a stream, which is read outside the guarantee of ${name}`,
+        ),
+      ]);
+    });
 
-    test('does not warn of JSON, an empty Response, or a Response that Nest does not get', async () => {
+    test('does not warn of JSON, a Response, or an iterable that Nest does not get', async () => {
       expect(await warningsOf(() => ({ text: 'answer' }))).toEqual([]);
-      expect(await warningsOf(() => new Response(null))).toEqual([]);
-      expect(await warningsOf(() => responseOf(finishedWork()), true)).toEqual([]);
+      expect(await warningsOf(() => Response.json('answer'))).toEqual([]);
+      expect(await warningsOf(() => new Cursor(finishedWork()), true)).toEqual([]);
     });
   });
 }
