@@ -383,7 +383,10 @@ if (IS_NEWEST_NEST) {
       const app = await start(() => create(work), [watchClose, OncePerKey('k', ONCE)]);
       const response = (await app.request()).on('error', () => undefined).resume();
       await turns();
-      if (hasLeft) await Promise.all([response.destroy(), closed.opened]);
+      if (hasLeft) {
+        response.destroy();
+        await closed.opened;
+      }
       abort.open();
       await until(app.isFree);
       expect(await app.onceState()).toBe(state);
