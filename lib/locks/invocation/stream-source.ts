@@ -31,8 +31,6 @@ export interface StreamSource {
   readonly isUnstarted?: boolean;
   /** True for a generator whose body has not begun. */
   readonly isUnreadGenerator?: boolean;
-  /** Whether its producer may stay open after `fail`, as a branch of `tee()` does while the other one is open. */
-  readonly mayStayOpen?: boolean;
   /**
    * Makes the producer run in the current async context, and returns a function that ends the observation.
    *
@@ -125,7 +123,6 @@ class NodeStreamSource implements StreamSource {
 
 class WebStreamSource implements StreamSource {
   readonly failsOnLoss = false;
-  readonly mayStayOpen = true;
   readonly isProducing = true;
   readonly bufferedLength = 0;
   /** The stream fails at once, but its producer may take longer to close. */

@@ -107,6 +107,15 @@ const RESULTS = [
 const intercepted = (interceptor: NestInterceptor['intercept']) =>
   UseInterceptors({ intercept: interceptor });
 const envelope = intercepted((_, next) => next.handle().pipe(map((data: unknown) => ({ data }))));
+/** Opens the gate when the response closes. */
+const onClose = (closed: Gate) =>
+  intercepted((context, next) => {
+    context
+      .switchToHttp()
+      .getResponse<Readable>()
+      .on('close', () => closed.open());
+    return next.handle();
+  });
 const locked = (options?: LockedOptions) => Locked('k', options);
 const lockInterceptor = (options?: LockedOptions) => UseInterceptors(LockInterceptor.on('k', options));
 const onceInterceptor = () => UseInterceptors(OncePerKeyInterceptor.on('k', ONCE));
@@ -237,6 +246,20 @@ describe.each(RESULTS.filter(({ result }) => result !== 'a generator'))(
   },
 );
 
+test('a web stream of a service keeps its lock until its cleanup has ended, however long that takes', async () => {
+  const cleanup = new Gate();
+  const { chat, clock, isFree } = await start(
+    () => new ReadableStream({ pull: (stream) => stream.enqueue('row'), cancel: () => cleanup.opened }),
+    [locked({ atMost: '2s' })],
+  );
+  await ((await chat.answer()) as ReadableStream).getReader().read();
+  await turns();
+  await clock.advance(6 * TTL_MS);
+  expect(isFree()).toBe(false);
+  cleanup.open();
+  await until(isFree);
+});
+
 if (!IS_NEWEST_NEST)
   describe('on a Nest that does not stream results', () => {
     test.each([locked, lockInterceptor])('a Response keeps no lock', async (guard) => {
@@ -351,13 +374,16 @@ if (IS_NEWEST_NEST) {
     test.each([locked, lockInterceptor])(
       "is not sent with onLost: 'throw' if the lock was lost before it was returned",
       async (guard) => {
+        let producer: ReadableStreamDefaultController | undefined;
         const run = async (): Promise<Response> => {
           await app.locks.forceRelease('k');
           await app.clock.settle();
-          return Response.json('answer');
+          return new Response(new ReadableStream({ start: (stream) => void (producer = stream) }));
         };
         const app: Awaited<ReturnType<typeof start>> = await start(run, [guard({ onLost: 'throw' })]);
         expect((await app.request()).statusCode).toBe(500);
+        // A timer or listener that still feeds the stream would end the process with this error.
+        expect(() => producer?.enqueue('late')).not.toThrow();
       },
     );
   });
@@ -369,18 +395,11 @@ if (IS_NEWEST_NEST) {
     ])('is $state if it does so $when', async ({ hasLeft, state }) => {
       const work = new Work();
       const closed = new Gate();
-      const watchClose = intercepted((context, next) => {
-        context
-          .switchToHttp()
-          .getResponse<Readable>()
-          .on('close', () => closed.open());
-        return next.handle();
-      });
       // As with fetch(url, { signal }), the pending read fails.
       const abort = new Gate();
       const aborted = abort.opened.then(() => Promise.reject(new DOMException('aborted', 'AbortError')));
       Object.defineProperty(work.gate, 'opened', { value: aborted });
-      const app = await start(() => create(work), [watchClose, OncePerKey('k', ONCE)]);
+      const app = await start(() => create(work), [onClose(closed), OncePerKey('k', ONCE)]);
       const response = (await app.request()).on('error', () => undefined).resume();
       await turns();
       if (hasLeft) {
@@ -394,14 +413,28 @@ if (IS_NEWEST_NEST) {
   });
 
   describe('a generator', () => {
-    test('that an ordinary method returns is logged if its key is done before it has started', async () => {
-      const { url, isFree, onceState } = await start(() => new Work().chunks(), [OncePerKey('k', ONCE)]);
-      await fetch(url, { method: 'HEAD' });
-      await until(isFree);
+    test('that an ordinary method returns is logged if its key is done although its client left first', async () => {
+      const [entered, closed] = [new Gate(), new Gate()];
+      const run = async () => (entered.open(), await closed.opened, new Work().chunks());
+      const { url, isFree, onceState, clock } = await start(run, [onClose(closed), OncePerKey('k', ONCE)]);
+      const request = get(url, { agent: false }).on('error', () => undefined);
+      await entered.opened;
+      request.destroy();
+      await until(() => clock.advance(500).then(isFree));
       expect([await onceState(), log.warn]).toEqual([
         'done',
-        [expect.stringContaining('The generator returned by Chat.answer was never started')],
+        [expect.stringContaining('left before Nest had read the generator of Chat.answer')],
       ]);
+    });
+
+    test('that an outer interceptor reads is not logged', async () => {
+      const collect = intercepted((_, next) =>
+        next.handle().pipe(mergeMap((chunks: Readable) => text(chunks))),
+      );
+      const app = await start(() => finishedWork().chunks(), [collect, onceInterceptor()]);
+      expect(await text(await app.request())).toBe('one, two');
+      await until(() => app.clock.advance(500).then(app.isFree));
+      expect(log.warn).toEqual([]);
     });
 
     test('keeps its lock after its client has left, until its running step has ended', async () => {
