@@ -31,6 +31,7 @@ export class LockEventLogger implements EventLog {
   private readonly pendingCleanups = new Set<string>();
   /** When each warning was last logged, oldest first. */
   private readonly lastLogged = new Map<string, number>();
+  private isClosed = false;
 
   constructor(
     private readonly clock: Clock,
@@ -134,6 +135,7 @@ export class LockEventLogger implements EventLog {
   }
 
   close(): void {
+    this.isClosed = true;
     this.losses.close();
     this.contention.close();
     this.messages.close();
@@ -161,6 +163,8 @@ export class LockEventLogger implements EventLog {
         `The lock server has not confirmed that the call of ${site} for ${quote(key)} is done. That is being retried; until then, another instance may repeat its work.`,
       ),
     );
+    // The process may exit before a summary is due.
+    if (this.isClosed) this.markers.flush();
   }
 
   private writeError(error: Error): void {
