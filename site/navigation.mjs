@@ -1,16 +1,11 @@
-/** Derives the navigation from the folders of `docs`, so that a new page or folder appears by itself. */
+/** Derives the navigation from the front page of the manual, and from the folders of the contributors' pages. */
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { root } from '../scripts/run.mjs';
 import { API_SIDEBARS, PAGES } from './folders.mjs';
 import { pagesIn, sitePathOf } from './pages.mjs';
 
-/** The first sections. Any other folder follows, collapsed. */
-const MAIN_FOLDERS = ['docs', 'docs/guides', 'docs/backends', 'docs/operations', 'docs/reference'];
-const TITLES = new Map([
-  ['docs', 'Introduction'],
-  ['docs/adr', 'Design decisions'],
-]);
+const FRONT_PAGE = 'docs/README.md';
 
 const read = (/** @type {string} */ page) => readFileSync(join(root, page), 'utf8');
 const linkTo = (/** @type {string} */ page) => `/${page.replace(/(index)?\.md$/, '')}`;
@@ -23,31 +18,46 @@ function itemOf(page) {
 }
 
 /**
- * Orders pages as the front page of the manual does, and the others by name after them.
- * @param {string[]} pages
+ * Turns the links of a text into items, and its headings of the given level into groups.
+ * @param {string} text
+ * @param {string} level such as `##`
+ * @returns {object[]}
  */
-function inReadingOrder(pages) {
-  const list = read('docs/README.md');
-  const rank = (/** @type {string} */ page) => {
-    if (page.endsWith('README.md')) return 0;
-    const position = list.indexOf(`](${posix.relative('docs', page)})`);
-    return position === -1 ? list.length : position;
-  };
-  return pages.toSorted().toSorted((a, b) => rank(a) - rank(b));
+function itemsOf(text, level) {
+  const [ungrouped = '', ...groups] = text.split(`\n${level} `);
+  return [
+    ...[...ungrouped.matchAll(/^- \[(.+?)\]\((.+?)\)/gm)].map(([, title, page = '']) => ({
+      text: title,
+      link: linkTo(sitePathOf(posix.join('docs', page))),
+    })),
+    ...groups.map((group) => ({
+      text: group.slice(0, group.indexOf('\n')),
+      collapsed: level !== '##',
+      items: itemsOf(group, `${level}#`),
+    })),
+  ];
+}
+
+/** @param {string} folder */
+function folderItems(folder) {
+  const isIndex = (/** @type {string} */ page) => Number(page.endsWith('README.md'));
+  return pagesIn(folder)
+    .toSorted()
+    .toSorted((a, b) => isIndex(b) - isIndex(a))
+    .map(itemOf);
 }
 
 export function navigation() {
-  const pages = inReadingOrder(pagesIn('docs'));
-  const folders = [...new Set([...MAIN_FOLDERS, ...pages.map((page) => posix.dirname(page))])];
-  const sections = folders.map((folder) => ({
-    text: TITLES.get(folder) ?? posix.basename(folder).replace(/^./, (letter) => letter.toUpperCase()),
-    collapsed: !MAIN_FOLDERS.includes(folder),
-    items: [
-      ...(folder === 'docs' ? [{ text: 'Overview', link: '/' }] : []),
-      ...(folder === 'docs/contributing' ? [{ text: 'Overview', link: '/CONTRIBUTING' }] : []),
-      ...pages.filter((page) => posix.dirname(page) === folder).map(itemOf),
-    ],
-  }));
+  const sections = [
+    { text: 'Overview', link: '/' },
+    ...itemsOf(read(FRONT_PAGE), '##'),
+    {
+      text: 'Contributing',
+      collapsed: true,
+      items: [{ text: 'Overview', link: '/CONTRIBUTING' }, ...folderItems('docs/contributing')],
+    },
+    { text: 'Design decisions', collapsed: true, items: folderItems('docs/adr') },
+  ];
   return {
     nav: [
       { text: 'Manual', link: '/docs/', activeMatch: '^/docs/' },

@@ -52,7 +52,7 @@ const TASKS = {
     'prometheus',
   ],
   recipes: ['debounce', 'migrations', 'run migrations once', 'rate limit partner API'],
-  'lock-a-method': ['deadlock', 'mutex', 'race condition', 'semaphore'],
+  locks: ['deadlock', 'mutex', 'race condition', 'semaphore'],
   'schedule-per-customer': ['dynamic cron', 'schedule per tenant'],
   bullmq: ['bullmq', 'bullmq one job per user'],
   migrating: ['replace redlock'],

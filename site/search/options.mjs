@@ -20,7 +20,7 @@ function boostDocument(id, term) {
   if (term.startsWith('=')) return id.startsWith('/api/deprecated/') ? 0.5 : 1;
   if (/^\/docs\/(guides\/|getting-started)/.test(id)) return 1;
   if (/^\/(#|docs\/(backends|operations)\/)/.test(id)) return 0.4;
-  if (id.startsWith('/docs/reference/')) return 0.28;
+  if (/^\/docs\/(reference|rare-cases)\//.test(id)) return 0.28;
   if (/^\/(sample\/|docs\/benchmarks)/.test(id)) return 0.15;
   return 0.08;
 }

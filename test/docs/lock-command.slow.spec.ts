@@ -50,7 +50,7 @@ function shell(script: string, { url }: PostgresServer): ShellProcess {
   return new ShellProcess(['sh', '-c', script], { cwd: project, env });
 }
 
-describe('the check that holds the key', () => {
+describe('Check your locks', () => {
   const section = sectionOf('docs/guides/check-your-locks.md', 'Hold the key and send two requests');
   const [script = ''] = blocksOf(section, 'sh');
   let server: PostgresServer;
@@ -104,6 +104,40 @@ describe('the check that holds the key', () => {
 
   test('fails with two successes for a check in a pipe', async () => {
     expect(await check(['pipe', 'pipe'])).toEqual(['', '201 201']);
+  });
+
+  const effects = async (): Promise<number> => (await server.query('SELECT FROM sold')).length;
+
+  test.each([
+    { route: 'count', total: 2 },
+    { route: 'stale-count', total: 1 },
+  ])('tells the counter $route only by its total', async ({ route, total }) => {
+    expect([await check([route, route]), await effects()]).toEqual([['', '201 201'], total]);
+  });
+
+  test.each([
+    { route: 'correct', count: 2 },
+    { route: 'undecorated', count: 3 },
+    { route: 'per-delivery', count: 3 },
+    { route: 'per-type', count: 1 },
+  ])('counts $count effects of an event, its duplicate and another on the route $route', async (row) => {
+    await server.query('TRUNCATE sold');
+    for (const [delivery, id] of ['first', 'first', 'second'].entries()) {
+      const body = new URLSearchParams({ id, type: 'paid', delivery: String(delivery) });
+      const url = `${instances[delivery % 2]?.output.trim()}/events/${row.route}`;
+      expect((await fetch(url, { method: 'POST', body })).status).toBe(201);
+    }
+    expect(await effects()).toBe(row.count);
+  });
+
+  test.each([
+    { job: 'throwing', outcome: 'failed' },
+    { job: 'catching', outcome: 'done' },
+  ])('shows the failing work of the $job job as $outcome', async ({ job, outcome }) => {
+    const [printed = ''] = blocksOf(sectionOf('docs/guides/check-your-locks.md', 'Run the job'), 'sh');
+    await using run = shell(printed.replaceAll('SeatsService.report', `Reports.${job}`), server);
+    await run.exitCode;
+    checkTiming(() => expect(/ manual .* (done|failed)\b/.exec(run.output)?.[1]).toBe(outcome));
   });
 });
 

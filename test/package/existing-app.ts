@@ -9,7 +9,7 @@ import { GuardedProcess } from '../support/processes/guarded-process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
-const GUIDE = 'docs/guides/existing-application.md';
+const GUIDE = 'docs/getting-started.md';
 const NPM_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--ignore-scripts'];
 const BUNDLE = 'main.js';
 const TIMEOUT_MS = 60_000;
@@ -52,7 +52,8 @@ export async function checkExistingApp(tarball: string, parent: string): Promise
 async function install(tarball: string, folder: string): Promise<void> {
   await cp(join(root, 'test/package/existing-app'), folder, { recursive: true });
   await cp(tarball, join(folder, 'vendor', basename(tarball)));
-  await run('sh', ['-c', `${blockOf('Install', 'sh').trim()} ${NPM_FLAGS.join(' ')}`], { cwd: folder });
+  const [command = ''] = /^npm install .*\.tgz$/m.exec(sectionOf(GUIDE, 'Installation')) ?? [];
+  await run('sh', ['-c', `${command} ${NPM_FLAGS.join(' ')}`], { cwd: folder });
 }
 
 /** Installs from only the files that a Dockerfile would copy. */
@@ -106,7 +107,7 @@ async function addLocks(folder: string): Promise<void> {
     /register `(\w+)` in its place/.exec(sectionOf(GUIDE, 'Keep your error format')) ?? [];
   await writeFile(
     src('locks.module.ts'),
-    replaced(blockOf('Register the module'), /LockExceptionFilter/g, filter),
+    replaced(blockOf('Backend selection'), /LockExceptionFilter/g, filter),
   );
 }
 

@@ -461,6 +461,27 @@ export const blockedLocks: readonly LockRow[] = [
   },
 ];
 
+/** The locks of a healthy application. */
+export const heldLocks: readonly LockRow[] = (
+  [
+    ['seat:a7', FIRST, 'BookingService.book', 1, [SECOND, THIRD]],
+    ['account:17', THIRD, 'TransferService.transfer', 2, [FIRST]],
+    ['export:2026-03', SECOND, 'ExportService.write', 95, []],
+  ] as const
+).map(([key, holder, site, heldS, waiters]) => ({
+  key,
+  mode: 'exclusive',
+  holders: [holderOf(holder, site, heldS * SECOND_MS)],
+  waiting: waiters.length,
+  line: waiters.map(hostOf),
+}));
+
+/** The healthy application with {@link heldLocks}. */
+export const holding: Scene = {
+  ...healthy,
+  locks: { count: 18, waitedFor: 4, contended: 2, internal: 15, ageMs: 900 },
+};
+
 export const contendedKeys: readonly ContendedKeyRow[] = (
   [
     ['inventory:42', 1_840, 1_712, 9_800],

@@ -10,7 +10,7 @@ import type { Browser, BrowserContextOptions } from 'playwright-core';
 import { buildPage } from '../../../scripts/build/console-page.mjs';
 import { root, script } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/apps/browser.js';
-import { AT_MS, blocked, blockedLocks, degraded, type Scene } from './sample-data.js';
+import { AT_MS, blocked, blockedLocks, degraded, heldLocks, holding, type Scene } from './sample-data.js';
 import { StubServer } from './stub-server.js';
 import { show, VIEWS, type SampleView } from './sample-views.js';
 
@@ -41,6 +41,7 @@ const DOC_SHOTS: readonly Shot[] = [
   ['console', VIEWS.overview, desktop(1_000)],
   ['console-stuck', { at: '#overview', text: '1 stuck lock' }, desktop(770), blocked],
   ['console-locks', { at: '#locks', text: 'Most contended' }, desktop(740), blocked],
+  ['console-holders', { at: '#locks', text: 'BookingService.book' }, desktop(490), holding],
   ['console-jobs', VIEWS.jobs, desktop(860)],
   ['console-job', VIEWS.job, desktop(1_120)],
   ['console-schedule', VIEWS.schedule, desktop(640)],
@@ -58,6 +59,7 @@ async function take(browser: Browser, built: string, path: string, shot: Shot): 
   const [, view, options, scene = degraded] = shot;
   await using stub = await StubServer.open(built, scene);
   if (scene === blocked) stub.locks = blockedLocks;
+  if (scene === holding) stub.locks = heldLocks;
   await using context = await browser.newContext({ timezoneId: 'UTC', reducedMotion: 'reduce', ...options });
   const page = await context.newPage();
   await page.clock.setFixedTime(AT_MS);

@@ -1,9 +1,9 @@
-import { Injectable } from '@nestjs/common';
+import { Injectable, type OnModuleDestroy } from '@nestjs/common';
 import { DataSource } from 'typeorm';
 
 /** A database client that the application connects and closes itself, like the usual `PrismaService`. */
 @Injectable()
-export class Ledger {
+export class Ledger implements OnModuleDestroy {
   private readonly database = new DataSource({ type: 'postgres', url: process.env.DATABASE_URL });
 
   async onModuleInit() {
