@@ -25,6 +25,8 @@ export interface JobListenerMetadata {
  * `timed-out`, `died`, `missed`, or `skipped` if the job named in `after` did not complete. Without job records, only
  * the first two are detected.
  *
+ * Many failures in a short time are summarized in the log, but the method is still called for each of them.
+ *
  * >```ts
  * >@OnJobFailed()
  * >async notify({ job, error }: JobRecord) {}

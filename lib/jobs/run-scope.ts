@@ -26,7 +26,12 @@ export interface JobRun {
 
 /** The value of `JobService.current`. */
 export interface CurrentJobRun extends JobRun {
-  /** Appends a line to the run's log, which keeps the last 100 lines or 8,000 characters. */
+  /**
+   * Appends a line to the run's log, which keeps the last 100 lines or 8,000 characters.
+   *
+   * When the logs of all runs of a job exceed 100 kB, those of older runs are deleted. A stored job keeps up to
+   * 20 kB of logs and stack traces.
+   */
   readonly log: (message: string) => void;
 }
 

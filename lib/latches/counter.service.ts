@@ -33,7 +33,12 @@ const MAX_BLOCK = 10_000;
 const MAX_ATTEMPTS = 100;
 const MAX_INT64 = 2n ** 63n - 1n;
 
-/** Unique ids and distributed counters, stored on the lock server and shared by all instances. */
+/**
+ * Unique ids and distributed counters, stored on the lock server and shared by all instances.
+ *
+ * On MongoDB, ZooKeeper and etcd, processes that update the same counter or id sequence take turns, which can delay
+ * a call by up to 250 ms. That delay does not apply to `add` on MongoDB.
+ */
 @AliasFor(counterServiceToken())
 @Injectable()
 export class CounterService implements OnModuleInit, OnApplicationShutdown {

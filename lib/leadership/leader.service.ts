@@ -131,11 +131,11 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * Resigns: the term's signals abort, `@OnDeposed` runs, and the next candidate takes over within
-   * milliseconds. This instance becomes a candidate again after one `retry` interval.
+   * Resigns: the term's signals abort, `@OnDeposed` runs, and the next candidate takes over within milliseconds.
+   * This instance becomes a candidate again after one `retry` interval.
    *
-   * Resolves when the lock is released. Inside `@LeaderOnly` or `@OnElected` it resolves immediately, because
-   * the lock is held until that method ends.
+   * Resolves when the lock is released. Inside `@LeaderOnly` or `@OnElected` it resolves immediately, because the
+   * lock is held until that method ends or `stepDownTimeout` passes.
    *
    * @returns false if this instance was not the leader
    */

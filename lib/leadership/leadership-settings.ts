@@ -25,6 +25,8 @@ export interface ElectionSettings {
   /**
    * How long stepping down waits for running guarded methods, and again for `@OnDeposed`, before releasing the
    * lock. Default: `ttl` minus `renewDeadline`, and at most 10 minutes.
+   *
+   * A value above the default does not help if the leader's renewals fail, because its lock then expires first.
    */
   readonly stepDownTimeout?: Duration;
 }

@@ -24,7 +24,7 @@ export interface JobRecord {
   /** Undefined while it runs, which a run that is `timed-out` may still do. */
   readonly endedAt: Date | undefined;
   readonly outcome: JobOutcome;
-  /** The error message, or the reason it did not run. */
+  /** The messages of the thrown error and its causes, or the reason it did not run. */
   readonly error: string | undefined;
   /** Why it did not succeed, as a code. Absent for a run that is `running` or `done`. */
   readonly reason?: JobReason;

@@ -31,6 +31,12 @@ export interface ScheduleOptions
   /**
    * Handling of ticks that are over five minutes late. `last` (default) runs the latest and reports the others, `all`
    * runs up to 100, and `skip` reports them all.
+   *
+   * Overdue ticks run one after another if each run is shorter than the time between two ticks, except with `all`.
+   *
+   * If a job is paused while it is behind, `resume` catches up the ticks that were due before the pause: the latest
+   * one with `last`, up to 100 with `all`, and none with `skip`. The others are skipped, like the ticks of the
+   * pause.
    */
   readonly misfire?: 'skip' | 'last' | 'all';
 }

@@ -24,7 +24,11 @@ import type { StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
 
 export const STORED_JOB_STATES = ['scheduled', 'running', 'paused', 'failed', 'finished'] as const;
-/** `failed`: its last run did not succeed, and no retry is pending. `finished`: a one-off job that has run. */
+/**
+ * `failed`: its last run did not succeed, and no retry is pending. `finished`: a one-off job that has run.
+ *
+ * A recurring job that is `failed` still runs at its next tick.
+ */
 export type StoredJobState = (typeof STORED_JOB_STATES)[number];
 
 const DAY_MS = 86_400_000;

@@ -1,4 +1,4 @@
-/** The oracle's own definition of ticks, written from docs/reference/jobs.md. It uses neither the library nor a cron parser. */
+/** The oracle's own definition of ticks, written from docs/rare-cases/jobs.md. It uses neither the library nor a cron parser. */
 
 export interface CronSchedule {
   /** Six fields, of which the last three are `*`. */

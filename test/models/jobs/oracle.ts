@@ -1,5 +1,5 @@
 /**
- * Checks the guarantee of docs/reference/jobs.md: each tick that was due ran exactly once, per shard, or was reported exactly
+ * Checks the guarantee of docs/guides/cron-jobs.md: each tick that was due ran exactly once, per shard, or was reported exactly
  * once, and no other tick did either. Each failed attempt is followed by another attempt or by one report.
  * A job whose runs fit their period never overlaps itself, and no attempt starts before the last one was told to stop.
  * Every exception below is one that the docs state.

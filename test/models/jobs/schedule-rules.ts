@@ -1,4 +1,4 @@
-/** The precedence of schedules, as in the section "Schedule changes" of docs/reference/job-edge-cases.md. */
+/** The precedence of schedules, as in the section "Schedule changes" of docs/rare-cases/jobs.md. */
 import type { Schedule } from './calendar.js';
 import type { Timeline } from './timeline.js';
 
