@@ -1,13 +1,13 @@
 /**
  * `npm run bench`: compares this library with others on local servers. A full run stores bench/results.json and
- * regenerates docs/benchmarks.md. The options are described in docs/contributing/benchmarks.md.
+ * regenerates docs/benchmarks.md and bench/results.md. The options are described in docs/contributing/benchmarks.md.
  */
 import { parseArgs } from 'node:util';
 import { choiceOf, countOf } from './harness/selection.js';
 import { compare } from './harness/sampling.js';
 import { scenarios } from './scenarios/index.js';
 import type { Results } from './scenarios/scenario.js';
-import { writePage } from './report/page.js';
+import { writePages } from './report/page.js';
 import { machine, print, sectionOf, type Report } from './report/sections.js';
 import { mergeResults, readResults, RESULTS_FILE, resultsOf } from './report/stored-results.js';
 import { Rig } from './harness/rig.js';
@@ -30,7 +30,7 @@ const { values: options } = parseArgs({
   },
 });
 if (options.render) {
-  await writePage(await readResults());
+  await writePages(await readResults());
   process.exit();
 }
 
@@ -52,7 +52,7 @@ async function store(file: string, report: Report): Promise<void> {
   const measured = resultsOf(report, await versions(), new Date().toISOString().slice(0, 10));
   const results = options.update ? mergeResults(await readResults(file), measured) : measured;
   await writeFormatted(file, JSON.stringify(results), 'json');
-  if (file === RESULTS_FILE) await writePage(results);
+  if (file === RESULTS_FILE) await writePages(results);
 }
 
 async function run(rig: Rig, title: string): Promise<Report> {

@@ -1,6 +1,6 @@
 /**
  * `npm run bench:instructions -- [decorator …]`: counts the instructions of an HTTP request on Node 24, which a busy
- * machine does not change. The method and the figures are in docs/benchmarks.md.
+ * machine does not change. The method and the figures are in bench/results.md.
  */
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';

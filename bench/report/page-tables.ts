@@ -65,7 +65,7 @@ function routes(heading: string, suffix: string): PageTable {
   };
 }
 
-/** The tables of the benchmarks page, by their marker in the template. */
+/** The tables of the generated pages, by their marker in the templates. */
 export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
   routes: routes('Node 20', ''),
   'routes-node-24': routes('Node 24', '-node-24'),

@@ -4,16 +4,29 @@ import { PAGE_TABLES } from './page-tables.js';
 import type { StoredResults } from './stored-results.js';
 import { writeFormatted } from './write-formatted.js';
 
-export const PAGE_FILE = fileURLToPath(new URL('../../docs/benchmarks.md', import.meta.url));
-const TEMPLATE = new URL('./benchmarks.template.md', import.meta.url);
+export interface Page {
+  /** The generated file, relative to the repository's root. */
+  readonly file: string;
+  /** Its template, in this folder. */
+  readonly template: string;
+}
 
-export async function writePage(results: StoredResults): Promise<void> {
-  await writeFormatted(PAGE_FILE, await renderPage(results), 'markdown');
+/** The summary in the manual, and the detailed tables, which the package leaves out. */
+export const PAGES: readonly Page[] = [
+  { file: 'docs/benchmarks.md', template: 'benchmarks.template.md' },
+  { file: 'bench/results.md', template: 'results.template.md' },
+];
+
+export async function writePages(results: StoredResults): Promise<void> {
+  for (const page of PAGES) {
+    const file = fileURLToPath(new URL(`../../${page.file}`, import.meta.url));
+    await writeFormatted(file, await renderPage(page, results), 'markdown');
+  }
 }
 
 /** Fills the template's `<!-- environment -->`, `<!-- table: name -->` and `{{scenario;entry;column}}` markers. */
-export async function renderPage(results: StoredResults): Promise<string> {
-  return (await readFile(TEMPLATE, 'utf8'))
+export async function renderPage({ template }: Page, results: StoredResults): Promise<string> {
+  return (await readFile(new URL(template, import.meta.url), 'utf8'))
     .replace(
       '<!-- environment -->',
       () => `Hardware: ${results.machine}.\n\nPackages: ${results.packages.join(', ')}.`,

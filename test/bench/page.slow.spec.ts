@@ -1,10 +1,9 @@
-import { readFile } from 'node:fs/promises';
 import { expect, test } from '@jest/globals';
 import { scenarios } from '../../bench/scenarios/index.js';
 import { PAGE_TABLES } from '../../bench/report/page-tables.js';
-import { figureOf, PAGE_FILE, renderPage, rounded } from '../../bench/report/page.js';
+import { figureOf, PAGES, renderPage, rounded } from '../../bench/report/page.js';
 import { mergeResults, readResults, resultsOf } from '../../bench/report/stored-results.js';
-import { tableOf, withoutPadding } from '../docs/pages.js';
+import { tableOf, textOf, withoutPadding } from '../docs/pages.js';
 
 const stored = await readResults();
 const table = {
@@ -18,10 +17,10 @@ const table = {
 const section = { name: 'start', title: 'Start', tookMs: 1, figures: {}, remarks: {}, table, bars: [] };
 const update = resultsOf({ machine: 'laptop', sections: [section] }, ['pg 8'], '2030-01-01');
 
-test('the benchmarks page matches the template and the stored results', async () => {
-  const page = await readFile(PAGE_FILE, 'utf8');
-  expect(withoutPadding(page)).toBe(withoutPadding(await renderPage(stored)));
-  expect(page).not.toMatch(/<!--|\{\{/);
+test.each(PAGES)('$file matches its template and the stored results', async (page) => {
+  const text = textOf(page.file);
+  expect(withoutPadding(text)).toBe(withoutPadding(await renderPage(page, stored)));
+  expect(text).not.toMatch(/<!--|\{\{/);
 });
 
 test('the README quotes the stored results', () => {
