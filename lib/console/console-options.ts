@@ -3,7 +3,10 @@ import { readOptions } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
 import { LockConfigurationError, show } from '../common/errors/errors.js';
 
-/** Console options. `forRootAsync` gets them from a factory. */
+/**
+ * Console options. `forRootAsync` gets them from a factory. If `write`, `by` or `csrfToken` throws, or hangs for 10 s,
+ * the console answers that request with status 500.
+ */
 export interface ConsoleOptions {
   /**
    * Whether console users may perform admin actions: release locks, depose leaders, and run, pause and cancel
@@ -37,7 +40,11 @@ export interface ConsoleExtras extends Pick<ModuleMetadata, 'imports'> {
   readonly guards?: readonly (Type<CanActivate> | CanActivate)[];
   /**
    * Method decorators for the console's route handler, such as `Public()` or `SkipThrottle()` for global guards.
-   * They cannot disable `guards`, which then run twice: without and with their metadata. Default: none.
+   * They cannot disable `guards`, which then run twice: without and with their metadata. They must pass both times.
+   * Default: none.
+   *
+   * An interceptor, global or given here, can add headers but cannot change the body. If it awaits something after the
+   * handler has returned, the headers that it sets afterwards are ignored.
    */
   readonly decorators?: readonly MethodDecorator[];
   /** Explicitly allows running without guards: anyone who can reach the application can view the console. */

@@ -103,9 +103,7 @@ it('a run executes the edited tests, except those that are listed', () => {
 });
 
 it('the upgrade notes give the reason of each listed change', () => {
-  const sections = ['upgrading', 'upgrading-early-releases'].flatMap((page) =>
-    readFileSync(`docs/operations/${page}.md`, 'utf8').split(/^## /m),
-  );
+  const sections = readFileSync('docs/operations/upgrading.md', 'utf8').split(/^## /m);
   const unexplained = RELEASES.flatMap(({ version, changes = [] }) => {
     // The builds 0.1a to 0.1c share their notes. As a number, 0.10 would be 0.1.
     const release = version.replace(/[a-z]$/, '');
