@@ -25,6 +25,9 @@ const delegated = new WeakSet<ArgumentsHost>();
  * body of `LockExceptionFilter`, and the lock error as its `cause`, to the global filter that Nest would choose for that
  * exception. Without such a filter, and on other transports, it answers as `LockExceptionFilter` does.
  *
+ * Before it delegates, it sets `Retry-After` for a 503 and logs the error of a 500. Filters with request scope are
+ * not considered.
+ *
  * @example
  * { provide: APP_FILTER, useClass: DelegatingLockExceptionFilter }
  */

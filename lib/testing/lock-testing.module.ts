@@ -28,6 +28,10 @@ export class LockTestingModule {
    * Grants every lock immediately, for testing the guarded code itself. Decorators and interceptors run the
    * method with a real lease, but there is no mutual exclusion.
    *
+   * `JobService.trigger` and `rerun` resolve after the job's retries and its `@OnJobFailed` methods have finished. If
+   * `trigger` is part of a transaction, the run starts after the commit, and `trigger` does not wait for it.
+   * `JobService.reschedule` changes the schedule of a stored job, and does nothing for other jobs.
+   *
    * @example
    * const app = await Test.createTestingModule({
    *   imports: [LockTestingModule.passThrough()],
@@ -44,6 +48,9 @@ export class LockTestingModule {
   /**
    * Provides real locks under the test's control, for testing contention, lock loss and server outages. Control
    * them through the {@link LockDriver}, which this module also provides.
+   *
+   * It takes the options of `LockModule` except `backend`, `clock` and `global`. If you pass a `name`, get the driver
+   * with `app.get(lockDriverToken(name))`.
    *
    * @throws LockConfigurationError synchronously if a setting is invalid
    *

@@ -24,6 +24,10 @@ const services = new WeakMap<object, LockService>();
  * lock service: on an object from `new`, in a testing module without `LockModule`, or with a mock. Call it once in the
  * setup file of Jest or Vitest, and never in production, where it would hide a missing lock.
  *
+ * A real service is never replaced, whether it comes from `LockModule`, `LockTestingModule` or `provideLocks()`. A
+ * provider from `useFactory` or `useValue` gets its service only at `init()`, so until then it passes through even
+ * beside `LockModule`. A provider from a request-scoped factory never gets one, and always passes through.
+ *
  * @example
  * // test/setup.ts
  * passThroughByDefault();

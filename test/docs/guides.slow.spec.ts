@@ -110,8 +110,7 @@ beforeAll(async () => {
   await startFeed(await freePort());
   const FEED_URL = `ws://127.0.0.1:${feed.options.port}`;
   env = { REDIS_URL: redis.url, DATABASE_URL: postgres.url, FEED_URL, NO_COLOR: '1' };
-  for (const page of ['transactions', 'protect-a-write'])
-    for (const sql of blocksOf(textOf(`docs/guides/${page}.md`), 'sql')) await postgres.query(sql);
+  for (const sql of blocksOf(textOf('docs/guides/transactions.md'), 'sql')) await postgres.query(sql);
   const paths = [...project.files.keys()];
   const rootModule = project.files.get('src/app.module.ts');
   addApplication('plain', paths, rootModule);
@@ -134,7 +133,7 @@ afterAll(async () => {
 
 test.each([
   ['getting started', 'backups/7'],
-  ['lock a method', 'seats/12'],
+  ['locks', 'seats/12'],
 ])('%s: one request gets the lock and the other a 409', async (_, path) => {
   // Repeated, because a stalled instance may see the request only after the first one has ended.
   await until(async () => {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { LockService, LockTimeoutError, memory } from 'nestjs-interlock';
 import { LockDriver, passThroughLocks } from 'nestjs-interlock/testing';
 
-/** Verifies the statements of docs/reference/testing.md about fake timers. */
+/** Verifies the statements of docs/guides/testing.md about fake timers. */
 describe('while Jest fakes all timers', () => {
   beforeEach(() => void jest.useFakeTimers());
   afterEach(() => void jest.useRealTimers());

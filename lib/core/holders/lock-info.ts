@@ -6,7 +6,18 @@ export type { HolderDetails };
 
 /** One holder of a key. */
 export interface HolderInfo extends HolderSnapshot {
-  /** Absent for a new lock, a leadership, a shard or a tick, and for a holder that runs an older release. */
+  /**
+   * Absent for a new lock, a leadership, a shard or a tick, and for a holder that runs an older release.
+   *
+   * If a process calls `using` or `acquire` more than 200 times per second, `site` may be a guess that starts with
+   * `probably`. The `site` of a decorated method is always exact.
+   *
+   * ZooKeeper and etcd do not reveal how long a renewed lease has left, so on those backends `renews` stays true
+   * until the holder's session expires.
+   *
+   * `waitsFor` includes the keys of every waiting call that the holder's code has started, even if the holder does
+   * not await that call. With several lock services, it lists only the keys of the holder's own service.
+   */
   readonly details?: HolderDetails;
 }
 
@@ -70,7 +81,11 @@ export interface LockContention {
   /** Longest hold first. A lock in a deadlock may appear here too, with `lock.deadlock` set. */
   readonly stuck: readonly StuckLock[];
   readonly deadlocks: readonly Deadlock[];
-  /** At most 20, by timeouts and then by total wait. */
+  /**
+   * At most 20, by timeouts and then by total wait.
+   *
+   * The numbers can lag by 10 s.
+   */
   readonly keys: readonly ContendedKey[];
 }
 
