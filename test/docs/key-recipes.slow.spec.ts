@@ -34,7 +34,10 @@ async function excludes(
   );
   const object = provideLocks(new (Object.values(exported)[0]!)(), driver.locks);
   let finish = (): void => undefined;
-  object['work'] = () => new Promise((resolve) => (finish = resolve));
+  object['work'] = () =>
+    new Promise((resolve) => {
+      finish = resolve;
+    });
   const running = object['run']!(...first);
   await driver.clock.settle();
   object['work'] = async () => undefined;
