@@ -34,7 +34,7 @@ test('docs/operations/troubleshooting.md indexes exactly the error codes of the 
   const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(
     (code) => !NOT_AN_ERROR_CODE.test(code),
   );
-  const headingsAndLabels = captures(page, /^(#.*|\| `\w+`)/gm).join('\n');
+  const headingsAndLabels = captures(page, /^(#.*|- `[A-Z_]+`)/gm).join('\n');
   expect(defined).toContain('LOCK_TIMEOUT');
   expect(new Set(captures(headingsAndLabels, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
 });
@@ -42,13 +42,13 @@ test('docs/operations/troubleshooting.md indexes exactly the error codes of the 
 test('every message of docs/operations/troubleshooting.md occurs in the library', () => {
   const ours = sources();
   const index = page.slice(page.indexOf('## Errors and messages'));
-  const entries = captures(index, /^((?:- |\| `).*)/gm);
-  // A list item has its messages, an optional server, and after a colon the remedy. A row has a code, its messages and
-  // an explanation.
+  const entries = captures(index, /^(- .*)/gm);
+  // An entry has a code, its messages and an optional explanation. One without a code has its messages, an optional
+  // server, and after a colon the remedy.
   const quoted = entries.flatMap((entry) =>
-    entry.startsWith('-')
-      ? captures(entry, /^- ((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g)
-      : captures(entry, /^\| `[A-Z_]+` +\| ((?:`[^`]+`(?:, )?)+) +\| [^\s|]/g),
+    /^- `[A-Z_]+`/.test(entry)
+      ? captures(entry, /^- `[A-Z_]+`: ((?:`[^`]+`(?:, )?)+)\./g)
+      : captures(entry, /^- ((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g),
   );
   expect(quoted).toHaveLength(entries.length);
   const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));

@@ -19,7 +19,7 @@ describe('the tables and routines of a database', () => {
     'of %s change only with their version, because existing objects are never replaced',
     (_, migration, number, fingerprint) => {
       const text = migration();
-      // After a change, increment the version in *-names.ts and docs/reference/stored-formats.md, then update the fingerprint.
+      // After a change, increment the version in *-names.ts and docs/contributing/stored-formats.md, then update the fingerprint.
       expect([text.match(/interlock_claim_(v\d+)/)?.[1], fingerprintOf(text)]).toEqual([number, fingerprint]);
     },
   );
@@ -29,7 +29,7 @@ describe('the tables and routines of a database', () => {
     ['MySQL and MariaDB', 'mysql', 'ed0ff1fabca35e18'],
   ] as const)('of %s change only with their version for queues too', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
-    // After a change, increment the version in lib/storage/sql/schema/queues/definitions.ts and docs/reference/stored-formats.md, then update
+    // After a change, increment the version in lib/storage/sql/schema/queues/definitions.ts and docs/contributing/stored-formats.md, then update
     // the fingerprint.
     expect(fingerprintOf(text)).toBe(fingerprint);
   });
@@ -43,7 +43,7 @@ describe('the tables and routines of a database', () => {
       const own = featureObjects({ kind, nameOf: (part) => part }).filter(({ name }) =>
         name.startsWith('schedule_'),
       );
-      // After a change, increment the version in lib/storage/sql/schema/schedules.ts and docs/reference/stored-formats.md, then update the
+      // After a change, increment the version in lib/storage/sql/schema/schedules.ts and docs/contributing/stored-formats.md, then update the
       // fingerprint.
       expect(own.map(({ name }) => name)).toEqual([
         'schedule_v1',

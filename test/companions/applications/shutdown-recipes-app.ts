@@ -5,7 +5,7 @@
 import 'reflect-metadata';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Controller, Post, type INestApplication, type Provider } from '@nestjs/common';
+import { Controller, Post, type INestApplication, type Provider, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base';
 import { redis } from '../../../lib/backends/redis/index.js';
@@ -14,6 +14,7 @@ import { Gate } from '../../support/gate.js';
 
 interface Recipe {
   readonly providers: Provider[];
+  readonly controllers?: Type[];
   install(app: INestApplication): void;
 }
 
@@ -70,9 +71,9 @@ class Orders {
 
 const [url = '', recipe = ''] = process.argv.slice(2);
 Object.assign(globalThis, { sdk });
-const { providers, install } = (await import(recipe)) as Recipe;
+const { providers, controllers = [], install } = (await import(recipe)) as Recipe;
 const imports = [LockModule.forRoot({ backend: redis(url), strict: true })];
-const root = { module: class Shop {}, imports, controllers: [Orders], providers };
+const root = { module: class Shop {}, imports, controllers: [Orders, ...controllers], providers };
 const app = await NestFactory.create(root, { logger: false, abortOnError: false });
 install(app);
 await app.listen(0, '127.0.0.1');

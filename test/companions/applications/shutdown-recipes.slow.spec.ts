@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { symlink, writeFile } from 'node:fs/promises';
-import { request } from 'node:http';
+import { Agent, get, request } from 'node:http';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
@@ -31,21 +31,42 @@ beforeAll(async () => {
 
 afterAll(async () => library[Symbol.asyncDispose]());
 
+function sectionUnder(heading: string): string {
+  const [, rest = ''] = textOf('docs/operations/production.md').split(`\n### ${heading}\n`);
+  return rest.split('\n##')[0] ?? '';
+}
+
 function printed(heading: string): string {
-  const [, section = ''] = textOf('docs/operations/production.md').split(`\n### ${heading}\n`);
-  const [code] = blocksOf(section, 'ts');
+  const [code] = blocksOf(sectionUnder(heading), 'ts');
   if (code === undefined) throw new Error(`The production page has no snippet under "${heading}".`);
   return code;
 }
 
-/** Sends SIGTERM twice during two locked requests, one of which has lost its client. */
-async function shutDown(code: string) {
+/**
+ * Resolves at the first event of a stream. Like a browser, it opens the stream again when it ends, on the same
+ * connection if that is still open.
+ */
+function listen(url: string, agent: Agent): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const open = (): void => {
+      get(url, { agent }, (response) => {
+        response.on('data', (chunk: Buffer) => chunk.includes('data:') && resolve());
+        response.on('end', () => setTimeout(open, 100)).on('error', reject);
+      }).on('error', reject);
+    };
+    open();
+  });
+}
+
+/** Sends SIGTERM twice during two locked requests, one of which has lost its client, and an optional stream. */
+async function shutDown(code: string, streamPath?: string) {
   await server.it.call('FLUSHALL');
   const recipe = library.pathOf('test/companions/recipe');
   await writeFile(recipe, compile(pathToFileURL(recipe.replace(/js$/, 'ts')).href, code));
   const child = spawn(process.execPath, [library.pathOf(PROGRAM), server.url, recipe], {
     env: { ...process.env, NODE_OPTIONS: '' },
   });
+  const agent = new Agent({ keepAlive: true });
   try {
     const closed = once(child, 'close');
     const lines: string[] = [];
@@ -57,6 +78,7 @@ async function shutDown(code: string) {
     child.stdin.on('error', () => undefined);
     await untilReady(async () => lines.length > 0 || child.exitCode !== null, 'the application has started');
     expect(errors).toBe('');
+    if (streamPath) await listen(`${lines[0]}${streamPath}`, agent);
 
     const response = fetch(`${lines[0]}/awaited`, { method: 'POST', headers: { connection: 'close' } }).then(
       ({ status }) => status,
@@ -71,6 +93,7 @@ async function shutDown(code: string) {
     await until(() => logged('closing').length > 0, 'the shutdown has begun');
     child.kill('SIGTERM');
     child.stdin.write('\n');
+    await until(() => child.exitCode !== null || child.signalCode !== null, 'the process has exited');
     const [exitCode, signal] = (await closed) as [number | null, string | null];
 
     const held: string[] = [];
@@ -85,6 +108,7 @@ async function shutDown(code: string) {
     };
   } finally {
     child.kill('SIGKILL');
+    agent.destroy();
   }
 }
 
@@ -97,8 +121,9 @@ test('the shutdown hooks alone finish the requests, but export no span', async (
   });
 });
 
-test('the provider adds the spans of the requests that Nest waits for', async () => {
-  const code = `${printed('Flushing traces')} export const providers = [TraceFlusher]; ${WITH_HOOKS}`;
+test('the flush in a hook adds the spans of the requests that Nest waits for', async () => {
+  const flush = /`(await .+?)` in an `onApplicationShutdown` hook/.exec(sectionUnder('Flushing traces'))?.[1];
+  const code = `export const providers = [class { async onApplicationShutdown() { ${flush}; } }]; ${WITH_HOOKS}`;
   expect(await shutDown(code)).toEqual({
     ...GRACEFUL,
     exit: 'SIGTERM',
@@ -116,5 +141,18 @@ test('the signal handler adds the spans of all locked work', async () => {
     exit: 0,
     exports: ['exported awaited', 'exported abandoned'],
     hasLoggedError: true,
+  });
+});
+
+test('ending the event streams lets the process exit, and the requests still finish', async () => {
+  const code = `${printed('Server-sent events')}
+    export const providers = [];
+    export const controllers = [NewsController];
+    ${WITH_HOOKS}`;
+  expect(await shutDown(code, '/news')).toEqual({
+    ...GRACEFUL,
+    exit: 'SIGTERM',
+    exports: [],
+    hasLoggedError: false,
   });
 });
