@@ -10,7 +10,7 @@
  */
 
 /** @type {Feature} Has the root exports that no other feature claims. */
-const LOCKS = { folder: 'locks', title: 'Locks', manual: 'guides/lock-a-method' };
+const LOCKS = { folder: 'locks', title: 'Locks', manual: 'guides/locks' };
 
 /** @type {Feature} */
 export const DEPRECATED = { folder: 'deprecated', title: 'Deprecated names', manual: 'operations/upgrading' };
