@@ -60,7 +60,8 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
 
   /**
    * Returns a unique id greater than all earlier ones. Ids derive from the server's time in µs, so there are
-   * gaps. They stay below 2^53 until the year 2255, so `Number(id)` is exact.
+   * gaps. They stay below 2^53 until the year 2255, so `Number(id)` is exact. Each name can supply up to a million
+   * ids per second.
    *
    * @throws LockUnavailableError if the server does not respond; this only leaves a gap
    */

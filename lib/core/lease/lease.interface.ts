@@ -35,6 +35,11 @@ export interface Lease {
   /**
    * Sets the lease to expire `ttl` from now. Later renewals use the same TTL.
    *
+   * Suppose that a process acquires a lease, extends it and passes it to another process. If a delayed duplicate of
+   * the acquire request then reaches the server, the server can reset the lease to its original TTL. The adopting
+   * process may then still consider the lock held after it has expired. To avoid that, acquire the lease with the
+   * full `ttl` that it needs, instead of extending it.
+   *
    * @param ttl from 20 ms to 24 hours
    * @throws LockLostError if a lock was lost
    * @throws LockError if the lease was released

@@ -13,7 +13,29 @@ export interface PushAllOptions {
   /**
    * An open transaction on the queues' PostgreSQL or MySQL database: the object of the driver or ORM, or `true` for
    * the tracked transaction around the caller. Messages are delivered if and only if it commits. `maxLength` does not
-   * apply, and `dedupe` is applied after the commit. Default: none.
+   * apply. Default: none.
+   *
+   * - `push` throws if you pass a pool, or another object that is recognizably not in a transaction. `push` cannot
+   *   check a `mysql2` connection, a client of `pg` 8.20 or older, or a Drizzle or postgres.js transaction that has
+   *   ended. If you pass one of these objects without an open transaction, the message can be committed at once,
+   *   regardless of your other writes.
+   * - With `transaction: true`, `push` throws if no tracked transaction surrounds the call, or if the call is inside
+   *   several transactions on different connections.
+   * - typeorm-transactional and MikroORM can suspend a transaction with the propagation `NOT_SUPPORTED`, but do not
+   *   reveal that they have done so. A push with `transaction: true` therefore still joins the suspended transaction,
+   *   and is undone if that transaction rolls back.
+   * - `dedupe` still discards duplicates, but only after the commit. `push` cannot know the result, and always
+   *   returns `duplicate: false`.
+   * - `delay` and `ttl` count from the push, not from the commit. If two transactions overlap in time, either one's
+   *   messages may be delivered first, even if they have the same `key`.
+   * - A backlog in the outbox can delay a message with a high `priority`. If more than 20,000 of a queue's messages
+   *   are in the outbox, only the oldest 20,000 and the newest 1,000 are compared by priority. If the high-priority
+   *   message has a `key` or `dedupe`, delivery pauses until all earlier messages have moved from the outbox to the
+   *   queue.
+   * - On PostgreSQL, waiting consumers notice the commit within 250 ms, even if the pushing process exits. If the
+   *   process has not pushed to the queue in the last few minutes, the push uses a second connection beside your
+   *   transaction's, from the lock backend's pool. If no connection is free, the push still succeeds, but takes up to
+   *   500 ms longer.
    */
   readonly transaction?: QueueTransaction | OrmTransaction | boolean;
 }

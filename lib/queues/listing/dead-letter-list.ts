@@ -10,9 +10,12 @@ import {
 
 /** Options of `QueueService.listDead`. */
 export interface ListDeadOptions {
-  /** The maximum page size, from 1 to 100. Large payloads shorten a page. Default 20. */
+  /** The maximum page size, from 1 to 100. A page also ends at 500 kB, so it may be shorter. Default 20. */
   readonly limit?: number;
-  /** The `cursor` of the previous page. Default: start with the oldest. */
+  /**
+   * The `cursor` of the previous page. Default: start with the oldest. If the queue changes between pages, a message
+   * can be missed or repeated.
+   */
   readonly cursor?: string | undefined;
 }
 

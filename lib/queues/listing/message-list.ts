@@ -6,9 +6,15 @@ import type { ListedPage, ListedState, MessageQuery } from '../queue-store.js';
 
 /** Options of `QueueService.listWaiting` and `listDelayed`. */
 export interface ListMessagesOptions {
-  /** The maximum page size, from 1 to 100. A page may be shorter although more follow. Default 20. */
+  /**
+   * The maximum page size, from 1 to 100. A page also ends at 500 kB, and may be shorter although more follow.
+   * Default 20.
+   */
   readonly limit?: number;
-  /** The `cursor` of the previous page. Default: start with the first message. */
+  /**
+   * The `cursor` of the previous page. Default: start with the first message. If the queue changes between pages, a
+   * message can be missed or repeated.
+   */
   readonly cursor?: string | undefined;
 }
 

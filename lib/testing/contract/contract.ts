@@ -52,8 +52,10 @@ export interface ContractRun {
  * Registers the conformance tests of {@link LockBackend} that apply to the backend's traits. A final test fails
  * if a case was neither run nor ruled out by the traits, so no case is skipped silently.
  *
- * Each test has a five-minute timeout, and is retried only if a stall explains its failure. The whole
- * suite takes about half a minute against a real server.
+ * Each test has a five-minute timeout. The whole suite takes about half a minute against a real server.
+ *
+ * A test that fails during a stall is retried only if a timeout or an expiry can explain the failure. A grant that
+ * conflicts with an unexpired lease always fails the test, and so does a lease that is gone before its TTL.
  *
  * @param name the backend's name in the test titles
  * @throws TypeError if no runner is passed and there is no global one
