@@ -498,6 +498,14 @@ describe('a claim', () => {
     );
   });
 
+  it('leaves no queue entry if it is denied for lack of a quorum, because the core will not abandon it', async () => {
+    await granted(client.backend);
+    const claim = claimOf({ queue: true });
+    set([1, 2, 3], (link) => (link.isDown = true));
+    await expect(client.backend.claim(claim)).rejects.toMatchObject({ certainty: 'denied' });
+    expect(quorum.nodes.filter((node) => node.isQueued(KEY, claim.owner))).toEqual([]);
+  });
+
   it('is not blocked by votes that it got before', async () => {
     const claim = claimOf({ queue: true });
     set([1, 2, 3], (link) => link.holdResponses());
