@@ -78,27 +78,33 @@ describe('Check your locks', () => {
     );
   }
 
-  async function check(routes: readonly string[]): Promise<string[]> {
+  async function check(routes: readonly string[], secondSeat = 'a7'): Promise<string[]> {
     await server.query('TRUNCATE sold');
     const urlOf = (_: string, index: string): string =>
       `${instances[Number(index)]?.output.trim()}/${routes[Number(index)]}`;
-    await using run = shell(script.replace(/localhost:300(\d)\/bookings/g, urlOf), server);
+    await using run = shell(
+      script
+        .replace(/(?<=3001\/bookings -d seat=)a7/, secondSeat)
+        .replace(/localhost:300(\d)\/bookings/g, urlOf),
+      server,
+    );
     await run.exitCode;
     expect(run.output).toContain('Holding "seat:a7" under the prefix "shop"');
     return statusesOf(run.output);
   }
 
   test('passes on a correct application', async () => {
-    expect(await check(['correct', 'correct'])).toEqual(statusesOf(blocksOf(section, 'text').join()));
+    for (const seat of ['a7', 'A7'])
+      expect(await check(['correct', 'correct'], seat)).toEqual(statusesOf(blocksOf(section, 'text').join()));
   });
 
   test.each([
     { fault: 'no lock', routes: ['unlocked', 'unlocked'] },
-    { fault: 'a key that differs in case', routes: ['exact', 'exact'] },
+    { fault: 'a key that differs in case', routes: ['exact', 'exact'], seat: 'A7' },
     { fault: 'a second writer without the lock', routes: ['correct', 'unlocked'] },
     { fault: 'locks in memory', routes: ['memory', 'memory'] },
-  ])('fails with a response before the release for $fault', async ({ routes }) => {
-    const [beforeRelease] = await check(routes);
+  ])('fails with a response before the release for $fault', async ({ routes, seat }) => {
+    const [beforeRelease] = await check(routes, seat);
     checkTiming(() => expect(beforeRelease).toContain('201'));
   });
 

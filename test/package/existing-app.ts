@@ -154,7 +154,7 @@ async function checkTwoInstances(folder: string): Promise<void> {
   ]);
 }
 
-/** Runs the commands of "Check your locks" as printed, except for the ports and a case-sensitive seat. */
+/** Runs the commands of "Check your locks" as printed, except for the ports. */
 async function checkRace(
   folder: string,
   databaseUrl: string,
@@ -162,9 +162,7 @@ async function checkRace(
   second: Instance,
 ): Promise<void> {
   const printed = blocksOf(textOf('docs/guides/check-your-locks.md'), 'sh').join('');
-  const step = replaced(printed, 'A7', 'a7')
-    .replace(':3000/', `:${first.port}/`)
-    .replace(':3001/', `:${second.port}/`);
+  const step = printed.replace(':3000/', `:${first.port}/`).replace(':3001/', `:${second.port}/`);
   const output = await run('env', [`DATABASE_URL=${databaseUrl}`, 'bash', '-ec', step], { cwd: folder });
   assert.match(output, /^Releasing .*\n(201\n410|410\n201)$/m);
   assert.match(output, /SeatsService\.report\S+ +manual .* done/);
