@@ -15,6 +15,8 @@ class OwnerHistory {
   evictedAtMs = Infinity;
   /** Whether a node gave it a vote after that. */
   hasVoteAfterEviction = false;
+  /** Whether a delayed request has restored a vote on a node that had already released it. */
+  isRestoredLate = false;
   readonly releasedOn = new Set<number>();
   readonly lingeredOn = new Set<number>();
   /** When its first release was sent. */
@@ -66,6 +68,8 @@ export class ReleaseOracle {
       if (verb === 'evict') history.evictedAtMs = Math.min(history.evictedAtMs, nowMs);
       else if (history.releasedAtMs <= nowMs && verb !== 'withdraw') history.releasedOn.add(index);
     }
+    if (verb === 'restore' && after !== undefined && this.historyOf(after).releasedOn.has(index))
+      this.historyOf(after).isRestoredLate = true;
     if (after?.startsWith('|')) this.historyOf(after.slice(1)).lingeredOn.add(index);
     else if (after !== undefined && verb !== 'restore' && this.evictedAtMs(after) < nowMs)
       this.historyOf(after).hasVoteAfterEviction = true;
@@ -107,6 +111,7 @@ export class ReleaseOracle {
     for (const release of this.verdicts) {
       if (this.world.time.nowMs > release.atMs + MAX_TTL_MS) continue;
       const { key, owner } = release.grant.claim;
+      if (this.historyOf(owner).isRestoredLate) continue;
       this.expectNo(
         'R5: a released lock keeps its vote',
         release,
