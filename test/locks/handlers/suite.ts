@@ -11,6 +11,8 @@ const CELL_STEP = 7;
 
 /** Nest 10 logs this with or without the package, when a handler fails after its content type was set. */
 const NEST_10_WARNING = /^Content-Type doesn't match Reply body/;
+/** A client also leaves before a once-per-key handler returns its generator, which then never runs. */
+const UNREAD_GENERATOR = /^The client left before Nest had read the generator of /;
 
 export function describeTransports(transports: readonly Transport[]): void {
   const log = recordLog();
@@ -25,7 +27,9 @@ export function describeTransports(transports: readonly Transport[]): void {
         'a handler behaves as in plain Nest with $name',
         async (setup) => {
           expect(await comparison.differencesOf(setup)).toEqual([]);
-          expect(log.warn.filter((line) => !NEST_10_WARNING.test(line))).toEqual([]);
+          const isExpected = (line: string): boolean =>
+            NEST_10_WARNING.test(line) || (setup.name.includes('OncePerKey') && UNREAD_GENERATOR.test(line));
+          expect(log.warn.filter((line) => !isExpected(line))).toEqual([]);
         },
       );
     },
