@@ -27,8 +27,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/records/supervision/tick-auditor.ts',
-        find: 'if (lastMs === undefined) await write;',
-        replace: 'if (lastMs !== 0) await write;',
+        find: 'if (latestMs === undefined) await write;',
+        replace: 'if (latestMs !== 0) await write;',
       },
     ],
   },

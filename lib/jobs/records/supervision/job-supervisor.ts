@@ -47,7 +47,7 @@ interface Pass {
 
 /**
  * Polls the logs of this process's jobs, one poll at a time. Every instance runs a supervisor. The order of the job's
- * log decides each action, so it takes effect once, whichever instance crashes.
+ * log decides each action, so it takes effect once, whichever instance crashes. See docs/contributing/job-log.md.
  */
 export class JobSupervisor {
   readonly counts: FailureCountHandoff;

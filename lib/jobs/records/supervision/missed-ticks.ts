@@ -31,7 +31,8 @@ export function accountOf(
   state: JobState,
   next: TickFinder,
   range: TimeRange,
-  nowMs: number,
+  /** A tick without a record is undecided until it is `GRACE_MS` older than this. */
+  auditTimeMs: number,
   /** Whether a tick was left out on purpose. */
   isExcused: (tickMs: number) => boolean,
 ): TickAccount {
@@ -46,7 +47,7 @@ export function accountOf(
   const missed: number[] = [];
   for (const tickMs of ticks) {
     if (!known.has(tickMs) && !isExcused(tickMs)) {
-      if (tickMs > nowMs - GRACE_MS) return { toMs, ticks, missed, isPartial, isOpen: true };
+      if (tickMs > auditTimeMs - GRACE_MS) return { toMs, ticks, missed, isPartial, isOpen: true };
       missed.push(tickMs);
     }
     toMs = tickMs;
