@@ -133,6 +133,23 @@ test('a method that its other guard did not run is not done, unlike one that cal
   expect([await webhooks.bestEffort(), await stateOfKey()]).toEqual([undefined, 'done']);
 });
 
+test('a method with two once-per-key guards marks both keys', async () => {
+  class Mails {
+    readonly sent: string[] = [];
+
+    @OncePerKey((user: string) => `user:${user}`, hour)
+    @OncePerKey((_user: string, event: string) => `event:${event}`, hour)
+    async welcome(user: string, event: string): Promise<void> {
+      this.sent.push(`${user} ${event}`);
+    }
+  }
+  const mails = provideLocks(new Mails(), (await world.start()).locks);
+  await mails.welcome('7', 'a');
+  await mails.welcome('7', 'b');
+  await mails.welcome('8', 'a');
+  expect(mails.sent).toEqual(['7 a']);
+});
+
 test('a list of keys and a missing `within` are refused at class definition', () => {
   const apply = (decorator: MethodDecorator) => (): unknown =>
     decorator(Webhooks.prototype, 'm', { value: () => undefined });

@@ -354,6 +354,22 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
     },
   );
 
+  test('the rollback of a transaction in an unrelated locked call undoes nothing', async () => {
+    const { locks } = await world.start({ strict });
+    const rollBack = new Gate();
+    const unrelated = locks.using('stock', async () => {
+      const transaction = beginTransaction({ connection: {} });
+      await rollBack.opened;
+      await transaction.end('rolled-back');
+    });
+    await world.clock.settle();
+    await locks.once('k', hour, ran);
+    rollBack.open();
+    await unrelated;
+    await world.clock.settle();
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+
   test("a helper's transaction that the work has used frees the key if it rolls back during the work", async () => {
     const { locks } = await world.start({ strict });
     const used = await world.clock.settle().then(() => beginTransaction({ connection: {} }));
