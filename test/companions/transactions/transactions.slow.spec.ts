@@ -1,6 +1,10 @@
 import { request } from 'node:http';
+import type { Socket } from 'node:net';
 import { beforeAll, expect, test } from '@jest/globals';
+import knex from 'knex';
+import { LockService, memory, trackTransactionsOf } from 'nestjs-interlock';
 import { postgres } from 'nestjs-interlock/postgres';
+import { Gate } from '../../support/gate.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import { useProgram, useServer } from '../roll-out.js';
@@ -56,3 +60,30 @@ test.each(['interceptor', 'typeorm-transactional', 'nestjs-cls'])(
     expect(await db.query('SELECT n FROM stock')).toEqual([{ n: 102 }]);
   },
 );
+
+test('a lock in the callback of a Knex transaction is released if the connection ends during BEGIN', async () => {
+  let socket: Socket | undefined;
+  const afterCreate = (client: { connection: { stream: Socket } }, done: () => void): void => {
+    socket = client.connection.stream;
+    done();
+  };
+  const db = trackTransactionsOf(
+    knex({ client: 'pg', connection: server.url, pool: { min: 0, afterCreate } }),
+  );
+  db.on('query', ({ sql }: { sql: string }) => {
+    if (sql.startsWith('BEGIN')) socket?.destroy();
+  });
+  const locks = new LockService(memory(), { strict: true });
+  const returned = new Gate();
+  const work = async (): Promise<void> => {
+    await locks.using('stock', () => undefined);
+    returned.open();
+  };
+  try {
+    await expect(db.transaction(work)).rejects.toThrow('Connection terminated');
+    await returned.opened;
+    await until(async () => (await locks.inspect('stock')) === null, 'the lock is released');
+  } finally {
+    await Promise.all([locks.stop(), db.destroy()]);
+  }
+});
