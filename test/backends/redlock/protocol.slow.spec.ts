@@ -588,6 +588,19 @@ describe('a waiter', () => {
     expect(place.takeOver?.()?.fence).toBeGreaterThan(grant.fence);
   });
 
+  it('is not overtaken by a process whose first attempt found the key busy and did not wait', async () => {
+    const grant = await granted(client.backend);
+    const early = claimOf({ queue: true });
+    await refused((await quorum.connect()).backend, early);
+    await clock.advance(100);
+    const late = await quorum.connect();
+    await refused(late.backend);
+    await refused(late.backend, claimOf({ queue: true }));
+    await client.backend.release(grant);
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(early.owner));
+  });
+
   it('follows an earlier caller in that process whose request was sent later', async () => {
     const sinceMs = clock.now();
     const grant = await granted(client.backend);
