@@ -134,6 +134,28 @@ describe('after an unknown outcome', () => {
     expect(await fixture.entries()).toEqual([]);
   });
 
+  it('a delayed claim has no effect once it is abandoned, even if the first attempt at that failed', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    await backend.release(await granted(backend, fixture.claim()));
+    let deliver: (() => Promise<object>) | undefined;
+    // The claim is delayed, and the next request is lost.
+    intercept(
+      'KV/Txn',
+      (send) => {
+        deliver ??= send;
+        return failWith(TIMED_OUT);
+      },
+      2,
+    );
+    const claim = fixture.claim();
+    await failureOf(backend.claim(claim));
+    // The core repeats an abandonment only if it has failed.
+    await backend.abandon(claim).catch(() => backend.abandon(claim));
+    await deliver!();
+    expect(await fixture.entries()).toEqual([]);
+  });
+
   describe('a delayed claim does not revive the lock that its retry acquired', () => {
     async function acquireWithRetry(fixture: EtcdFixture) {
       const { backend } = await fixture.client();
