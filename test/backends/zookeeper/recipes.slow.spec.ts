@@ -249,6 +249,22 @@ describe('a waiter', () => {
     expect(place.takeOver?.()).toMatchObject({ claim: { key: fixture.key } });
   });
 
+  it('acquires although its watch event was lost', async () => {
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, waiter] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const claim = fixture.claim({ queue: true });
+    const place = waiting(await waiter.backend.claim(claim));
+    waiter.proxy.dropsNotifications = true;
+    await holder.backend.release(grant);
+    await until(() => waiter.proxy.droppedNotifications > 0, 'the event is dropped');
+    await until(
+      async () => (await waiter.backend.heartbeatWaiters!([claim])).includes(true),
+      'a heartbeat detects the release',
+    );
+    granted(await place.retry());
+  });
+
   it('holds from the handoff, not from its last heartbeat', async () => {
     await using fixture = new ZookeeperFixture(server);
     const [holder, next, last] = [await fixture.client(), await fixture.client(), await fixture.client()];

@@ -313,6 +313,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'a ZooKeeper waiter relies on its watch',
+    cells: ['11Z'],
+    patches: [
+      {
+        file: 'backends/zookeeper/predecessor-watcher.ts',
+        find: 'if (isRejection(error, Code.noNode)) this.listener.onChange();',
+        replace: 'void error;',
+      },
+    ],
+  },
+  {
     name: 'a stall uses up the timeouts',
     cells: ['41P', '41Y', '41E', '41Z'],
     patches: [

@@ -117,7 +117,10 @@ export const notificationsDead: FaultScenario = {
   async run(ctx) {
     const [holder, waiter] = ctx.actors as [Actor, Actor];
     ctx.wakeUpMs = 1_000;
-    const { lock, waiting } = await ctx.contend(holder, waiter);
+    // A waiter also retries when the holder's lease would expire, so a short TTL hides one that does not poll.
+    const lock = await ctx.hold(holder, ctx.key(), { ttlMs: 3 * ctx.ttlMs });
+    await holder.with('write', lock);
+    const waiting = await ctx.wait(waiter);
     waiter.network.dropNotifications();
     if (ctx.run % 2 === 1) {
       waiter.network.cut();
