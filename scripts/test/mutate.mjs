@@ -1,10 +1,10 @@
 /**
  * `npm run mutate -- FILE…` changes each condition, comparison and boolean of the files with StrykerJS, and lists the
- * changes that no test notices. `FILE:10-40` selects lines.
+ * changes that no test notices, and the specs that it has left out. `FILE:10-40` selects lines.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join, relative, resolve } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import embedScripts from '../build/embed-scripts.mjs';
 import { root, script } from '../run.mjs';
 import { ensure } from '../servers/prerequisites.mjs';
@@ -32,27 +32,69 @@ function targetOf(argument) {
 function specsIn(folder) {
   if (!existsSync(join(root, folder))) return [];
   return readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
-    .filter((name) => /(?<!\.exhaustive)\.spec\.ts$/.test(name))
+    .filter((name) => name.endsWith('.spec.ts'))
     .map((name) => join(folder, name));
 }
 
 /**
- * The specs that need no server, fastest first.
+ * Returns why a spec cannot run against the mutants, or undefined if it can.
+ * @param {string} spec
+ * @param {boolean} takesSlow
+ */
+function reasonToLeaveOut(spec, takesSlow) {
+  if (spec.endsWith('.exhaustive.spec.ts')) return 'are exhaustive';
+  if (!takesSlow && tierOf('nest-12', spec) !== 'quick') return 'are slow';
+  if (prerequisitesOf(spec).length > 0) return 'need a server or another prerequisite';
+  if (NEEDS_OWN_MODULES.test(readFileSync(join(root, spec), 'utf8')))
+    return 'need their own copy of the library';
+  return undefined;
+}
+
+/**
+ * Divides the specs of the features into those that run, fastest first, and those that are left out, by reason.
  * @param {readonly string[]} targets
  */
 function selectSpecs(targets) {
   const own = targets.map((target) => target.split('/')[1] ?? '');
-  const specs = [...new Set([...own, ...FEATURES])].flatMap((folder) => {
-    const takesSlow = own.includes(folder) && WITH_SLOW_SPECS.has(folder);
-    return [...specsIn(`lib/${folder}`), ...specsIn(`test/${folder}`)].filter(
-      (spec) => takesSlow || tierOf('nest-12', spec) === 'quick',
-    );
-  });
+  const features = [...new Set([...own, ...FEATURES])];
+  /** @type {string[]} */
+  const specs = [];
+  /** @type {Map<string, string[]>} */
+  const leftOut = new Map();
+  for (const feature of features) {
+    const takesSlow = own.includes(feature) && WITH_SLOW_SPECS.has(feature);
+    for (const spec of [...specsIn(`lib/${feature}`), ...specsIn(`test/${feature}`)]) {
+      const reason = reasonToLeaveOut(spec, takesSlow);
+      if (reason === undefined) specs.push(spec);
+      else leftOut.set(reason, [...(leftOut.get(reason) ?? []), spec]);
+    }
+  }
   const durations = readCommittedDurations();
-  return specs
-    .filter((spec) => prerequisitesOf(spec).length === 0)
-    .filter((spec) => !NEEDS_OWN_MODULES.test(readFileSync(join(root, spec), 'utf8')))
-    .sort((a, b) => (durations[a] ?? 0) - (durations[b] ?? 0));
+  specs.sort((a, b) => (durations[a] ?? 0) - (durations[b] ?? 0));
+  return { features, specs, leftOut };
+}
+
+/** @param {readonly string[]} specs */
+function countByFolder(specs) {
+  const folders = specs.map((spec) => dirname(spec)).sort();
+  return [...new Set(folders)]
+    .map((folder) => `${folders.filter((one) => one === folder).length} in ${folder}`)
+    .join(', ');
+}
+
+/** @param {ReturnType<typeof selectSpecs>} selection */
+function describeLeftOut({ features, specs, leftOut }) {
+  const otherFolders = ['lib', 'test'].flatMap((parent) =>
+    readdirSync(join(root, parent), { withFileTypes: true })
+      .filter((entry) => entry.isDirectory() && !features.includes(entry.name))
+      .map(({ name }) => `${parent}/${name}`)
+      .filter((folder) => specsIn(folder).length > 0),
+  );
+  return [
+    `The command runs only ${specs.length} specs. One that it leaves out may still notice a survivor.`,
+    ...[...leftOut].map(([reason, files]) => `Left out, because they ${reason}: ${countByFolder(files)}.`),
+    `Left out entirely: ${[...otherFolders, 'sample'].join(', ')}.`,
+  ].join('\n\n');
 }
 
 await script(async () => {
@@ -62,7 +104,10 @@ await script(async () => {
     throw new Error(`StrykerJS needs Node.js 22 or later, but this is ${process.version}.`);
   await ensure(['mutation']);
   await embedScripts();
-  const env = { ...process.env, INTERLOCK_SAMPLE: 'true', INTERLOCK_SPECS: selectSpecs(targets).join('\n') };
+  const selection = selectSpecs(targets);
+  const env = { ...process.env, INTERLOCK_SAMPLE: 'true', INTERLOCK_SPECS: selection.specs.join('\n') };
   const args = [STRYKER, 'run', 'test/mutation/stryker.config.mjs', '--mutate', targets.join(',')];
   process.exitCode = spawnSync(process.execPath, args, { cwd: root, env, stdio: 'inherit' }).status ?? 1;
+  // Printed last, because the list of survivors would push it out of sight.
+  console.log(`\n${describeLeftOut(selection)}`);
 });
