@@ -46,7 +46,10 @@ export abstract class LockInterceptor implements NestInterceptor {
       onBusy,
       onUnavailable,
       atMostMs,
+      ...others
     } = splitOptions(interceptorLabel(key), options, key);
+    // A new option of `@Locked` does not compile until it is used here too. `createInterceptor` reads `locks`.
+    others satisfies Record<Exclude<keyof typeof others, 'locks'>, 'Use this option in LockInterceptor.on'>;
     return createInterceptor(LockInterceptor, key, {
       options,
       lock,
