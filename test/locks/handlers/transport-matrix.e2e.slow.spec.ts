@@ -2,6 +2,8 @@
 import { once } from 'node:events';
 import { describe, expect, test } from '@jest/globals';
 import { Controller, Get, Scope, type INestApplication, type Type } from '@nestjs/common';
+// Nest 11 serves no gateway if @nestjs/microservices is the first to load its core.
+import '@nestjs/core';
 import { ClientProxyFactory, EventPattern, MessagePattern, Transport } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test, type TestingModule } from '@nestjs/testing';

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { Controller, Post, type INestApplication, type ModuleMetadata, type Type } from '@nestjs/common';
+// Nest 11 serves no gateway if @nestjs/microservices is the first to load its core.
+import '@nestjs/core';
 import { ClientProxyFactory, EventPattern, MessagePattern, Transport } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test, type TestingModule } from '@nestjs/testing';
