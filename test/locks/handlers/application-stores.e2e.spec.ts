@@ -124,6 +124,15 @@ describe('an Observable that is subscribed elsewhere', () => {
   );
 
   test.each(Object.entries(DECORATORS))(
+    'has only the stores of its subscriber if the call is wrapped in defer(), with %s',
+    async (_, guard) => {
+      const { api } = await start(guard, echo);
+      const result = tenants.run('caller', () => defer(() => api.declared()));
+      expect(await lastValueFrom(result)).toBe('none, then none');
+    },
+  );
+
+  test.each(Object.entries(DECORATORS))(
     'keeps a store that it enters inside defer(), with %s',
     async (_, guard) => {
       const { api } = await start(guard, () => (tenants.enterWith('entered'), echo('')));
