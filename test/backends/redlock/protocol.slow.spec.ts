@@ -380,35 +380,18 @@ describe('a new holder', () => {
     expect(queuedOn(claim)).toEqual(NOWHERE);
   });
 
-  it("renews early, which restores the votes of the nodes that its predecessor's release reaches late", async () => {
+  it("gets the votes of the nodes that its predecessor's release reaches late with its next renewal", async () => {
     const { claim, place, backend, revalidated } = await handedOffByThree();
     const grant = place.takeOver?.();
     assert(grant);
     await clock.advance(100);
     set([4, 5], (link) => link.thaw());
-    expect([holders().slice(3), revalidated]).toEqual([[undefined, undefined], []]);
     await clock.advance(NODE_TIMEOUT_MS);
-    expect(revalidated).toEqual([claim.owner]);
+    // A revalidation scans all held locks, so one for each new holder would block the event loop in a burst.
+    expect([holders().slice(3), revalidated]).toEqual([[undefined, undefined], []]);
     await backend.renew([grant]);
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(claim.owner));
-  });
-
-  it('asks for no revalidation of an unrenewed lease, which its adopter may have released', async () => {
-    await client.connections[0]!.vote({ claim: claimOf(), round: '1' }, undefined);
-    const { claim } = await granted(client.backend, claimOf({ queue: true, firm: true }));
-    await clock.advance(2 * NODE_TIMEOUT_MS);
-    expect([queuedOn(claim), client.revalidated]).toEqual([NOWHERE, []]);
-  });
-
-  it('asks for no renewal after its release', async () => {
-    const { place, backend, revalidated } = await handedOffByThree();
-    const grant = place.takeOver?.();
-    assert(grant);
-    await clock.advance(100);
-    await backend.release(grant);
-    await clock.advance(NODE_TIMEOUT_MS);
-    expect(revalidated).toEqual([]);
   });
 
   it("still receives the votes of the nodes that its predecessor's release reaches a moment later", async () => {

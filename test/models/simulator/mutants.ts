@@ -212,8 +212,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   redlockMutant(
     'a holder stays queued',
     'stale-queue-entries.ts',
-    'this.voters[index]?.dequeue(claim);',
-    'void index;',
+    'this.voters[each]?.dequeue(claim);',
+    'void each;',
   ),
   redlockMutant('no restart quarantine', 'restart-quarantine.ts', 'this.isDurable && hasAof &&', 'true ||'),
   {
