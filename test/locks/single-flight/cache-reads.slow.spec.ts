@@ -80,6 +80,17 @@ describe.each([
   });
 });
 
+test('a caller whose read has used up its wait does not also wait for a running load', async () => {
+  const { locks } = await world.start();
+  const gate = new Gate();
+  await world.watch(locks.singleFlight('k', { cached: () => null }, () => gate.opened));
+  const call = await world.watch(locks.singleFlight('k', { cached: hang, wait: '3s' }, load));
+  await world.clock.advance(3_250);
+  const { state } = call;
+  gate.open();
+  expect(state).toBeInstanceOf(LockUnavailableError);
+});
+
 test("the timeout of one caller's second read does not fail a more patient caller", async () => {
   const { locks } = await world.start();
   await world.watch(locks.singleFlight('k', { cached: missThenHang(), wait: '1s' }, load));

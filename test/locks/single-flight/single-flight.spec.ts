@@ -1,7 +1,15 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { of } from 'rxjs';
-import { LockKeyError, LockTimeoutError, LockUnavailableError, type LoadContext } from 'nestjs-interlock';
+import {
+  Locked,
+  LockKeyError,
+  LockTimeoutError,
+  LockUnavailableError,
+  type LoadContext,
+} from 'nestjs-interlock';
+import { provideLocks } from 'nestjs-interlock/testing';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import { Instances, inTransaction, requestsOf, type Outcome } from '../../support/apps/instances.js';
 import { Gate } from '../../support/gate.js';
 
@@ -109,7 +117,61 @@ test('each caller has its own wait, and the one that loads has none', async () =
   expect([loader.state, calls[3]?.state, calls[7]?.state]).toEqual(['value', 'value', 'value']);
 });
 
+test.each([0, 100])('a caller with a wait of %d ms loads a free key on a distant server', async (wait) => {
+  const { locks, backend } = await world.start();
+  const claim = backend.claim.bind(backend);
+  jest
+    .spyOn(backend, 'claim')
+    .mockImplementationOnce((one) => sleep(world.clock, 250).then(() => claim(one)));
+  const call = await world.watch(locks.singleFlight('k', { cached, wait }, quickLoad));
+  await world.clock.advance(250);
+  expect(call.state).toBe('quick');
+});
+
+test('the atMost of a call around the caller ends its wait', async () => {
+  const [holder, { locks }] = [await world.start(), await world.start()];
+  await world.watch(holder.locks.singleFlight('k', { cached }, load));
+  const ended = jest.fn();
+  class Orders {
+    @Locked('order', { atMost: '1s' })
+    async place(): Promise<unknown> {
+      return locks.singleFlight('k', { cached }, load).catch(ended);
+    }
+  }
+  await world.watch(provideLocks(new Orders(), locks).place());
+  await world.clock.advance(999);
+  expect(ended).not.toHaveBeenCalled();
+  await world.clock.advance(1);
+  expect(ended).toHaveBeenCalledWith(expect.objectContaining({ message: expect.stringContaining('atMost') }));
+  gate.open('value');
+});
+
 describe('a caller that aborts', () => {
+  test('as the lock is granted loads nothing, and frees the key', async () => {
+    const { locks } = await world.start();
+    const controller = new AbortController();
+    locks.events$.subscribe(({ type }) => void (type === 'acquired' && controller.abort(failure)));
+    const call = await world.watch(locks.singleFlight('k', { cached, signal: controller.signal }, load));
+    expect([call.state, load.mock.calls.length, locks.gauges.held]).toEqual([failure, 0, 0]);
+  });
+
+  test('does not keep later callers from sharing a load when its own ends', async () => {
+    const { locks } = await world.start();
+    const [controller, abandoned] = [new AbortController(), new Gate()];
+    const uncached = { cached: () => null };
+    await world.watch(
+      locks.singleFlight('k', { ...uncached, signal: controller.signal }, () => abandoned.opened),
+    );
+    controller.abort();
+    const second = await world.watch(locks.singleFlight('k', uncached, load));
+    abandoned.open();
+    await world.clock.settle();
+    const third = await world.watch(locks.singleFlight('k', uncached, load));
+    gate.open('value');
+    await world.clock.settle();
+    expect([second.state, third.state, load.mock.calls.length]).toEqual(['value', 'value', 1]);
+  });
+
   test('leaves its load running for the others', async () => {
     const { locks } = await world.start();
     const controller = new AbortController();
