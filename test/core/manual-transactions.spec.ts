@@ -229,6 +229,27 @@ describe('the transaction of a helper', () => {
     ).toBe('listener, commit A, other');
   });
 
+  it('does not keep the lock of a callback transaction that begins after it', async () => {
+    const { rig, beginInHelper, call, commit, finish, request } = setUpManual();
+    const work = request(async () => {
+      const transaction = await beginInHelper();
+      await runTransaction(DATABASE, (one) => one.run({}, () => call('inner')));
+      await commit('A', transaction);
+    });
+    const other = rig.sleep(5).then(() => call('other'));
+    expect(await finish(work, other)).toBe('inner, other, commit A');
+  });
+
+  it('does not keep the locks of a parallel call, if it began under another lock', async () => {
+    const { rig, beginInHelper, call, commit, finish, request } = setUpManual();
+    const owner = (): Promise<void> => rig.locks.using('x', async () => commit('A', await beginInHelper()));
+    const parallel = (): Promise<void> =>
+      rig.locks.using('y', () => rig.sleep(2).then(() => call('parallel')));
+    const other = rig.sleep(5).then(() => call('other'));
+    const work = request(() => Promise.all([owner(), parallel()]));
+    expect(await finish(work, other)).toBe('parallel, other, commit A');
+  });
+
   it('is the current one at once, and active after its first statement', async () => {
     const { beginInHelper, finish, request } = setUpManual();
     const work = request(async () => {
@@ -296,6 +317,41 @@ describe('a tracked transaction', () => {
     );
     await rig.within(100, Promise.allSettled([done]));
     expect([...seen, rig.locks.gauges.held]).toEqual([expected, 1, 0]);
+  });
+
+  it.each(['itself', 'a library beneath it'])(
+    'that %s retries is rolled back, and then keeps the lock until its commit',
+    async (retrier) => {
+      const { rig, call, finish } = setUpManual();
+      const seen: unknown[] = [];
+      const work = async (): Promise<void> => {
+        currentTransaction()?.onOutcome((outcome) => void seen.push(outcome, rig.locks.gauges.held));
+        await call('attempt');
+      };
+      const done = runTransaction(DATABASE, async (one) => {
+        for (const outcome of ['rolled-back', 'committed'] as const) {
+          const beneath = retrier === 'itself' ? undefined : beginTransaction({ connection: {} });
+          await one.run({}, work);
+          await beneath?.end(outcome);
+          if (beneath) seen.push(rig.locks.gauges.held);
+        }
+      });
+      await finish(done);
+      const released = retrier === 'itself' ? [] : [0];
+      expect(seen).toEqual(['rolled-back', 1, ...released, 'committed', 1, ...released]);
+    },
+  );
+
+  it('keeps its first outcome, and so do its savepoints', async () => {
+    const transaction = beginTransaction(DATABASE);
+    const outcomes: string[] = [];
+    const savepoint = transaction.savepoint();
+    transaction.onOutcome((outcome) => void outcomes.push(outcome));
+    await savepoint.end('released');
+    await savepoint.end('rolled-back');
+    await transaction.end('rolled-back');
+    await transaction.end('committed');
+    expect([outcomes, transaction.outcome]).toEqual([['rolled-back'], 'rolled-back']);
   });
 
   it('stays synchronous', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockLostError } from '../../lib/common/errors/errors.js';
+import { LockLostError, LockTimeoutError } from '../../lib/common/errors/errors.js';
 import { dispatchDetached } from '../../lib/core/context/event-dispatch.js';
 import { detached } from '../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../lib/core/context/transaction.js';
@@ -79,6 +79,15 @@ describe('strict, in a transaction', () => {
     const order = await t.finish(around(() => Promise.all([twice('A'), twice('B')]), t));
     expect(order).toBe('+A -A +A -A commit A +B -B +B -B commit B');
     expect(t.warnings).toEqual([]);
+  });
+
+  it('does not let a single attempt wait for its turn behind a parallel call', async () => {
+    const { rig, transaction, call, finish } = setUpTransactions();
+    const attempt = async (): Promise<void> => {
+      await rig.sleep(1);
+      await expect(call('b', { wait: 0 })).rejects.toThrow(LockTimeoutError);
+    };
+    expect(await finish(transaction('A', () => Promise.all([call('a'), attempt()])))).toBe('+a -a commit A');
   });
 
   it('holds the key until the commit when the request ends first', async () => {
