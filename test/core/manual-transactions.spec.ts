@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { runAsHandler } from '../../lib/core/boundaries/handler-scope.js';
+import { adoptManualTransactions } from '../../lib/core/boundaries/manual-transaction.js';
 import {
   activeTransactions,
   beginTransaction,
@@ -248,6 +249,21 @@ describe('the transaction of a helper', () => {
     const other = rig.sleep(5).then(() => call('other'));
     const work = request(() => Promise.all([owner(), parallel()]));
     expect(await finish(work, other)).toBe('parallel, other, commit A');
+  });
+
+  it('does not keep the locks of a request that has not received its client', async () => {
+    const { rig, beginInHelper, call, commit, finish, request } = setUpManual();
+    const owner = beginInHelper().then((transaction) => {
+      transaction.client = {};
+      return commit('A', transaction);
+    });
+    const stranger = request(async () => {
+      await rig.sleep(2);
+      adoptManualTransactions(() => new Set([{}]));
+      await call('stranger');
+    });
+    const other = rig.sleep(5).then(() => call('other'));
+    expect(await finish(owner, stranger, other)).toBe('stranger, other, commit A');
   });
 
   it('is the current one at once, and active after its first statement', async () => {

@@ -5,7 +5,7 @@ import { detached } from '../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../lib/core/context/transaction.js';
 import type { EventLog } from '../../lib/core/telemetry/events.js';
 import type { GuardOptions } from '../../lib/core/input/options.js';
-import { count, setUp } from '../support/apps/rig.js';
+import { changed, count, setUp } from '../support/apps/rig.js';
 
 const DATABASE = {};
 
@@ -273,6 +273,18 @@ describe.each([true, false])('with strict: %s', (strict) => {
         waiter,
       ),
     ).toContain('pool');
+  });
+});
+
+describe('scope()', () => {
+  it('resolves only after the locks that it has kept are released', async () => {
+    const rig = setUp({
+      between: (backend) =>
+        changed(backend, { release: (request) => rig.sleep(20).then(() => backend.release(request)) }),
+    });
+    const request = rig.locks.scope(() => rig.locks.using('k', { holdUntil: 'request' }, () => undefined));
+    await rig.within(100, request);
+    expect(await rig.locks.inspect('k')).toBeNull();
   });
 });
 
