@@ -152,7 +152,10 @@ export class Simulation implements CallerObserver {
   }
 
   trace(line: string): void {
-    if (this.traces) this.lines.push(`${this.time.nowMs.toFixed(3).padStart(10)}  ${line}`);
+    if (!this.traces) return;
+    // Without the random nonces of owners and reports, traces are reproducible.
+    const text = line.replaceAll(/[0-9a-f]{24}-?/g, '');
+    this.lines.push(`${this.time.nowMs.toFixed(3).padStart(10)}  ${text}`);
   }
 
   private async runPhases(): Promise<void> {

@@ -107,8 +107,7 @@ export class NodeConnection implements Subscriber {
       const result = this.server.execute(request, this);
       const { verb, key, args } = request;
       const line = `${this.server.host.name} does ${verb} ${key} for ${this.client.name}: ${args.join(' ')} -> ${JSON.stringify(result)}`;
-      // Without the random nonces of owners and reports, traces are reproducible.
-      this.world.trace?.(line.replaceAll(/[0-9a-f]{24}-?/g, ''));
+      this.world.trace?.(line);
       return result;
     });
     return request.parse(reply, () => false);
