@@ -54,7 +54,7 @@ describe('the overview', () => {
       await page.goBack();
     }
     await link(page, '1 missed run').click();
-    await link(page, 'Reports.nightly').waitFor();
+    await page.locator('.jobs').getByRole('link', { name: 'Reports.nightly' }).waitFor();
     expect(await page.locator('.jobs > li').count()).toBe(1);
   });
 
