@@ -85,6 +85,7 @@ describe('An operator', () => {
     await page.getByRole('button', { name: 'Dismiss' }).click();
     await page.getByRole('dialog').waitFor({ state: 'detached' });
     await page.getByRole('button', { name: 'Release…: seat:002' }).click();
+    await page.getByRole('dialog').waitFor();
     await page.keyboard.press('Escape');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
     expect(stub.actions).toEqual([]);
