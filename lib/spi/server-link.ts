@@ -50,10 +50,7 @@ export interface ScriptStep {
    */
   readonly keys: readonly string[];
   readonly given: readonly string[];
-  /**
-   * Requires acknowledgement by the configured number of `replicas`. The first key must exist afterwards.
-   * Default false.
-   */
+  /** Requires acknowledgement by the configured number of `replicas`. Default false. */
   readonly replicated?: boolean;
   /** True if the script may notify a waiter. A latency hint that a backend may ignore. Default false. */
   readonly tells?: boolean;

@@ -497,6 +497,13 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('2');
     });
 
+    it('resumes and redrives a queue that has never had a message', async () => {
+      await a.store.pause(queue, true);
+      await a.store.pause(queue, false);
+      expect(await a.store.count(queue)).toMatchObject({ paused: false });
+      expect(await a.store.redrive(a.rules(), 9)).toBe(0);
+    });
+
     it('dead-letters a message at its TTL only if it was never delivered [21]', async () => {
       const begun = await beforeExpiry(SHORT_MS, async () => {
         for (const data of ['1', '2']) await a.push(data, { ttlMs: SHORT_MS });

@@ -210,6 +210,28 @@ describe('locks on a Redis cluster', () => {
     }
   });
 
+  it('confirms a script that leaves no key on replicas, unless it was redirected', async () => {
+    const { backend } = await fixture.start(redis({ cluster: topology.nodes, replicas: 1 }));
+    const link = backend.link?.();
+    if (link?.kind !== 'redis') throw new Error('this is another server');
+    const script = "return redis.call('DEL', KEYS[1])";
+    const step = { what: 'delete', script, keys: ['{moved}:a'], given: [], replicated: true };
+    expect(await link.run(step)).toBe(0);
+
+    const slot = await topology.slotOf('{moved}');
+    const from = await topology.primaryOf(slot);
+    const [to] = (await topology.primaries()).filter((primary) => primary !== from);
+    await topology.moveSlot(slot, to!);
+    try {
+      expect(await failureOf(link.run(step))).toMatchObject({
+        certainty: 'unknown',
+        message: expect.stringContaining('the write is unconfirmed'),
+      });
+    } finally {
+      await topology.moveSlot(slot, from);
+    }
+  });
+
   testMoves(fixture, () => topology, connect);
 
   it('still releases, renews and evicts when it is out of memory', async () => {
