@@ -26,6 +26,17 @@ interface Side {
   readonly unsettled: Delivery[];
 }
 
+const TAKE = {
+  op: 'serve',
+  take: 20,
+  prefetch: 0,
+  visibilityMs: LONG_MS,
+  maxBytes: Infinity,
+  waits: false,
+  resend: false,
+} as const;
+const ACK = { action: 'ack', pick: 0, stale: false, delayMs: 0, reason: '' } as const;
+
 let runs = 0;
 
 /** Runs one scenario on a store and on the reference model, and compares every result. */
@@ -53,23 +64,28 @@ export class ModelRun {
   }
 
   async run(): Promise<void> {
-    for (const command of this.scenario.commands) await this.execute(command);
+    const { commands, rules } = this.scenario;
+    if (rules.keepDeadMs < Infinity && commands.some(({ op }) => op === 'reject'))
+      await this.recordRetention();
+    for (const command of commands) await this.execute(command);
     await this.drain();
+  }
+
+  /**
+   * The model knows the retention from the start, but a store learns it from a consumer and never from `reject`. Every
+   * store has learned it once a consumer has dead-lettered a message.
+   */
+  private async recordRetention(): Promise<void> {
+    const message = { key: '', priority: 0, delayMs: 0, ttlMs: Infinity, size: 0 };
+    await this.execute({ op: 'push', batches: [[message]], mode: 'plain' });
+    await this.execute({ ...TAKE, on: 'source', settle: [] });
+    await this.execute({ ...TAKE, on: 'source', settle: [{ ...ACK, action: 'bury', reason: 'r' }] });
+    await this.execute({ op: 'purge', on: 'dead' });
   }
 
   /** Consumes both queues to the end, which shows that every remaining message is reachable exactly once. */
   private async drain(): Promise<void> {
     await this.execute({ op: 'pause', paused: false });
-    const ack = { action: 'ack', pick: 0, stale: false, delayMs: 0, reason: '' } as const;
-    const take = {
-      op: 'serve',
-      take: 20,
-      prefetch: 0,
-      visibilityMs: LONG_MS,
-      maxBytes: Infinity,
-      waits: false,
-      resend: false,
-    } as const;
     for (;;) {
       await this.execute({ op: 'inspect', on: 'source' });
       const { waiting, delayed, inFlight, dead } = this.sides.source.model.count();
@@ -77,7 +93,7 @@ export class ModelRun {
       this.fixture.nowMs += 10 * TICK_MS;
       for (const on of ['source', 'dead'] as const) {
         const { unsettled } = this.sides[on];
-        do await this.execute({ ...take, on, settle: unsettled.map(() => ack) });
+        do await this.execute({ ...TAKE, on, settle: unsettled.map(() => ACK) });
         while (unsettled.length > 0);
       }
       // a renewal may have extended a message that nobody settles
