@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -6,6 +7,7 @@ import { BarrierService, CounterService, LatchModule, LatchService } from 'nestj
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { createPath } from '../../../lib/backends/zookeeper/client/create-path.js';
 import { CREATOR_ACL } from '../../../lib/backends/zookeeper/client/requests.js';
+import { DOUBLE_CLICK_MS } from '../../../lib/jobs/records/state/job-state.js';
 import { Permissions, setAcl, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
 import { ticketsOn } from '../../support/network/zookeeper-protocol.js';
@@ -132,6 +134,8 @@ it.each(variants([1, 2, 3, 4, 5]))(
     expect(await a.latches.countDown('import')).toBe(0);
     await a.barriers.wait('start', barrier);
     expect(await waits).toMatchObject([{ status: 'fulfilled' }, { status: 'fulfilled' }]);
+    // A failover can take less than the time within which two triggers are merged.
+    await sleep(DOUBLE_CLICK_MS);
     await runJob(2);
     expect((await b.jobs.runs('report')).map(({ outcome }) => outcome)).toEqual([
       'done',
