@@ -102,6 +102,24 @@ describe('the system clock', () => {
     expect(fired.sort()).toEqual(['at once', 'background']);
   });
 
+  it.each([
+    { delayMs: 2_000.000_000_000_015, firesAfterMs: 2_000 },
+    { delayMs: 2_000.1, firesAfterMs: 2_001 },
+    { delayMs: 0.000_000_000_015, firesAfterMs: 1 },
+  ])('fires a timer of $delayMs ms after $firesAfterMs ms', ({ delayMs, firesAfterMs }) => {
+    jest.useFakeTimers();
+    try {
+      const callback = jest.fn();
+      new SystemClock().setTimer(callback, delayMs);
+      jest.advanceTimersByTime(firesAfterMs - 1);
+      expect(callback).not.toHaveBeenCalled();
+      jest.advanceTimersByTime(1);
+      expect(callback).toHaveBeenCalled();
+    } finally {
+      jest.useRealTimers();
+    }
+  });
+
   it('supports delays above the setTimeout maximum', () => {
     jest.useFakeTimers();
     try {
