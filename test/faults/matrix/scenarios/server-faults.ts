@@ -205,7 +205,7 @@ export const clockJumps: FaultScenario = {
     ctx.healed();
     await ctx.expectServed(waiting, ctx.takeOverMs);
     // The partitioned holder trusts its lease until its local deadline.
-    if (ofServer) await sleep(ctx.ttlMs - (nowMs() - ctx.healedMs));
+    if (ofServer) await sleep(Math.max(0, ctx.ttlMs - (nowMs() - ctx.healedMs)));
     if (await holder.with('check', lock)) ctx.fail('I1', 'the one before still believes to hold it');
     if (ofServer) await servers.shiftClock?.(0);
     else await holder.send({ do: 'leap', ms: -ms });
