@@ -2,7 +2,9 @@
  * `npm run bench`: compares this library with others on local servers. A full run stores bench/results.json and
  * regenerates docs/benchmarks.md and bench/results.md. The options are described in docs/contributing/benchmarks.md.
  */
+import { Console } from 'node:console';
 import { parseArgs } from 'node:util';
+import { Logger } from '@nestjs/common';
 import { choiceOf, countOf } from './harness/selection.js';
 import { compare } from './harness/sampling.js';
 import { scenarios } from './scenarios/index.js';
@@ -70,6 +72,9 @@ async function run(rig: Rig, title: string): Promise<Report> {
   }
   return { machine: title, sections };
 }
+
+// Nest logs to standard output, where a warning would corrupt the JSON.
+Logger.overrideLogger(new Console(process.stderr));
 
 const servers = await Servers.start(chosen(scenarios).flatMap(serversOf));
 const rig = new Rig(servers, options.quick);

@@ -5,7 +5,15 @@ import { Injectable, type Provider } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { defer, firstValueFrom, from, lastValueFrom, NEVER, Observable, of, throwError } from 'rxjs';
-import { JobService, Locked, LockInventory, LockModule, memory, OncePerKey } from 'nestjs-interlock';
+import {
+  currentLease,
+  JobService,
+  Locked,
+  LockInventory,
+  LockModule,
+  memory,
+  OncePerKey,
+} from 'nestjs-interlock';
 import { LockDriver, LockTestingModule, passThroughLocks, provideLocks } from 'nestjs-interlock/testing';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { closeLater } from '../../support/apps/http-app.js';
@@ -148,6 +156,23 @@ test('a method with two once-per-key guards marks both keys', async () => {
   await mails.welcome('7', 'b');
   await mails.welcome('8', 'a');
   expect(mails.sent).toEqual(['7 a']);
+});
+
+test('a method with two once-per-key guards marks neither key if the inner one counts it as failed', async () => {
+  class Mails {
+    @OncePerKey('user', hour)
+    @OncePerKey('event', hour)
+    async welcome(work: () => Promise<void>): Promise<void> {
+      await work();
+    }
+  }
+  const { locks } = await world.start();
+  await provideLocks(new Mails(), locks).welcome(async () => {
+    await locks.clearOnce('event', { force: true });
+    await world.clock.settle();
+    expect(currentLease()?.held).toBe(false);
+  });
+  expect([await locks.inspectOnce('user'), await locks.inspectOnce('event')]).toEqual([null, null]);
 });
 
 test('a list of keys and a missing `within` are refused at class definition', () => {

@@ -111,6 +111,13 @@ test('a handler that an inner lock has skipped is not done', async () => {
   expect([runs, await outcome()]).toEqual([0, 'free']);
 });
 
+test('a handler that an inner interceptor answers for is not done', async () => {
+  const cache = around(() => of('cached'));
+  const { click, outcome } = await shop(once, cache);
+  await click();
+  expect([runs, await outcome()]).toEqual([0, 'free']);
+});
+
 test.each([
   ['outside', [transaction, once]],
   ['inside', [once, transaction]],

@@ -14,8 +14,10 @@ import {
   type LockEvent,
 } from 'nestjs-interlock';
 import { FAULTS } from 'nestjs-interlock/testing';
+import { pause } from '../../../lib/common/time/timeouts.js';
 import { beginTransaction, runTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
+import { dispatchAwaitable } from '../../../lib/core/context/event-dispatch.js';
 import { Instances, inTransaction, requestsOf } from '../../support/apps/instances.js';
 import { Gate } from '../../support/gate.js';
 
@@ -61,6 +63,7 @@ describe('after a call', () => {
     const { locks } = await world.start();
     await expect(locks.once('k', hour, fail)).rejects.toBe(failure);
     expect(await locks.once('k', { ...hour, wait: 0 }, ran)).toBe('ran');
+    expect(world.warnings).toEqual([]);
   });
 
   test('a first call costs three requests, a duplicate one read, and a marker nothing', async () => {
@@ -180,6 +183,24 @@ describe.each(['the same', 'another'])('a duplicate on %s instance during the fi
     expect(calls.state).toEqual(['ran', undefined, undefined]);
   });
 
+  test('is not reported as done while the calls before it fail', async () => {
+    const { locks, gate } = await begin();
+    const second = await world.watch(locks.once('k', hour, fail));
+    const third = await world.watch(locks.once('k', hour, ran));
+    gate.open(fail());
+    await world.clock.advance(1);
+    expect([second.state, third.state]).toEqual([failure, 'ran']);
+  });
+
+  test('sees a success just before its wait ends', async () => {
+    const { locks, gate } = await begin();
+    const call = await world.watch(locks.once('k', { ...hour, wait: 5_000 }, ran));
+    await world.clock.advance(4_999);
+    gate.open(undefined);
+    await world.clock.advance(1);
+    expect(call.state).toBeUndefined();
+  });
+
   test.each([0, 1_000])('times out after a wait of %d ms, and is not reported as done', async (wait) => {
     const { locks, gate } = await begin();
     const onDuplicate = jest.fn();
@@ -239,6 +260,32 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
     await world.clock.advance(250);
     expect([duplicates.state, world.warnings]).toEqual([[undefined, undefined], []]);
   });
+
+  test('a call from outside that arrives during the work runs after a rollback', async () => {
+    const { locks } = await world.start({ strict });
+    const gate = new Gate();
+    await world.watch(inTransaction(() => locks.once('k', hour, () => gate.opened).then(fail)));
+    const outside = await world.watch(locks.once('k', hour, ran));
+    gate.open();
+    await world.clock.advance(1);
+    expect(outside.state).toBe('ran');
+  });
+
+  test.each([
+    ['at once', () => undefined],
+    ['later', () => world.clock.settle()],
+  ])(
+    'an awaited listener that calls %s is a duplicate, and does not hold up the commit',
+    async (_, delay) => {
+      const { locks } = await world.start({ strict });
+      const call = (): Promise<unknown> => locks.once('k', hour, ran);
+      const listener = (): Promise<unknown> => delay()?.then(call) ?? call();
+      const work = async (): Promise<unknown[]> => [await call(), await dispatchAwaitable(listener)];
+      const transaction = await world.watch(inTransaction(work));
+      await world.clock.advance(1);
+      expect(transaction.state).toEqual(['ran', undefined]);
+    },
+  );
 
   test('a second call is a duplicate, after the first or beside it, and a rollback frees the key', async () => {
     const { locks } = await world.start({ strict });
@@ -316,6 +363,23 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
     gate.open();
     await world.clock.settle();
     expect(await locks.inspectOnce('k')).toBeNull();
+  });
+
+  test('a commit does not mark the key while the work can still fail', async () => {
+    const { locks } = await world.start({ strict });
+    const gate = new Gate<Promise<never>>();
+    const call = await inTransaction(() => world.watch(locks.once('k', hour, () => gate.opened)));
+    gate.open(fail());
+    await world.clock.settle();
+    expect([call.state, await locks.inspectOnce('k')]).toEqual([failure, null]);
+  });
+
+  test('a transaction that the work begins and leaves open is awaited', async () => {
+    const { locks } = await world.start({ strict });
+    const begun = await locks.once('k', hour, () => beginTransaction({ connection: {} }));
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'running' });
+    await begun?.end('rolled-back');
+    expect([await locks.inspectOnce('k'), world.warnings]).toEqual([null, []]);
   });
 
   test("a helper's transaction outside a request is awaited only if the work uses it", async () => {
@@ -482,6 +546,25 @@ describe('with faults', () => {
     expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
   });
 
+  test('a marker that keeps getting lost is written until it stays, and local calls are duplicates meanwhile', async () => {
+    const { locks, backend } = await world.start();
+    const work = jest.fn(ran);
+    const release = backend.release.bind(backend);
+    const losing = jest.spyOn(backend, 'release').mockImplementation(async (grant, lingerMs) => {
+      if (!(await backend.evict(grant.claim.key))) return release(grant, lingerMs);
+      throw new Error('the server has restarted');
+    });
+    for (let n = 0; n < 100; n++) {
+      await world.watch(locks.once('k', hour, work));
+      await world.clock.advance(100);
+    }
+    losing.mockRestore();
+    await world.clock.advance(5_000);
+    expect(work).toHaveBeenCalledTimes(1);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+    expect(world.warnings.join()).not.toContain('not recorded');
+  });
+
   test('each key whose marker is not confirmed is logged while the outage lasts, in few lines', async () => {
     const { locks, backend } = await world.start();
     const gate = new Gate();
@@ -543,6 +626,27 @@ describe('with faults', () => {
     const call = await world.watch(locks.once('k', { ...hour, wait: 300 }, ran));
     await world.clock.advance(550);
     expect(call.state).toBeInstanceOf(LockUnavailableError);
+  });
+
+  test('a single attempt in an outage fails after one call timeout', async () => {
+    const { locks, backend } = await world.start({ callTimeout: 1_000 });
+    backend.plan = () => 'hang';
+    const call = await world.watch(locks.once('k', { ...hour, wait: 0 }, ran));
+    await world.clock.advance(1_500);
+    expect(call.state).toBeInstanceOf(LockUnavailableError);
+  });
+
+  test('a single attempt recognizes a duplicate on a slow server', async () => {
+    const { locks, backend } = await world.start();
+    await locks.once('k', hour, ran);
+    const inspect = backend.inspect.bind(backend);
+    jest.spyOn(backend, 'inspect').mockImplementation(async (key) => {
+      await pause(world.clock, 500);
+      return inspect(key);
+    });
+    const call = await world.watch(locks.once('k', { ...hour, wait: 0 }, ran));
+    await world.clock.advance(500);
+    expect(call.state).toBeUndefined();
   });
 
   test('shutdown waits for the commit, and records it', async () => {
