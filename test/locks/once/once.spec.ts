@@ -565,6 +565,17 @@ describe('with faults', () => {
     expect(world.warnings.join()).not.toContain('not recorded');
   });
 
+  test('a marker that can be read, but is not confirmed, is written again after the server has lost it', async () => {
+    const [{ locks, backend }, other] = [await world.start(), await world.start()];
+    backend.plan = ({ method }) => (method === 'release' ? 'after' : undefined);
+    await world.watch(locks.once('k', hour, ran));
+    await world.clock.advance(60_000);
+    expect(await other.locks.clearOnce('k')).toBe(true);
+    backend.plan = [];
+    await world.clock.advance(5_000);
+    expect(await locks.inspectOnce('k')).toMatchObject({ state: 'done' });
+  });
+
   test('each key whose marker is not confirmed is logged while the outage lasts, in few lines', async () => {
     const { locks, backend } = await world.start();
     const gate = new Gate();
