@@ -25,10 +25,13 @@ function setUpSlowClaim() {
   const rig = setUp({ strict: true, between });
   const after = <T>(ms: number, work: () => Promise<T>): Promise<T> => rig.sleep(ms).then(work);
   /** Runs a request with a first call for `k` and a parallel branch. Returns when that call entered or failed. */
-  async function race(branch: () => Promise<unknown>): Promise<{ afterMs: number; error: unknown }> {
+  async function race(
+    branch: () => Promise<unknown>,
+    keys = ['k'],
+  ): Promise<{ afterMs: number; error: unknown }> {
     const startMs = rig.clock.now();
     const request = rig.locks.scope(async () => {
-      const first = rig.watch(rig.locks.using('k', { wait: 500 }, () => undefined));
+      const first = rig.watch(rig.locks.using(keys, { wait: 500 }, () => undefined));
       await after(50, branch);
       await rig.sleep(1_000);
       return { afterMs: first.atMs - startMs, error: first.error };
@@ -44,6 +47,12 @@ describe('the first lock of a request', () => {
     expect(await race(() => rig.locks.using('k', OVERTAKING, () => rig.sleep(200)))).toEqual({
       afterMs: 250,
     });
+  });
+
+  it('is shared in the same way if it has several keys', async () => {
+    const { rig, race } = setUpSlowClaim();
+    const branch = (): Promise<unknown> => rig.locks.using('k', OVERTAKING, () => rig.sleep(200));
+    expect(await race(branch, ['a', 'k'])).toEqual({ afterMs: 250 });
   });
 
   it('keeps its deadline when it is recalled from the server', async () => {

@@ -230,6 +230,19 @@ describe('the transaction of a helper', () => {
     ).toBe('listener, commit A, other');
   });
 
+  it('keeps the lock of a call that has used only the transaction of another database', async () => {
+    const { rig, beginInHelper, call, commit, finish, request } = setUpManual();
+    const work = request(async () => {
+      const used = await beginInHelper();
+      const unused = await rig.sleep(1).then(() => beginTransaction({ connection: {} }));
+      await call('a', used);
+      await commit('used', used);
+      await commit('unused', unused);
+    });
+    const other = rig.sleep(5).then(() => call('other'));
+    expect(await finish(work, other)).toBe('a, commit used, commit unused, other');
+  });
+
   it('does not keep the lock of a callback transaction that begins after it', async () => {
     const { rig, beginInHelper, call, commit, finish, request } = setUpManual();
     const work = request(async () => {
@@ -368,6 +381,19 @@ describe('a tracked transaction', () => {
     await transaction.end('rolled-back');
     await transaction.end('committed');
     expect([outcomes, transaction.outcome]).toEqual([['rolled-back'], 'rolled-back']);
+  });
+
+  it('shares its locks with a manual transaction that begins inside it', async () => {
+    const { call, commit, finish } = setUpManual();
+    const inside = async (): Promise<void> => {
+      await call('outer');
+      const manual = beginTransaction(DATABASE);
+      await call('inner', manual);
+      await commit('manual', manual);
+    };
+    expect(await finish(runTransaction(DATABASE, (one) => one.run({}, inside)))).toBe(
+      'outer, inner, commit manual',
+    );
   });
 
   it('stays synchronous', () => {

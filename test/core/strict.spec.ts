@@ -127,6 +127,13 @@ describe('strict, in a transaction', () => {
     expect(await finish(transaction('A', work))).toBe('+a -a +b -b commit A');
   });
 
+  it('runs parallel readers together', async () => {
+    const { transaction, call, finish } = setUpTransactions();
+    const read = (name: string): Promise<void> => call(name, { mode: 'shared' });
+    const work = transaction('A', () => read('a').then(() => Promise.all([read('b'), read('c')])));
+    expect(await finish(work)).toBe('+a -a +b +c -b -c commit A');
+  });
+
   it("releases on return with holdUntil: 'return', unless a nested call needs the key", async () => {
     const { rig, transaction, call, finish } = setUpTransactions();
     const work = transaction('A', async () => {
@@ -289,6 +296,22 @@ describe('scope()', () => {
 });
 
 describe('without strict', () => {
+  it('runs the requests inside a lock one at a time, if they keep its key', async () => {
+    const { rig, call, finish } = setUpTransactions(false);
+    const request = (name: string): Promise<void> =>
+      rig.locks.scope(() => call(name, { holdUntil: 'request' }));
+    const work = rig.locks.using('k', () => Promise.all([request('a'), request('b')]));
+    expect(await finish(work)).toBe('+a -a +b -b');
+  });
+
+  it('runs nested calls together if no request inside the lock keeps its key', async () => {
+    const { rig, call, finish } = setUpTransactions(false);
+    const both = (): Promise<unknown> => Promise.all([call('a'), call('b')]);
+    const kept = { holdUntil: 'request' } as const;
+    await finish(rig.locks.scope(() => rig.locks.using('k', kept, both)));
+    expect(await finish(rig.locks.using('k', () => rig.locks.scope(both)))).toBe('+a +b -a -b +a +b -a -b');
+  });
+
   it('warns only if the lock is released before its transaction ends', async () => {
     const { rig, warnings, transaction, call, finish } = setUpTransactions(false);
     await finish(rig.locks.using('k', () => transaction('A', () => call('a'))));
