@@ -164,6 +164,8 @@ function runsOnNest10(args) {
 await script(async () => {
   const args = process.argv.slice(2);
   if (args[0] === '--changed') return runChanged(args[1] ?? 'HEAD');
+  if (args[0] === '--tier' && args.length > (args[2] === '--part' ? 4 : 2))
+    throw new Error('A tier selects its own tests. Leave out --tier to pass other arguments to Jest.');
   if (args[0] === '--tier' && args[1] === 'coverage') return runCoverage();
   if (args[0] === '--tier' && args[2] === '--part') return runTier(args[1] ?? '', args[3] ?? '');
   if (args.length === 0 || args[0] === '--tier') return runTier(args[1] ?? 'quick');
