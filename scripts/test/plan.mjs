@@ -71,6 +71,7 @@ export const needsBothCores = matcher(
   'test/backends/redis/failover-*',
   // beside other files, the majority writes of MongoDB exceed the timeouts of these
   'test/{conformance/mongodb-locks,latches/stores/mongodb-replica-set,sample/ticket-shop,sample/nightly-report}',
+  'test/jobs/stored/stored-burst',
 );
 
 /**
