@@ -127,6 +127,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ['telemetry', ['nobody', 'events$', 'metrics and spans']],
     ['start', everybody],
     ['start-nest', ['without locks', 'LockModule, memory', 'LockModule, redis']],
+    ['startup-cpu', ['300 providers', '3000 providers']],
     ['import-own', ['nestjs-interlock to @nestjs/core', 'nestjs-interlock/redis to ioredis']],
     ['safety', ['one primary', 'replicas: 1', 'five masters']],
     ...['sequential', 'hand-off', 'herd'].map((name) => [`quorum-${name}`, onQuorum]),
