@@ -76,7 +76,7 @@ export class ModelRun {
    * store has learned it once a consumer has dead-lettered a message.
    */
   private async recordRetention(): Promise<void> {
-    const message = { key: '', priority: 0, delayMs: 0, ttlMs: Infinity, size: 0 };
+    const message = { key: '', priority: 0, delayMs: 0, ttlMs: Infinity, size: 0 } as const;
     await this.execute({ op: 'push', batches: [[message]], mode: 'plain' });
     await this.execute({ ...TAKE, on: 'source', settle: [] });
     await this.execute({ ...TAKE, on: 'source', settle: [{ ...ACK, action: 'bury', reason: 'r' }] });
