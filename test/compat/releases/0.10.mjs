@@ -21,7 +21,11 @@ export default {
       titles: ['truncates long errors and marks them', 'truncates a long error and accepts any characters'],
       note: 'keeps its beginning and its end',
     },
-    { file: 'cli/jobs.*', titles: ['pauses, resumes and triggers a job'], note: 'name the user' },
+    {
+      file: 'cli/jobs.*',
+      titles: ['pauses, resumes and triggers a job', 'pauses and resumes a job, and asks for a run'],
+      note: 'name the user',
+    },
     {
       file: 'storage/formats.*',
       titles: ['of MySQL and MariaDB change only', 'of PostgreSQL change only with their version for queues'],

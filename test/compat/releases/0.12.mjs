@@ -16,5 +16,10 @@ export default {
       titles: ['needs an interceptor from @nestjs/websockets 12.8 on'],
       note: 'A gateway handler no longer needs an interceptor',
     },
+    {
+      file: 'backends/zookeeper/features.*',
+      titles: ['through a leader failover'],
+      internal: 'a failover that outlasts the second within which two triggers are merged',
+    },
   ],
 };

@@ -22,8 +22,11 @@ export default {
       internal: 'a shutdown beside a hung run, for which @nestjs/schedule 12.0.4 waits',
     },
     {
-      file: 'backends/connection/closed-client.e2e.slow.spec.ts',
-      titles: ['in onModuleDestroy during a request is reported'],
+      file: '**/closed-client.*',
+      titles: [
+        'in onModuleDestroy during a request is reported',
+        'in onModuleDestroy, before the last request has ended, is told of',
+      ],
       note: 'the locks finish on a connection of their own',
     },
     {

@@ -16,5 +16,10 @@ export default {
       titles: ['when a template names a destructured property', 'a destructured parameter'],
       note: 'no longer fails at class definition',
     },
+    {
+      file: 'e2e/{keys,remedies}.spec.ts',
+      titles: ['names what a parameter is taken apart into', 'a destructured parameter is reported'],
+      note: 'no longer fails at class definition',
+    },
   ],
 };
