@@ -20,15 +20,11 @@ export interface Clock {
 /** Node turns longer delays into 1 ms, so a longer wait chains several timers. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-const ROUNDING_ERROR_MS = 0.001;
-
 /**
- * Rounds a delay up. The difference of two times can exceed a whole number by a rounding error, which must not add a
- * millisecond, because a test that advances fake timers by exactly its timeout would hang.
+ * The difference of two times can exceed a whole number by a rounding error. That must not add a millisecond to a delay,
+ * because a test that advances fake timers by exactly its timeout would hang.
  */
-function wholeMs(delayMs: number): number {
-  return delayMs > 0 ? Math.max(1, Math.ceil(delayMs - ROUNDING_ERROR_MS)) : 0;
-}
+const ROUNDING_ERROR_MS = 0.001;
 
 class SystemTimer implements Timer {
   private handle!: NodeJS.Timeout;
@@ -49,7 +45,8 @@ class SystemTimer implements Timer {
     if (delayMs > MAX_DELAY_MS) {
       this.handle = setTimeout(() => this.arm(delayMs - MAX_DELAY_MS), MAX_DELAY_MS);
     } else {
-      this.handle = setTimeout(this.callback, wholeMs(delayMs));
+      const wholeMs = delayMs > 0 ? Math.max(1, Math.ceil(delayMs - ROUNDING_ERROR_MS)) : 0;
+      this.handle = setTimeout(this.callback, wholeMs);
     }
     if (this.background) this.handle.unref();
   }
