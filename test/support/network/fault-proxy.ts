@@ -19,6 +19,11 @@ export interface StoppedReply {
   release(): void;
 }
 
+export interface HeldReply extends StoppedReply {
+  /** Drops the reply, and closes its connection. */
+  lose(): void;
+}
+
 /** An intercepted request. */
 export interface DelayedRequest {
   /** Resolves when the client has sent it. */
@@ -154,7 +159,7 @@ export class FaultProxy extends TcpProxy {
   }
 
   /** Holds the reply to the next matching command, and later replies on the same connection. */
-  holdReply(to: CommandFilter): StoppedReply {
+  holdReply(to: CommandFilter): HeldReply {
     return this.trap(to, 'hold');
   }
 
@@ -177,7 +182,7 @@ export class FaultProxy extends TcpProxy {
     client.on('close', () => this.active.delete(connection));
   }
 
-  private trap(to: CommandFilter, action: Trap['action']): StoppedReply {
+  private trap(to: CommandFilter, action: Trap['action']): HeldReply {
     let held: ProxyConnection | undefined;
     let arrive = (): void => undefined;
     const arrived = new Promise<void>((resolve) => {
@@ -188,7 +193,7 @@ export class FaultProxy extends TcpProxy {
       arrive();
     };
     this.traps.add({ to, action, trigger });
-    return { arrived, release: () => held?.replies.open() };
+    return { arrived, release: () => held?.replies.open(), lose: () => held?.cut() };
   }
 
   private applyPause(connection: ProxyConnection): void {
