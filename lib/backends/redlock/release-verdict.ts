@@ -16,6 +16,11 @@ export function provesRelease(responses: ReleaseResponses, { majority }: Quorum,
   return held >= majority || (isOver && held + countOf(responses, 'untouched') >= majority);
 }
 
+/** A node that has responded no longer has the vote, so the remaining votes cannot block the key. */
+export function provesKeyFree(responses: ReleaseResponses, { majority }: Quorum): boolean {
+  return responses.filter((response) => response !== undefined).length >= majority;
+}
+
 function countOf(responses: ReleaseResponses, wanted: ReleaseResponse): number {
   let count = 0;
   for (const response of responses) if (response === wanted) count++;

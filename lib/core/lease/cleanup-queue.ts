@@ -2,6 +2,7 @@
 import { Backoff } from '../../common/time/backoff.js';
 import type { Clock, Timer } from '../../common/time/clock.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
+import { hasFreedKey } from '../../spi/freed-key.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { RequestLimiters } from '../requests/request-limiters.js';
 import { OverdueCleanups } from './overdue-cleanups.js';
@@ -38,6 +39,8 @@ export class CleanupQueue {
   private readonly backoff = new Backoff({ initialMs: 50, maxMs: 2_000 });
   private timer: Timer | undefined;
   private closed = false;
+  /** The number of cleanups that the shutdown has not waited for. */
+  private skipped = 0;
   private readonly drainListeners: (() => void)[] = [];
 
   constructor(
@@ -88,7 +91,8 @@ export class CleanupQueue {
     this.closed = true;
     this.overdue.close();
     this.timer?.clear();
-    if (this.size > 0) this.events.alert({ type: 'cleanups-left', count: this.size });
+    const count = this.size + this.skipped;
+    if (count > 0) this.events.alert({ type: 'cleanups-left', count });
     this.pending.clear();
   }
 
@@ -129,6 +133,10 @@ export class CleanupQueue {
       this.runPending(MAX_CONCURRENCY);
     } else if (outcome.isFinal) {
       this.drop(cleanup);
+      this.runPending(MAX_CONCURRENCY);
+    } else if (this.drainListeners.length > 0 && hasFreedKey(outcome.error)) {
+      // The key is free and the caller has been answered, so a retry is not worth delaying the shutdown.
+      this.skipped++;
       this.runPending(MAX_CONCURRENCY);
     } else {
       this.events.alert({ type: 'cleanup-owed', key: cleanup.name, error: outcome.error });
