@@ -68,7 +68,8 @@ export class QuorumWaiter implements PendingClaim {
       this.win();
       const { quorum, staleEntries } = this.context;
       quorum.voters.forEach((_, index) => {
-        if (!this.refusalBeforeHandoff(index, offer.fence)) staleEntries.removeSoon(this.claim, index);
+        if (!this.refusalBeforeHandoff(index, offer.fence))
+          staleEntries.removeSoon(this.claim, Number(offer.fence), index);
       });
       return grant;
     }

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../common/time/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { Voter } from './voter.js';
 
-/** The previous holder's release may still be on its way to a node, which then hands the new holder a spare vote. */
+/** Usually, the previous holder's release or the new holder's own removes the entries by then, without a request. */
 const GRACE_MS = 5;
 
 /**
@@ -17,14 +17,17 @@ export class StaleQueueEntries {
     private readonly voters: readonly Voter[],
   ) {}
 
-  /** @param index that of the node's voter */
-  removeSoon(claim: Claim, index: number): void {
+  /**
+   * @param fence exceeds the tokens of all earlier holders, and not the claim's own
+   * @param index that of the node's voter
+   */
+  removeSoon(claim: Claim, fence: number, index: number): void {
     const pending = this.byOwner.get(claim.owner);
     if (pending) return void pending.indexes.add(index);
     const indexes = new Set([index]);
     const remove = (): void => {
       this.byOwner.delete(claim.owner);
-      for (const each of indexes) this.voters[each]?.dequeue(claim);
+      for (const each of indexes) this.voters[each]?.dequeue(claim, fence);
     };
     this.byOwner.set(claim.owner, { indexes, timer: this.clock.setTimer(remove, GRACE_MS, true) });
   }

@@ -380,27 +380,39 @@ describe('a new holder', () => {
     expect(queuedOn(claim)).toEqual(NOWHERE);
   });
 
-  it("gets the votes of the nodes that its predecessor's release reaches late with its next renewal", async () => {
-    const { claim, place, backend, revalidated } = await handedOffByThree();
+  it.each([
+    { by: 'a handoff', delayMs: 1 },
+    { by: 'a handoff', delayMs: 300 },
+    { by: 'a vote', delayMs: 1 },
+    { by: 'a vote', delayMs: 300 },
+  ])(
+    'that has won by $by gets the votes which its predecessor releases $delayMs ms late',
+    async ({ by, delayMs }) => {
+      const { claim, place, backend, revalidated } = await handedOffByThree();
+      const grant = by === 'a handoff' ? place.takeOver?.() : await place.retry();
+      assert(grant && isGrant(grant));
+      await clock.advance(delayMs);
+      set([4, 5], (link) => link.thaw());
+      await clock.advance(NODE_TIMEOUT_MS);
+      // A revalidation scans all held locks, so one for each new holder would block the event loop in a burst.
+      expect([holders(), revalidated]).toEqual([Array(5).fill(claim.owner), []]);
+      for (const node of quorum.nodes.slice(0, 2)) node.restartEmpty(0);
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+    },
+  );
+
+  it('gets no vote from a later holder, although the release of its predecessor has never arrived', async () => {
+    const { claim, place, backend } = await handedOffByThree();
     const grant = place.takeOver?.();
     assert(grant);
-    await clock.advance(100);
-    set([4, 5], (link) => link.thaw());
-    await clock.advance(NODE_TIMEOUT_MS);
-    // A revalidation scans all held locks, so one for each new holder would block the event loop in a burst.
-    expect([holders().slice(3), revalidated]).toEqual([[undefined, undefined], []]);
-    await backend.renew([grant]);
-    await clock.settle();
-    expect(holders()).toEqual(Array(5).fill(claim.owner));
-  });
-
-  it("still receives the votes of the nodes that its predecessor's release reaches a moment later", async () => {
-    const { claim, place } = await handedOffByThree();
-    assert(place.takeOver?.());
-    await clock.advance(1);
-    set([4, 5], (link) => link.thaw());
     await clock.advance(10);
-    expect(holders()).toEqual(Array(5).fill(claim.owner));
+    const other = await quorum.connect();
+    for (const link of other.connections.slice(0, 2)) link.isDown = true;
+    await other.backend.evict(KEY);
+    await clock.advance(100);
+    await other.backend.release(await granted(other.backend));
+    expect(holders()).toEqual([claim.owner, claim.owner, undefined, undefined, undefined]);
+    expect(await backend.release(grant)).toBe('gone');
   });
 });
 

@@ -212,7 +212,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   redlockMutant(
     'a holder stays queued',
     'stale-queue-entries.ts',
-    'this.voters[each]?.dequeue(claim);',
+    'this.voters[each]?.dequeue(claim, fence);',
     'void each;',
   ),
   redlockMutant('no restart quarantine', 'restart-quarantine.ts', 'this.isDurable && hasAof &&', 'true ||'),

@@ -1,8 +1,9 @@
--- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `handOff` and `dequeue`.
+-- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `voteIdOf`, `handOff` and
+-- `dequeue`.
 --
 -- A waiter that opted in and sent a heartbeat in the last second receives the vote in the message, with the same token
 -- on all nodes. For others the key is briefly reserved, which prevents barging and split votes. Waiters without a
--- subscriber are skipped.
+-- subscriber are skipped, and so is a holder that awaits the release of another vote (see dequeue.lua).
 local call = redis.call
 local vote = KEYS[1]
 
@@ -16,9 +17,15 @@ local function now()
   return time[1] .. string.sub('00000' .. time[2], -6)
 end
 
--- Without `fence`, only reserves the key. `fenceTtl` is '' if fencing is off; `first` is the queue head, if already
--- read. Returns true if the vote was overwritten.
-local function handOff(fence, fenceTtl, first)
+-- Returns what identifies a held vote, and its token. A renewal changes the round, so that is used only without a token.
+local function voteIdOf(value)
+  local owner, round, token = string.match(value or '', '^([^|?][^|]*)|(%d+)|%d+|(%d+)|')
+  return owner and owner .. '|' .. (token == '0' and round or token), tonumber(token or '0')
+end
+
+-- `released` is the vote that its holder has just released. Without it and `fence`, only reserves the key. `fenceTtl` is
+-- '' if fencing is off; `first` is the queue head, if already read. Returns true if the vote was overwritten.
+local function handOff(released, fence, fenceTtl, first)
   local queue, heartbeats = vote .. ':line', vote .. ':seen'
   for _ = 1, MAX_SKIPPED_WAITERS do
     local entry = first or call('ZRANGE', queue, '0', '0')[1]
@@ -28,13 +35,15 @@ local function handOff(fence, fenceTtl, first)
     end
     local handoffMarker, channel, owner = string.match(entry, '^(=?)([^|]*)|(.*)$')
     local seenAt, ttl = string.match(fence and handoffMarker == '=' and call('HGET', heartbeats, entry) or '', '^(%d+)|(%d+)$')
+    local awaited = handoffMarker == '=' and call('HGET', heartbeats, '>' .. entry)
     call('ZREM', queue, entry)
-    call('HDEL', heartbeats, entry)
+    call('HDEL', heartbeats, entry, '>' .. entry)
     local nowUs = now()
     local last = ttl and nowUs - seenAt < HEARTBEAT_TTL_US and (call('GET', vote .. ':fence') or '0')
     local isDirect = last and tonumber(last) < tonumber(fence)
     local message = isDirect and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
-    local receivers = redis.pcall('PUBLISH', channel, message)
+    local isSkipped = awaited and not (isDirect and awaited == voteIdOf(released))
+    local receivers = not isSkipped and redis.pcall('PUBLISH', channel, message)
     if type(receivers) == 'number' and receivers > 0 then
       if isDirect then
         call('SET', vote, owner .. '|0|' .. ttl .. '|' .. fence .. '|' .. channel .. '|' .. last, 'PX', ttl)
@@ -51,6 +60,7 @@ end
 
 -- Removes an owner's queue entry, with or without the handoff marker.
 local function dequeue(channel, owner)
-  call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. owner)
-  call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)
+  local entry = channel .. '|' .. owner
+  call('ZREM', vote .. ':line', entry, '=' .. entry)
+  call('HDEL', vote .. ':seen', '=' .. entry, '>=' .. entry)
 end

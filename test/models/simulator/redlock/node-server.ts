@@ -81,7 +81,7 @@ export class NodeServer {
         return node.withdraw(withdrawn, args[2] ? ticket : undefined, args[4] === '1', subscriber);
       }
       case scripts.dequeueScript:
-        return node.dequeue(claimOf(text(0)));
+        return node.dequeue(claimOf(text(0)), number(2));
       case scripts.renewScript:
         return keys.names.map((_, n) => Number(node.renew(grantOf(text(2 * n), number(2 * n + 1))))).join('');
       case scripts.restoreScript:
