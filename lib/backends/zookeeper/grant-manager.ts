@@ -64,6 +64,11 @@ export class GrantManager {
     throw new ZookeeperConnectionLoss('other sessions keep replacing its node', true);
   }
 
+  /** Returns the owner's node, whichever client created it, unless it is lingering. */
+  async findUnreleased(claim: Claim): Promise<LockNode | undefined> {
+    return (await this.nodesOf(claim)).find(({ timed }) => timed !== 'lingering');
+  }
+
   /** Deletes the owner's nodes, whichever client created them. */
   async remove(claim: Claim): Promise<void> {
     const own = (await this.nodesOf(claim)).filter(({ timed }) => timed !== 'lingering');

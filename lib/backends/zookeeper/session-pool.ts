@@ -107,6 +107,10 @@ export class SessionPool {
     return undefined;
   }
 
+  hasSession(sessionId: string): boolean {
+    return [...this.open].some(({ registry }) => registry.tree.sessionId === sessionId);
+  }
+
   /** Returns the claim's ended state while its removal is pending in any session. */
   findEnding(claim: Claim): ClaimState | undefined {
     for (const { registry } of this.open) {
