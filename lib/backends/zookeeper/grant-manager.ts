@@ -93,7 +93,10 @@ export class GrantManager {
       }
       // The rejection names only the first node at fault. One that still exists, as after a change of its ACL, stays unknown.
       const areGone = await Promise.all(left.map((one) => this.isGone(one)));
-      for (const [at, { index }] of left.entries()) if (areGone[at]) outcomes[index] = 'gone';
+      for (const [at, { index, claimState, name }] of left.entries()) {
+        // An overlapping extension may have replaced the node with a timed one, which has another name.
+        if (areGone[at] && (claimState.hasEnded || claimState.held === name)) outcomes[index] = 'gone';
+      }
       left = left.filter((_, at) => !areGone[at] && at !== rejected.index);
     }
   }
