@@ -145,6 +145,7 @@ export class GrantManager {
       return 'gone';
     }
     const tracked = this.registry.find(claim);
+    const before = tracked?.held;
     const entry = await this.queues.read(claim);
     if (!entry || entry.timed === 'lingering') {
       if (tracked?.held) tracked.detach();
@@ -162,6 +163,9 @@ export class GrantManager {
     // It expired here meanwhile, and that removal also matches a moved entry in the same lease.
     if (tracked?.hasEnded && tracked.writer.entry?.lease === lease.id) return 'unknown';
     const state = this.registry.getOrCreate(claim);
+    // An overlapping extension has moved the entry again, so discarding the state's lease would delete the lock.
+    // Only an entry recorded since the start is compared, because a restore from backup lowers the revisions.
+    if (state.held && state.held !== before && isOlder(moved, state.held)) return 'unknown';
     // Revoking it now would make a previous process that still renews the lock adopt it back.
     if (entry.lease !== state.lease?.id) state.inheritedLease ??= dedicatedLeaseOf(entry);
     leases.discard(state.lease);
@@ -179,5 +183,9 @@ function dedicatedLeaseOf({ timed, ttlMs, lease }: Entry): string | undefined {
 
 /** True if a restore put the entry back into a previous lease, which its holder no longer renews. */
 function isMoveUndone(known: Entry, found: Entry): boolean {
-  return found.lease !== known.lease && BigInt(found.modified) < BigInt(known.modified);
+  return found.lease !== known.lease && isOlder(found, known);
+}
+
+function isOlder(entry: Entry, other: Entry): boolean {
+  return BigInt(entry.modified) < BigInt(other.modified);
 }
