@@ -21,8 +21,8 @@ export class ClaimState extends TrackedClaim<ClaimHost> {
   inheritedLease: string | undefined;
   /** Tracked only so that its entry expires. */
   isOrphan = false;
-  /** An extension with an unknown outcome may have moved the entry to another lease. */
-  mayHaveMoved = false;
+  /** The number of extensions with an unknown outcome, which may have moved the entry to another lease. */
+  unconfirmedMoves = 0;
   /** The entry is gone or no longer belongs to the claim, so its end deletes nothing. */
   private isDetached = false;
   /** Number of attempts so far. One that timed out for its caller may still be running. */

@@ -35,7 +35,7 @@ export class GrantManager {
     for (const [index, grant] of grants.entries()) {
       const state = this.registry.find(grant.claim);
       const entry = state?.held;
-      if (state && entry?.ttlMs === grant.claim.ttlMs && !state.lease?.hasEnded && !state.mayHaveMoved)
+      if (state && entry?.ttlMs === grant.claim.ttlMs && !state.lease?.hasEnded && !state.unconfirmedMoves)
         held.push({ index, grant, state, entry });
       else others.push(this.adopt(grant).then((outcome) => void (outcomes[index] = outcome)));
     }
@@ -146,6 +146,7 @@ export class GrantManager {
     }
     const tracked = this.registry.find(claim);
     const before = tracked?.held;
+    const unconfirmedBefore = tracked?.unconfirmedMoves;
     const entry = await this.queues.read(claim);
     if (!entry || entry.timed === 'lingering') {
       if (tracked?.held) tracked.detach();
@@ -156,7 +157,7 @@ export class GrantManager {
     await lease.cover(claim.ttlMs);
     const timed = lease.isShared ? undefined : 'lasting';
     const moved = await this.move(entry, lease, claim.ttlMs, timed).catch((error: unknown) => {
-      if (tracked) tracked.mayHaveMoved = true;
+      if (tracked) tracked.unconfirmedMoves++;
       throw error;
     });
     if (!moved) return 'unknown';
@@ -170,7 +171,8 @@ export class GrantManager {
     if (entry.lease !== state.lease?.id) state.inheritedLease ??= dedicatedLeaseOf(entry);
     leases.discard(state.lease);
     state.lease = lease;
-    state.mayHaveMoved = false;
+    // An extension that has failed meanwhile may have moved the entry after this one.
+    if (state.unconfirmedMoves === unconfirmedBefore) state.unconfirmedMoves = 0;
     state.hold(moved, claim.ttlMs);
     return 'renewed';
   }

@@ -6,7 +6,7 @@ import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { granted } from '../../support/backends/redis-fixture.js';
 import { Gate } from '../../support/gate.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { pauseAfter } from './interception.js';
+import { failWith, intercept, pauseAfter } from './interception.js';
 
 let server: EtcdServer;
 beforeAll(async () => {
@@ -88,6 +88,17 @@ describe.each([
     expect(await renew(laterMs)).toBe('renewed');
     await earlier();
     await expectHeld(laterMs);
+  });
+
+  it('the lock is renewed if the earlier one is confirmed after the response to the later one was lost', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { renew, expectHeld } = await startHolder(fixture);
+    const earlier = await suspend('KV/Txn', () => renew(earlierMs));
+    intercept('KV/Txn', (send) => send().then(() => failWith('etcdserver: request timed out')));
+    await expect(renew(laterMs)).rejects.toMatchObject({ certainty: 'unknown' });
+    await earlier();
+    expect(await renew(earlierMs)).toBe('renewed');
+    await expectHeld(earlierMs);
   });
 });
 
