@@ -39,8 +39,13 @@ test('requestScope: false patches Nest only once a LockInterceptor is declared',
     const creator = (await serve(metadata)).app.get(ExternalContextCreator);
     return Reflect.get(Reflect.get(creator, 'interceptorsConsumer') as object, 'intercept');
   };
+  @Controller()
+  class Api {
+    @Get() @Locked('k') async get(): Promise<void> {}
+  }
   const original = await interceptOf({});
-  expect(await interceptOf({ imports: [LockModule.forRoot({ requestScope: false })] })).toBe(original);
+  const imports = [LockModule.forRoot({ requestScope: false })];
+  expect(await interceptOf({ imports, controllers: [Api] })).toBe(original);
   LockInterceptor.on('k');
   expect(await interceptOf({ imports: [LockModule.forRoot({ requestScope: false })] })).not.toBe(original);
 });

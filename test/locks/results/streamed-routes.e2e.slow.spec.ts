@@ -1,7 +1,7 @@
 /** From 12.4 on, Nest streams a `Response`, a generator or another async iterable that an HTTP route returns. */
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
-import { Readable } from 'node:stream';
+import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { describe, expect, test } from '@jest/globals';
@@ -26,7 +26,7 @@ import {
   type LockModuleOptions,
 } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { map, mergeMap } from 'rxjs';
+import { map, mergeMap, of } from 'rxjs';
 import { turns } from '../../support/apps/guarded-app.js';
 import { closeLater, serve } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
@@ -174,14 +174,110 @@ async function start(
   };
 }
 
-// This test comes first, because the hook lasts for the process.
-test('a locked route is followed with requestScope: false too, if Nest streams it', async () => {
-  const work = new Work();
-  const { request, isFree } = await start(() => new Cursor(work), [locked()], { requestScope: false });
-  const content = text(await request());
-  expect(isFree()).toBe(!IS_NEWEST_NEST);
-  work.gate.open();
-  expect(await content).toBe(IS_NEWEST_NEST ? 'one, two' : '{}');
+// These tests come first, because the hook lasts for the process once an application has installed it.
+describe('with requestScope: false', () => {
+  const OFF = { requestScope: false } as const;
+  const unfollowed = IS_NEWEST_NEST ? [expect.stringMatching(/^Chat.answer returned .* requestScope/)] : [];
+
+  test.each([
+    { result: 'a Response', create: responseOf },
+    { result: 'a cursor', create: (work: Work) => new Cursor(work) },
+    { result: 'an Observable of a Response', create: (work: Work) => of(responseOf(work)) },
+  ])(
+    'a locked route that returns $result keeps no lock, and warns once if Nest streams it',
+    async ({ create }) => {
+      const work = new Work();
+      const { request, isFree } = await start(() => create(work), [locked()], OFF);
+      const content = text(await request());
+      const wasFree = isFree();
+      work.gate.open();
+      for (const sent of [await content, await text(await request())])
+        expect(sent).toBe(IS_NEWEST_NEST ? 'one, two' : '{}');
+      expect([wasFree, log.warn]).toEqual([true, unfollowed]);
+    },
+  );
+
+  test('@Locked refuses a returned generator', async () => {
+    const { request } = await start(() => finishedWork().chunks(), [locked()], OFF);
+    expect((await request()).statusCode).toBe(500);
+  });
+
+  test.each([
+    { result: 'JSON', create: () => ({ text: 'answer' }) },
+    { result: 'a Response without a body', create: () => new Response(null) },
+    { result: 'a Readable', create: () => Readable.from(finishedWork().chunks()) },
+    { result: 'a Readable that is complete', create: () => new PassThrough().end('answer') },
+    { result: 'a web stream', create: () => responseOf(finishedWork()).body },
+  ])('a locked route that returns $result does not warn', async ({ create }) => {
+    const run = async (): Promise<unknown> => {
+      const result = create();
+      await turns();
+      return result;
+    };
+    const { request } = await start(run, [locked()], OFF);
+    await text(await request());
+    expect(log.warn).toEqual([]);
+  });
+
+  test('a locked route that redirects does not warn of its Response', async () => {
+    @Controller()
+    class Link {
+      @Get() @Redirect('/other') @Locked('k') async follow(): Promise<Response> {
+        return responseOf(new Work());
+      }
+    }
+    const { url } = await serve({ imports: [LockModule.forRoot(OFF)], controllers: [Link] });
+    expect([(await fetch(url, { redirect: 'manual' })).status, log.warn]).toEqual([302, []]);
+  });
+
+  test('a locked service that returns a Response to a route does not warn', async () => {
+    @Injectable()
+    class Model {
+      @Locked('k') async answer(): Promise<Response> {
+        return responseOf(finishedWork());
+      }
+    }
+    @Controller()
+    class Chat {
+      constructor(private readonly model: Model) {}
+
+      @Get() @Locked('route') async answer(): Promise<string> {
+        return (await this.model.answer()).text();
+      }
+    }
+    const { url } = await serve({
+      imports: [LockModule.forRoot(OFF)],
+      providers: [Model],
+      controllers: [Chat],
+    });
+    expect([await (await fetch(url)).text(), log.warn]).toEqual(['one, two', []]);
+  });
+
+  test('@LeaderOnly warns of a streamed iterable', async () => {
+    @Controller()
+    class Feed {
+      @Get() @LeaderOnly() async rows(): Promise<Cursor> {
+        return new Cursor(finishedWork());
+      }
+    }
+    const { app, get: send } = await serve({ imports: [LockModule.forRoot(OFF)], controllers: [Feed] });
+    await until(() => app.get(LeaderService).isLeader());
+    log.warn.length = 0;
+    await send('/');
+    expect(log.warn).toEqual(IS_NEWEST_NEST ? [expect.stringContaining('Feed.rows returned a stream')] : []);
+  });
+
+  test('a locked route keeps its lock without a warning if a lock interceptor has installed the hook', async () => {
+    lockInterceptor();
+    const work = new Work();
+    const { request, isFree, chat } = await start(() => new Cursor(work), [locked()], OFF);
+    const content = text(await request());
+    expect(isFree()).toBe(!IS_NEWEST_NEST);
+    work.gate.open();
+    expect(await content).toBe(IS_NEWEST_NEST ? 'one, two' : '{}');
+    await chat.answer();
+    expect(log.warn).toEqual([]);
+  });
 });
 
 describe.each(RESULTS.filter(({ result }) => result !== 'a generator'))(
