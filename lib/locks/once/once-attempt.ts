@@ -35,6 +35,8 @@ export class OnceAttempt implements WorkObserver {
   /** Whether the work has returned, and only commits are outstanding. */
   awaitsCommit = false;
   result: WorkResult | undefined;
+  /** Set if the work is a handler that may send its own reply. */
+  reply: ReplyWatcher | undefined;
   /** Keeps the lock after the work's own lease has ended. */
   private readonly share: HeldLease;
   private usedTransactions: () => OpenTransaction[];
@@ -77,6 +79,10 @@ export class OnceAttempt implements WorkObserver {
     this.result = result;
   }
 
+  onStreamedResult(): void {
+    this.reply?.onStreamedResult?.(this.result?.value);
+  }
+
   onFalseCommit(outcome: 'rolled-back' | 'unknown'): void {
     this.failure ??= outcome;
   }
@@ -102,8 +108,8 @@ export class OnceAttempt implements WorkObserver {
    * Call once, when the work has settled. Resolves when the key is marked or free, or at once if a commit or a reply is
    * due, because the caller may be the one to give it.
    */
-  finish(hasReturned: boolean, reply?: ReplyWatcher): Promise<void> {
-    const { lease } = this;
+  finish(hasReturned: boolean): Promise<void> {
+    const { lease, reply } = this;
     if (!hasReturned || lease.leftWorkOut || this.handler?.hasSucceeded === false) this.onIncomplete();
     if (lease.mayHaveStoppedWork) this.failure ??= 'interrupted';
     this.join(this.usedTransactions());

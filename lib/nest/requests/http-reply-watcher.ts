@@ -17,6 +17,8 @@ export class HttpReplyWatcher implements ReplyWatcher {
   private firstStatus: number | undefined;
   /** The status that other code has sent in place of the handler. */
   private foreignStatus: number | undefined;
+  /** The status with which the handler has returned a streamed result. */
+  private returnedStatus: number | undefined;
   /** Set while the verdict is awaited. */
   private onChange: (() => void) | undefined;
 
@@ -45,6 +47,15 @@ export class HttpReplyWatcher implements ReplyWatcher {
     });
   }
 
+  /**
+   * Nest or an interceptor may still answer with an error, as for a body that has already been read, but that is not
+   * the handler's failure. A generator is exempt, because its body is the handler and may set the status.
+   */
+  onStreamedResult(result: unknown): void {
+    if (isGeneratorObject(result)) return;
+    this.returnedStatus = (this.state === 'cut-off' && this.firstStatus) || this.response.statusCode;
+  }
+
   failure(result: unknown): ReturnType<ReplyWatcher['failure']> {
     const { response, isSentByHandler } = this;
     // A generator runs only while Nest sends it.
@@ -67,7 +78,8 @@ export class HttpReplyWatcher implements ReplyWatcher {
   }
 
   private get verdict(): 'failed' | undefined {
-    const status = (this.state === 'cut-off' && this.firstStatus) || this.response.statusCode;
+    const status =
+      this.returnedStatus ?? ((this.state === 'cut-off' && this.firstStatus) || this.response.statusCode);
     const isError = status >= FIRST_ERROR_STATUS && status !== this.foreignStatus;
     return isError || this.state === 'destroyed' ? 'failed' : undefined;
   }

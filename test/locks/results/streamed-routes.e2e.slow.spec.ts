@@ -1,11 +1,19 @@
 /** From 12.4 on, Nest streams a `Response`, a generator or another async iterable that an HTTP route returns. */
 import { once } from 'node:events';
-import { get, type IncomingMessage } from 'node:http';
+import { get, type IncomingMessage, type ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { describe, expect, test } from '@jest/globals';
-import { Controller, Get, Injectable, Redirect, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import {
+  Controller,
+  Get,
+  Injectable,
+  Redirect,
+  UseInterceptors,
+  type ExecutionContext,
+  type NestInterceptor,
+} from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -107,13 +115,14 @@ const RESULTS = [
 const intercepted = (interceptor: NestInterceptor['intercept']) =>
   UseInterceptors({ intercept: interceptor });
 const envelope = intercepted((_, next) => next.handle().pipe(map((data: unknown) => ({ data }))));
+function rawOf(context: ExecutionContext): ServerResponse {
+  const reply = context.switchToHttp().getResponse<ServerResponse & { raw?: ServerResponse }>();
+  return reply.raw ?? reply;
+}
 /** Opens the gate when the response closes. */
 const onClose = (closed: Gate) =>
   intercepted((context, next) => {
-    context
-      .switchToHttp()
-      .getResponse<Readable>()
-      .on('close', () => closed.open());
+    rawOf(context).on('close', () => closed.open());
     return next.handle();
   });
 const locked = (options?: LockedOptions) => Locked('k', options);
@@ -505,6 +514,49 @@ if (IS_NEWEST_NEST) {
       abort.open();
       await until(app.isFree);
       expect(await app.onceState()).toBe(state);
+    });
+  });
+
+  describe.each(PLATFORMS)('once-per-key work on %s', (platform) => {
+    const reject = intercepted((_, next) =>
+      next.handle().pipe(mergeMap(() => turns().then(() => Promise.reject(new Error('audit failed'))))),
+    );
+    const read = async (response: Response): Promise<Response> => (await response.text(), response);
+
+    describe.each([
+      { name: '@OncePerKey', guard: () => OncePerKey('k', ONCE) },
+      { name: 'OncePerKeyInterceptor', guard: onceInterceptor },
+    ])('with $name', ({ guard }) => {
+      test.each([
+        { result: 'a Response that has been read', create: () => read(new Response('text')) },
+        { result: 'a Response that an interceptor rejects', create: () => Response.json(1), outer: [reject] },
+        {
+          result: 'a cursor that an interceptor rejects',
+          create: () => new Cursor(finishedWork()),
+          outer: [reject],
+        },
+      ])('is done if its client has left, and it returns $result', async ({ create, outer = [] }) => {
+        const [entered, closed] = [new Gate(), new Gate()];
+        const run = async () => (entered.open(), await closed.opened, create());
+        const app = await start(run, [onClose(closed), ...outer, guard()], {}, platform);
+        const request = get(app.url, { agent: false }).on('error', () => undefined);
+        await entered.opened;
+        request.destroy();
+        await closed.opened;
+        await turns();
+        await until(() => app.clock.advance(500).then(app.isFree));
+        expect(await app.onceState()).toBe('done');
+      });
+
+      test('is not done if it sets an error status and returns a Response', async () => {
+        let response: ServerResponse | undefined;
+        const expose = intercepted((context, next) => ((response = rawOf(context)), next.handle()));
+        const run = (): Response => ((response!.statusCode = 502), new Response('text'));
+        const app = await start(run, [expose, guard()], {}, platform);
+        await text(await app.request());
+        await until(app.isFree);
+        expect(await app.onceState()).toBe('free');
+      });
     });
   });
 
