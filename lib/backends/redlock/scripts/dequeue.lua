@@ -1,7 +1,7 @@
 -- Removes an owner's queue entry, and leaves its vote.
 --
--- If a new holder's predecessor still has this node's vote, its release is on the way. The entry then remains for the
--- handoff of that one vote, which gives the holder a spare vote. Every other handoff skips it.
+-- The releases of earlier holders may still be on their way to this node. The entry of the newest holder therefore
+-- remains for their handoff, which gives it a spare vote. Every other handoff skips it.
 --
 -- KEYS[1]  vote
 -- ARGV[1]  owner
@@ -10,12 +10,15 @@
 include('handoff')
 
 local heartbeats, entry = vote .. ':seen', '=' .. ARGV[2] .. '|' .. ARGV[1]
-local id, token = voteIdOf(ARGV[3] and call('GET', vote))
--- A server without memory refuses the write.
-local awaitsRelease = id
-  and token < tonumber(ARGV[3])
+local token = tonumber(ARGV[3] or '0')
+local queuedToken, queuedEntry = queuedHolder()
+local remains = token > 0
+  and token >= (queuedToken or 0)
   and call('HGET', heartbeats, entry)
-  and type(redis.pcall('HSET', heartbeats, '>' .. entry, id)) == 'number'
-if not awaitsRelease then
+  -- A server without memory refuses the write.
+  and type(redis.pcall('HSET', heartbeats, 'holder', ARGV[3] .. '|' .. entry)) == 'number'
+if not remains then
   dequeue(ARGV[2], ARGV[1])
+elseif queuedEntry and queuedEntry ~= entry then
+  dequeue(string.match(queuedEntry, '^=([^|]*)|(.*)$'))
 end

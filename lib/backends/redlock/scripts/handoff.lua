@@ -1,9 +1,9 @@
--- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `voteIdOf`, `handOff` and
--- `dequeue`.
+-- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `queuedHolder`, `handOff`
+-- and `dequeue`.
 --
 -- A waiter that opted in and sent a heartbeat in the last second receives the vote in the message, with the same token
 -- on all nodes. For others the key is briefly reserved, which prevents barging and split votes. Waiters without a
--- subscriber are skipped, and so is a holder that awaits the release of another vote (see dequeue.lua).
+-- subscriber are skipped. So is a queued holder, unless an earlier holder releases the vote.
 local call = redis.call
 local vote = KEYS[1]
 
@@ -17,15 +17,15 @@ local function now()
   return time[1] .. string.sub('00000' .. time[2], -6)
 end
 
--- Returns what identifies a held vote, and its token. A renewal changes the round, so that is used only without a token.
-local function voteIdOf(value)
-  local owner, round, token = string.match(value or '', '^([^|?][^|]*)|(%d+)|%d+|(%d+)|')
-  return owner and owner .. '|' .. (token == '0' and round or token), tonumber(token or '0')
+-- Returns the token and the queue entry of the holder that dequeue.lua has last left in the queue.
+local function queuedHolder()
+  local token, entry = string.match(call('HGET', vote .. ':seen', 'holder') or '', '^(%d+)|(.*)$')
+  return token and tonumber(token), entry
 end
 
--- `released` is the vote that its holder has just released. Without it and `fence`, only reserves the key. `fenceTtl` is
--- '' if fencing is off; `first` is the queue head, if already read. Returns true if the vote was overwritten.
-local function handOff(released, fence, fenceTtl, first)
+-- Without `fence`, only reserves the key. `fenceTtl` is '' if fencing is off; `first` is the queue head, if already
+-- read. Returns true if the vote was overwritten.
+local function handOff(fence, fenceTtl, first)
   local queue, heartbeats = vote .. ':line', vote .. ':seen'
   for _ = 1, MAX_SKIPPED_WAITERS do
     local entry = first or call('ZRANGE', queue, '0', '0')[1]
@@ -35,14 +35,15 @@ local function handOff(released, fence, fenceTtl, first)
     end
     local handoffMarker, channel, owner = string.match(entry, '^(=?)([^|]*)|(.*)$')
     local seenAt, ttl = string.match(fence and handoffMarker == '=' and call('HGET', heartbeats, entry) or '', '^(%d+)|(%d+)$')
-    local awaited = handoffMarker == '=' and call('HGET', heartbeats, '>' .. entry)
     call('ZREM', queue, entry)
-    call('HDEL', heartbeats, entry, '>' .. entry)
+    call('HDEL', heartbeats, entry)
     local nowUs = now()
     local last = ttl and nowUs - seenAt < HEARTBEAT_TTL_US and (call('GET', vote .. ':fence') or '0')
     local isDirect = last and tonumber(last) < tonumber(fence)
     local message = isDirect and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
-    local isSkipped = awaited and not (isDirect and awaited == voteIdOf(released))
+    local holderToken, holderEntry = queuedHolder()
+    -- Without fencing, the node stores no token. The proposed one follows the clock, so a later holder's is higher.
+    local isSkipped = entry == holderEntry and not (isDirect and (fenceTtl == '' and fence - 1 or tonumber(last)) < holderToken)
     local receivers = not isSkipped and redis.pcall('PUBLISH', channel, message)
     if type(receivers) == 'number' and receivers > 0 then
       if isDirect then
@@ -60,7 +61,6 @@ end
 
 -- Removes an owner's queue entry, with or without the handoff marker.
 local function dequeue(channel, owner)
-  local entry = channel .. '|' .. owner
-  call('ZREM', vote .. ':line', entry, '=' .. entry)
-  call('HDEL', vote .. ':seen', '=' .. entry, '>=' .. entry)
+  call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. owner)
+  call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)
 end

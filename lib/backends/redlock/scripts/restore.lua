@@ -19,9 +19,8 @@ if last and tonumber(last) > tonumber(fence) then
 end
 call('SET', vote, owner .. '|0|' .. ttl .. '|' .. fence .. '|' .. ARGV[4], 'PX', ttl)
 -- The owner may still be queued on a node that refused it.
-local entry = ARGV[4] .. '|' .. owner
-call('ZREM', vote .. ':line', entry, '=' .. entry)
-call('HDEL', vote .. ':seen', '=' .. entry, '>=' .. entry)
+call('ZREM', vote .. ':line', ARGV[4] .. '|' .. owner, '=' .. ARGV[4] .. '|' .. owner)
+call('HDEL', vote .. ':seen', '=' .. ARGV[4] .. '|' .. owner)
 if fence ~= '0' then
   call('SET', vote .. ':fence', fence, 'PX', ARGV[5])
 end

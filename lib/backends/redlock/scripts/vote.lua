@@ -7,7 +7,7 @@
 --   vote:fence       string  last fencing token
 --   vote:line        zset    wait queue: channel|owner → ticket (arrival in µs); '=channel' accepts direct handoff
 --   vote:seen        hash    direct handoff entry → last heartbeat|ttlMs;
---                            '>entry' of a holder → the only vote that may be handed off to it (see dequeue.lua)
+--                            'holder' → token|entry of a holder that is still queued (see dequeue.lua)
 --   vote:gone:OWNER  string  tombstone of an evicted or abandoned owner (with the latter's vote);
 --                            OWNER|ROUND refuses one attempt only
 --   vote:gone:       string  exists while there may be tombstones; written before each
@@ -105,9 +105,8 @@ if value then
   end
 end
 if hasState and ticket then
-  local entry = channel .. '|' .. owner
-  call('ZREM', vote .. ':line', entry)
-  call('HDEL', vote .. ':seen', entry, '>' .. entry)
+  call('ZREM', vote .. ':line', channel .. '|' .. owner)
+  call('HDEL', vote .. ':seen', channel .. '|' .. owner)
 end
 local last = fence ~= '' and call('GET', vote .. ':fence') or '0'
 local isNew = fence ~= '' and tonumber(fence) > tonumber(last) and (last ~= '0' or fence + MAX_FENCE_LAG_US >= tonumber(now))
