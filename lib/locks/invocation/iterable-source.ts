@@ -3,7 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { ApplicationStores } from '../../common/async/application-stores.js';
 import { detached } from '../../core/context/scope-storage.js';
 import type { HandlerCall } from '../../nest/requests/handler-call.js';
-import { isClosed, rawResponseOf } from '../../nest/requests/handler-response.js';
+import { cutOff, isClosed, rawResponseOf } from '../../nest/requests/handler-response.js';
 import {
   endByError,
   failedByGuard,
@@ -87,7 +87,7 @@ export class IterableSource implements StreamSource {
     if (this.iterator) failedByGuard.add(this.iterator);
     // Nest would notice the failure only at its next read, which a stalled client prevents.
     const response = rawResponseOf(this.route);
-    if (response?.headersSent && !response.writableEnded) detached(() => response.destroy());
+    if (response?.headersSent && !response.writableEnded) detached(() => cutOff(response));
     const end = (): void => this.listener?.onEnd('failed');
     this.track(() => this.close?.call(this.iterator)).then(end, end);
   }
@@ -97,11 +97,12 @@ export class IterableSource implements StreamSource {
     this.close = Reflect.get(iterator, 'return') as Step | undefined;
     // Without `return`, nothing would show that the reader has left.
     for (const name of STEPS)
-      if (name === 'return' || name in iterator) this.wrap(iterator, name, (step) => this.step(name, step));
+      if (name === 'return' || name in iterator)
+        this.wrap(iterator, name, (step, argument) => this.step(name, step, argument));
     return iterator;
   }
 
-  private async step(name: (typeof STEPS)[number], run: () => unknown): Promise<unknown> {
+  private async step(name: (typeof STEPS)[number], run: () => unknown, argument: unknown): Promise<unknown> {
     if (name !== 'return') this.throwIfFailed();
     this.isRead ||= name === 'next';
     this.listener?.onDemand();
@@ -110,7 +111,8 @@ export class IterableSource implements StreamSource {
       result = await this.track(run);
     } catch (error) {
       // Node stops an iterator by throwing the reader's error into it.
-      this.end(name === 'throw' ? endByError(error) : 'failed', error);
+      if (name !== 'throw') this.end('failed', error);
+      else this.end(error === argument ? 'left' : endByError(error), error);
       throw error;
     }
     if (name === 'return') this.end('left');
@@ -148,12 +150,16 @@ export class IterableSource implements StreamSource {
   }
 
   /** Gives the object an own method that calls `around` until the observation ends, and returns its removal. */
-  private wrap(target: object, name: string | symbol, around: (call: () => unknown) => unknown): () => void {
+  private wrap(
+    target: object,
+    name: string | symbol,
+    around: (call: () => unknown, argument: unknown) => unknown,
+  ): () => void {
     const own = Reflect.getOwnPropertyDescriptor(target, name);
     const method = (Reflect.get(target, name) as Step | undefined) ?? endOfIteration;
     const value: Step = (...args) => {
       const call = (): unknown => method.apply(target, args);
-      return this.listener || this.failure ? around(call) : call();
+      return this.listener || this.failure ? around(call, args[0]) : call();
     };
     const enumerable = own?.enumerable ?? false;
     Reflect.defineProperty(target, name, { value, enumerable, writable: true, configurable: true });

@@ -79,8 +79,10 @@ export class OnceAttempt implements WorkObserver {
     this.result = result;
   }
 
+  /** Nest or an interceptor may answer with an error before the stream ends, but that is not the handler's failure. */
   onStreamedResult(): void {
-    this.reply?.onStreamedResult?.(this.result?.value);
+    const failure = this.reply?.failure(this.result?.value);
+    this.reply = { failure: () => failure };
   }
 
   onFalseCommit(outcome: 'rolled-back' | 'unknown'): void {

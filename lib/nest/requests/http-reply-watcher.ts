@@ -2,7 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import { isGeneratorObject } from 'node:util/types';
 import { watchCalls } from '../invocation/method-wrapper.js';
-import { FIRST_ERROR_STATUS, isClosed, onClose } from './handler-response.js';
+import { FIRST_ERROR_STATUS, isClosed, isCutOff, onClose } from './handler-response.js';
 import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 
 /**
@@ -17,8 +17,6 @@ export class HttpReplyWatcher implements ReplyWatcher {
   private firstStatus: number | undefined;
   /** The status that other code has sent in place of the handler. */
   private foreignStatus: number | undefined;
-  /** The status with which the handler has returned a streamed result. */
-  private returnedStatus: number | undefined;
   /** Set while the verdict is awaited. */
   private onChange: (() => void) | undefined;
 
@@ -38,22 +36,15 @@ export class HttpReplyWatcher implements ReplyWatcher {
     for (const name of ['writeHead', 'write', 'sendFile']) watchCalls(response, 'after', name, begin);
     response.once('pipe', begin);
     onClose(response, () => this.update('open'));
-    watchCalls(response, 'before', 'destroy', () => this.update(isHandlers() ? 'destroyed' : 'ended'));
+    watchCalls(response, 'before', 'destroy', () =>
+      this.update(isHandlers() && !isCutOff(response) ? 'destroyed' : 'ended'),
+    );
     watchCalls(response, 'before', 'end', () => {
       const { statusCode } = response;
       if (this.state === 'open' && !isHandlers())
         unlessHandlerEndsNow(() => (this.foreignStatus = statusCode));
       this.update('ended');
     });
-  }
-
-  /**
-   * Nest or an interceptor may still answer with an error, as for a body that has already been read, but that is not
-   * the handler's failure. A generator is exempt, because its body is the handler and may set the status.
-   */
-  onStreamedResult(result: unknown): void {
-    if (isGeneratorObject(result)) return;
-    this.returnedStatus = (this.state === 'cut-off' && this.firstStatus) || this.response.statusCode;
   }
 
   failure(result: unknown): ReturnType<ReplyWatcher['failure']> {
@@ -78,8 +69,7 @@ export class HttpReplyWatcher implements ReplyWatcher {
   }
 
   private get verdict(): 'failed' | undefined {
-    const status =
-      this.returnedStatus ?? ((this.state === 'cut-off' && this.firstStatus) || this.response.statusCode);
+    const status = (this.state === 'cut-off' && this.firstStatus) || this.response.statusCode;
     const isError = status >= FIRST_ERROR_STATUS && status !== this.foreignStatus;
     return isError || this.state === 'destroyed' ? 'failed' : undefined;
   }

@@ -11,8 +11,6 @@ export interface ReplyWatcher {
    * @returns undefined for a success
    */
   failure(result: unknown): ReplyFailure | undefined | Promise<ReplyFailure | undefined>;
-  /** Call when the handler returns a Response or an async iterable, because `failure` is then called after its end. */
-  onStreamedResult?(result: unknown): void;
 }
 
 export interface ReplyTerms {

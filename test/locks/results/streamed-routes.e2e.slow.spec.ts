@@ -535,6 +535,11 @@ if (IS_NEWEST_NEST) {
           create: () => new Cursor(finishedWork()),
           outer: [reject],
         },
+        {
+          result: 'a generator that an interceptor rejects',
+          create: () => finishedWork().chunks(),
+          outer: [reject],
+        },
       ])('is done if its client has left, and it returns $result', async ({ create, outer = [] }) => {
         const [entered, closed] = [new Gate(), new Gate()];
         const run = async () => (entered.open(), await closed.opened, create());
@@ -556,6 +561,39 @@ if (IS_NEWEST_NEST) {
         await text(await app.request());
         await until(app.isFree);
         expect(await app.onceState()).toBe('free');
+      });
+
+      test.each(RESULTS)(
+        'is not done if it sets an error status, and an interceptor replaces $result',
+        async ({ create }) => {
+          let response: ServerResponse | undefined;
+          const replace = intercepted((context, next) => {
+            response = rawOf(context);
+            return next.handle().pipe(map(() => 'summary'));
+          });
+          const run = () => ((response!.statusCode = 503), create(finishedWork()));
+          const app = await start(run, [replace, guard()], {}, platform);
+          const reply = await app.request();
+          expect([reply.statusCode, await text(reply)]).toEqual([503, 'summary']);
+          await until(() => app.clock.advance(500).then(app.isFree));
+          expect(await app.onceState()).toBe('free');
+        },
+      );
+
+      test('is done if an interceptor stops reading its cursor with an error of its own', async () => {
+        const work = new Work(true);
+        const stop = async (cursor: Cursor): Promise<string> => {
+          const reader = Readable.from(cursor).on('data', () => reader.destroy(new Error('too large')));
+          return finished(reader).then(
+            () => 'read',
+            () => 'stopped',
+          );
+        };
+        const limit = intercepted((_, next) => next.handle().pipe(mergeMap(stop)));
+        const app = await start(() => new Cursor(work), [limit, guard()], {}, platform);
+        expect(await text(await app.request())).toBe('stopped');
+        await until(app.isFree);
+        expect([work.isClosed, await app.onceState()]).toEqual([true, 'done']);
       });
     });
   });
