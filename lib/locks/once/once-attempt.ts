@@ -39,6 +39,7 @@ export class OnceAttempt implements WorkObserver {
   reply: ReplyWatcher | undefined;
   /** Keeps the lock after the work's own lease has ended. */
   private readonly share: HeldLease;
+  private onDone: (() => void) | undefined;
   private usedTransactions: () => OpenTransaction[];
   private failure: Exclude<AttemptOutcome, 'done'> | undefined;
   private wasLeftOnValue = false;
@@ -83,6 +84,10 @@ export class OnceAttempt implements WorkObserver {
   onStreamedResult(): void {
     const failure = this.reply?.failure(this.result?.value);
     this.reply = { failure: () => failure };
+  }
+
+  ifDone(listener: () => void): void {
+    this.onDone = listener;
   }
 
   onFalseCommit(outcome: 'rolled-back' | 'unknown'): void {
@@ -149,6 +154,7 @@ export class OnceAttempt implements WorkObserver {
     }
     this.awaitsCommit = false;
     this.uncommitted.clear();
+    if (this.failure === undefined) this.onDone?.();
     return this.listener.onEnd(this.failure ?? 'done', this.share);
   }
 }

@@ -613,6 +613,16 @@ if (IS_NEWEST_NEST) {
       ]);
     });
 
+    test('is not logged as done if an outer interceptor has destroyed the response', async () => {
+      const destroy = intercepted((context, next) =>
+        next.handle().pipe(map((chunks: unknown) => (rawOf(context).destroy(), chunks))),
+      );
+      const app = await start(() => new Work().chunks(), [destroy, onceInterceptor()]);
+      await expect(app.request()).rejects.toThrow('socket hang up');
+      await until(() => app.clock.advance(500).then(app.isFree));
+      expect([await app.onceState(), log.warn]).toEqual(['free', []]);
+    });
+
     test('that an outer interceptor reads is not logged', async () => {
       const collect = intercepted((_, next) =>
         next.handle().pipe(mergeMap((chunks: Readable) => text(chunks))),
