@@ -42,8 +42,8 @@ local function handOff(fence, fenceTtl, first)
     local isDirect = last and tonumber(last) < tonumber(fence)
     local message = isDirect and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
     local holderToken, holderEntry = queuedHolder()
-    -- Without fencing, the node stores no token. The proposed one follows the clock, so a later holder's is higher.
-    local isSkipped = entry == holderEntry and not (isDirect and (fenceTtl == '' and fence - 1 or tonumber(last)) < holderToken)
+    -- Without fencing, the node stores no token, so every holder counts as an earlier one.
+    local isSkipped = entry == holderEntry and not (isDirect and tonumber(last) < holderToken)
     local receivers = not isSkipped and redis.pcall('PUBLISH', channel, message)
     if type(receivers) == 'number' and receivers > 0 then
       if isDirect then
