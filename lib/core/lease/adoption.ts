@@ -1,3 +1,4 @@
+import { markAdoption } from '../../spi/adopted-grants.js';
 import type { LockBackend, RenewOutcome } from '../../spi/lock-backend.js';
 import {
   LockConfigurationError,
@@ -80,7 +81,7 @@ export class Adoption {
     assertSamePrefix(parts, prefix);
     await this.lifecycle.start();
     const sentAtMs = clock.now();
-    const grants = parts.map(({ grant }) => grant);
+    const grants = parts.map(({ grant }) => markAdoption(grant));
     const outcomes = renewOutcomesOf(
       await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants), {
         lane: 'adoptions',
