@@ -3,18 +3,13 @@ import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@j
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
-import { JobService, LockModule, LockService, trackTransaction, type LockBackend } from 'nestjs-interlock';
-import { redis, redlock } from 'nestjs-interlock/redis';
+import { JobService, LockModule, LockService, trackTransaction } from 'nestjs-interlock';
+import { redis } from 'nestjs-interlock/redis';
 import { LockDriver, provideLocks } from 'nestjs-interlock/testing';
-import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { systemClock } from '../../lib/common/time/clock.js';
 import { sleep } from '../../lib/common/time/timeouts.js';
-import { SINGLE_SERVERS } from '../faults/matrix/defaults/single-servers.js';
 import type { Instance } from '../models/jobs/cluster.js';
 import { ClusterFixture } from '../jobs/support/cluster-fixture.js';
-import { RedisQuorum } from '../support/servers/redis-quorum.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { until } from '../support/until.js';
 import { importSnippet } from './import-snippet.js';
 
@@ -51,12 +46,6 @@ const { PartnerApi } = await importSnippet<{ PartnerApi: Type<PartnerApi> }>(
 const { EditLocks } = await importSnippet<{ EditLocks: new (locks: LockService) => EditLocks }>(
   'recipes',
   'Edit lock',
-);
-const SHORT_TTL_MS = 6_000;
-const { EditLocks: ShortEditLocks } = await importSnippet<{ EditLocks: typeof EditLocks }>(
-  'recipes',
-  'Edit lock',
-  (code) => code.replaceAll("'30s'", String(SHORT_TTL_MS)),
 );
 const { Billing, BillingJobs } = await importSnippet<{
   Billing: Type<{ charge(): Promise<string> }>;
@@ -291,77 +280,5 @@ describe('the edit lock recipe', () => {
 
     await expect(here.heartbeat(second)).rejects.toMatchObject({ code: 'LOCK_LOST' });
     expect([await here.open('1'), fixture.logged]).toEqual([expect.any(String), []]);
-  });
-});
-
-interface Deployment {
-  readonly name: string;
-  readonly start: () => Promise<AsyncDisposable & { readonly url: string }>;
-  readonly backend: (url: string) => LockBackend;
-}
-
-describe.each<Deployment>([
-  ...SINGLE_SERVERS,
-  {
-    name: 'ZooKeeper with the simple recipe',
-    start: () => ZookeeperServer.start('tickTime=2000'),
-    backend: (url) => zookeeper(url, { recipe: 'simple' }),
-  },
-  {
-    name: 'Redlock',
-    start: async () => {
-      const quorum = await RedisQuorum.start(3);
-      return { url: quorum.urls.join(), [Symbol.asyncDispose]: () => quorum.stop() };
-    },
-    backend: (url) => redlock({ nodes: url.split(','), durable: true, nodeTimeout: '10s' }),
-  },
-])('the edit lock recipe on two instances on $name', ({ start, backend }) => {
-  let server: Awaited<ReturnType<typeof start>>;
-  let services: [LockService, LockService];
-
-  beforeAll(async () => {
-    server = await start();
-    const create = (): LockService => new LockService(backend(server.url), { callTimeout: '20s' });
-    services = [create(), create()];
-    for (const locks of services) await locks.start();
-  });
-  afterAll(async () => {
-    await Promise.all(services.map((locks) => locks.stop()));
-    await server[Symbol.asyncDispose]();
-  });
-
-  const editors = (Recipe = EditLocks) => [new Recipe(services[0]), new Recipe(services[1])] as const;
-
-  test('accepts a heartbeat and a close on an instance that has held the lock before', async () => {
-    const [here, there] = editors();
-    const handle = String(await here.open('returns'));
-    for (const editLocks of [there, here, there, here, there]) await editLocks.heartbeat(handle);
-    expect(await here.open('returns')).toBeUndefined();
-
-    await here.close(handle);
-    for (const editLocks of [there, here])
-      await expect(editLocks.heartbeat(handle)).rejects.toMatchObject({ code: 'LOCK_LOST' });
-    expect(await there.open('returns')).toEqual(expect.any(String));
-  });
-
-  test('refuses a heartbeat on both instances after a forced release', async () => {
-    const [here, there] = editors();
-    const handle = String(await here.open('evicted'));
-    await there.heartbeat(handle);
-    expect(await services[1].forceRelease('page:evicted')).toBe(true);
-    for (const editLocks of [here, there])
-      await expect(editLocks.heartbeat(handle)).rejects.toMatchObject({ code: 'LOCK_LOST' });
-  });
-
-  test('keeps the lock past its first TTL while the heartbeats alternate', async () => {
-    const [here, there] = editors(ShortEditLocks);
-    const handle = String(await here.open('alternates'));
-    for (let passedMs = 0; passedMs <= SHORT_TTL_MS; passedMs += 500) {
-      await there.heartbeat(handle);
-      await here.heartbeat(handle);
-      await sleep(systemClock, 500);
-    }
-    expect(await there.open('alternates')).toBeUndefined();
-    await there.close(handle);
   });
 });

@@ -81,10 +81,6 @@ export class ClaimState extends TrackedClaim<ClaimHost> {
     this.expireIn(entry.ttlMs);
   }
 
-  postponeExpiry(ms: number): void {
-    this.expireIn(Math.max(ms, this.expiresAtMs - this.host.clock.now()));
-  }
-
   heartbeat(timeoutMs = WAITER_TIMEOUT_MS): void {
     if (this.state === 'waiting') this.expireIn(timeoutMs);
   }

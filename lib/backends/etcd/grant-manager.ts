@@ -1,7 +1,6 @@
 /** Renews, releases and adopts locks held on etcd. */
-import { isAdoption } from '../../spi/adopted-grants.js';
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
-import { adoptUnconfirmed, outcomesAfter } from '../shared/renewal-parts.js';
+import { outcomesAfter } from '../shared/renewal-parts.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Operation } from './client/messages.js';
 import { entryOf, unchanged, type Entry, type Timed } from './entry.js';
@@ -41,10 +40,7 @@ export class GrantManager {
       else others.push(this.adopt(grant).then((outcome) => void (outcomes[index] = outcome)));
     }
     const confirmed = this.extendLeases(held).then((alive) =>
-      this.queues.batcher.run(held, async (batch) => {
-        await this.confirm(batch, alive, outcomes);
-        await adoptUnconfirmed(batch, outcomes, (grant) => this.adopt(grant));
-      }),
+      this.queues.batcher.run(held, (batch) => this.confirm(batch, alive, outcomes)),
     );
     return outcomesAfter([confirmed, ...others], outcomes);
   }
@@ -141,18 +137,14 @@ export class GrantManager {
   }
 
   /** Moves a lock into a sufficiently long lease of this process. */
-  private async adopt(grant: Grant): Promise<RenewOutcome> {
-    const { claim } = grant;
+  private async adopt({ claim }: Grant): Promise<RenewOutcome> {
     const ending = this.registry.findEnding(claim);
     if (ending) {
       // Reported as gone only after etcd confirms the deletion.
       await ending.end();
-      // The deletion spares a lock that another process has adopted.
-      if (!isAdoption(grant)) return 'gone';
+      return 'gone';
     }
     const tracked = this.registry.find(claim);
-    // The previous TTL may end during the move, and its removal would then delete the adopted lock.
-    if (isAdoption(grant)) tracked?.postponeExpiry(claim.ttlMs);
     const before = tracked?.held;
     const unconfirmedBefore = tracked?.unconfirmedMoves;
     const entry = await this.queues.read(claim);

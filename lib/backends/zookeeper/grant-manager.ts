@@ -1,7 +1,6 @@
 /** Renews, releases and adopts locks held on ZooKeeper. */
-import { isAdoption } from '../../spi/adopted-grants.js';
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
-import { adoptUnconfirmed, outcomesAfter } from '../shared/renewal-parts.js';
+import { outcomesAfter } from '../shared/renewal-parts.js';
 import { MAX_READS } from '../shared/tracked-claim.js';
 import { check, multi, setData, type Request } from './client/requests.js';
 import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
@@ -41,14 +40,11 @@ export class GrantManager {
       else
         others.push(this.adopt(grant, isLasting(grant)).then((outcome) => void (outcomes[index] = outcome)));
     }
-    const batches: Promise<unknown>[] = [];
+    const batches: Promise<void>[] = [];
     const pathBytes = held.reduce((max, { grant }) => Math.max(max, this.tree.pathBytes(grant.claim.key)), 1);
     const size = Math.min(MAX_BATCH_SIZE, Math.ceil(MAX_BATCH_PATH_BYTES / pathBytes));
-    const adopt = (grant: Grant): Promise<RenewOutcome> => this.adopt(grant, isLasting(grant));
-    for (let at = 0; at < held.length; at += size) {
-      const batch = held.slice(at, at + size);
-      batches.push(this.confirm(batch, outcomes).then(() => adoptUnconfirmed(batch, outcomes, adopt)));
-    }
+    for (let at = 0; at < held.length; at += size)
+      batches.push(this.confirm(held.slice(at, at + size), outcomes));
     return outcomesAfter([...batches, ...others], outcomes);
   }
 
@@ -124,8 +120,7 @@ export class GrantManager {
     if (ending) {
       // Reported as gone only after the server confirms the deletion.
       await ending.end();
-      // The deletion spares a lock that another process has adopted.
-      if (!isAdoption(grant)) return 'gone';
+      return 'gone';
     }
     if (!this.registry.accepts(grant.claim)) return 'unknown';
     return (await this.registry.getOrCreate(grant.claim).adopt(grant, isLasting)) ? 'renewed' : 'gone';

@@ -1,4 +1,3 @@
-import { markAdoption } from '../../spi/adopted-grants.js';
 import type { LockBackend, RenewOutcome } from '../../spi/lock-backend.js';
 import {
   LockConfigurationError,
@@ -81,7 +80,7 @@ export class Adoption {
     assertSamePrefix(parts, prefix);
     await this.lifecycle.start();
     const sentAtMs = clock.now();
-    const grants = parts.map(({ grant }) => markAdoption(grant));
+    const grants = parts.map(({ grant }) => grant);
     const outcomes = renewOutcomesOf(
       await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants), {
         lane: 'adoptions',

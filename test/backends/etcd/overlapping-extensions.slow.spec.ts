@@ -1,9 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Method } from '../../../lib/backends/etcd/client/grpc.js';
-import { EtcdClaimRegistry } from '../../../lib/backends/etcd/etcd-claim-registry.js';
 import { LeasePool } from '../../../lib/backends/etcd/lease-pool.js';
-import { markAdoption } from '../../../lib/spi/adopted-grants.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { granted } from '../../support/backends/redis-fixture.js';
@@ -124,70 +121,4 @@ describe.each(['KV/Range', 'KV/Txn'] as const)('while an extension awaits the re
     expect(await renew(HOUR_MS)).toBe('gone');
     expect(await fixture.entries()).toHaveLength(lingerMs === 0 ? 0 : 1);
   });
-});
-
-describe('when another process has adopted the lock', () => {
-  async function startEarlierHolder(fixture: EtcdFixture) {
-    const getOrCreate = jest.spyOn(EtcdClaimRegistry.prototype, 'getOrCreate');
-    const holder = await startHolder(fixture);
-    const registry = getOrCreate.mock.contexts[0] as EtcdClaimRegistry;
-    const { backend: adopter } = await fixture.client();
-    const adopt = async (backend = holder.backend) =>
-      (await backend.renew([markAdoption({ ...holder.grant })]))[0];
-    expect(await adopt(adopter)).toBe('renewed');
-    return { ...holder, adopter, adopt, registry, state: registry.find(holder.grant.claim)! };
-  }
-
-  it('a renewal of the earlier holder does not take it back', async () => {
-    await using fixture = new EtcdFixture(server);
-    const { renew } = await startEarlierHolder(fixture);
-    const leases = await fixture.leases();
-    for (let nth = 0; nth < 2; nth++) expect(await renew(TTL_MS)).toBe('unknown');
-    expect(await fixture.leases()).toEqual(leases);
-  });
-
-  it('the earlier holder adopts it while its expired claim is being removed', async () => {
-    await using fixture = new EtcdFixture(server);
-    const { adopt, state, expectHeld } = await startEarlierHolder(fixture);
-    expect(await Promise.all([state.end(), adopt()])).toEqual([false, 'renewed']);
-    await expectHeld(TTL_MS);
-  });
-
-  it('the earlier holder adopts it although its previous TTL ends during the adoption', async () => {
-    await using fixture = new EtcdFixture(server);
-    const { adopt, state, registry, expectHeld } = await startEarlierHolder(fixture);
-    state.expiresAtMs = fixture.clock.now();
-    const adoption = await suspend('KV/Range', adopt);
-    registry.scheduleExpiry(fixture.clock.now());
-    // Timers fire in order, so the expiry check has run after this one.
-    await sleep(5);
-    expect(await adoption()).toBe('renewed');
-    await expectHeld(TTL_MS);
-  });
-
-  it.each([0, 60_000])(
-    'the earlier holder cannot adopt it after a release that lingers for %i ms',
-    async (lingerMs) => {
-      await using fixture = new EtcdFixture(server);
-      const { adopt, adopter, grant } = await startEarlierHolder(fixture);
-      await adopter.release(grant, lingerMs);
-      expect(await adopt()).toBe('gone');
-    },
-  );
-
-  it('the earlier holder yields to a simultaneous adopter', async () => {
-    await using fixture = new EtcdFixture(server);
-    const { adopt } = await startEarlierHolder(fixture);
-    const { backend: third } = await fixture.client();
-    const adoption = await suspend('KV/Range', adopt);
-    expect(await adopt(third)).toBe('renewed');
-    expect(await adoption()).toBe('unknown');
-  });
-});
-
-it('confirms simultaneous adoptions in the process that holds the lock', async () => {
-  await using fixture = new EtcdFixture(server);
-  const { backend, grant } = await startHolder(fixture);
-  const adoptions = [1, 2].map(() => backend.renew([markAdoption({ ...grant })]));
-  expect(await Promise.all(adoptions)).toEqual([['renewed'], ['renewed']]);
 });
