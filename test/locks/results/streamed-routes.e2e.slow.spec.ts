@@ -517,6 +517,59 @@ if (IS_NEWEST_NEST) {
     });
   });
 
+  describe.each(RESULTS)('once-per-key work that loses its lock while it streams $result', ({ create }) => {
+    test.each([
+      { how: 'completes', fails: false, state: 'done' },
+      { how: 'fails', fails: true, state: 'free' },
+    ])('is $state if the stream then $how', async ({ fails, state }) => {
+      const work = new Work();
+      const end = new Gate();
+      const ended = end.opened.then(() => (fails ? Promise.reject(new Error('failed')) : undefined));
+      Object.defineProperty(work.gate, 'opened', { value: ended });
+      const app = await start(() => create(work), [OncePerKey('k', ONCE)]);
+      const content = text(await app.request()).catch(() => 'aborted');
+      expect(await app.locks.forceRelease('~once:k')).toBe(true);
+      await app.clock.advance(TTL_MS / 2);
+      expect(app.isFree()).toBe(true);
+      end.open();
+      expect(await content).toBe(fails ? 'aborted' : 'one, two');
+      await turns();
+      await app.clock.advance(1_000);
+      expect(await app.onceState()).toBe(state);
+    });
+  });
+
+  describe('once-per-key work that returns a complete Response', () => {
+    const lose = (locks: LockService) => locks.forceRelease('~once:k');
+    test.each([
+      { after: 'a loss', outer: [], disturb: lose, checks: false, state: 'done' },
+      { after: 'a loss that it has noticed', outer: [], disturb: lose, checks: true, state: 'free' },
+      {
+        after: 'the atMost of an outer lock',
+        outer: [locked({ atMost: '2s' })],
+        checks: false,
+        state: 'done',
+      },
+      {
+        after: 'an atMost that it has noticed',
+        outer: [locked({ atMost: '2s' })],
+        checks: true,
+        state: 'free',
+      },
+    ])('is $state after $after', async ({ outer, disturb, checks, state }) => {
+      const run = async (): Promise<Response> => {
+        await disturb?.(app.locks);
+        await app.clock.advance(TTL_MS / 2);
+        return Response.json(checks && currentLease()?.signal.aborted);
+      };
+      const app: Awaited<ReturnType<typeof start>> = await start(run, [OncePerKey('k', ONCE), ...outer]);
+      expect(await text(await app.request())).toBe(String(checks));
+      await turns();
+      await app.clock.advance(1_000);
+      expect(await app.onceState()).toBe(state);
+    });
+  });
+
   describe.each(PLATFORMS)('once-per-key work on %s', (platform) => {
     const reject = intercepted((_, next) =>
       next.handle().pipe(mergeMap(() => turns().then(() => Promise.reject(new Error('audit failed'))))),
