@@ -539,6 +539,35 @@ if (IS_NEWEST_NEST) {
     });
   });
 
+  test.each(RESULTS)(
+    '$result is not closed if its client stalls after the loss of its once-per-key lock',
+    async ({ create }) => {
+      const work = new Work(true);
+      const app = await start(() => create(work), [OncePerKey('k', ONCE)]);
+      const response = await app.request();
+      expect(await app.locks.forceRelease('~once:k')).toBe(true);
+      for (let seconds = 0; seconds < 30; seconds++) await app.clock.advance(1_000).then(() => turns());
+      expect(work.isClosed).toBe(false);
+      response.destroy();
+      await until(() => work.isClosed);
+    },
+  );
+
+  test.each([...RESULTS, { result: 'a Readable', create: (work: Work) => Readable.from(work.chunks()) }])(
+    'once-per-key work is not done if the atMost of an outer lock may have ended $result early',
+    async ({ create }) => {
+      const work = new Work();
+      const app = await start(() => create(work), [OncePerKey('k', ONCE), locked({ atMost: '2s' })]);
+      const content = text(await app.request());
+      await turns();
+      await app.clock.advance(2_500);
+      work.gate.open();
+      expect(await content).toBe('one, two');
+      await until(app.isFree);
+      expect(await app.onceState()).toBe('free');
+    },
+  );
+
   describe('once-per-key work that returns a complete Response', () => {
     const lose = (locks: LockService) => locks.forceRelease('~once:k');
     test.each([
