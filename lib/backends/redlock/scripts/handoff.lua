@@ -1,5 +1,4 @@
--- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `queuedHolder`, `handOff`
--- and `dequeue`.
+-- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `handOff` and `dequeue`.
 --
 -- A waiter that opted in and sent a heartbeat in the last second receives the vote in the message, with the same token
 -- on all nodes. For others the key is briefly reserved, which prevents barging and split votes. Waiters without a
@@ -17,11 +16,7 @@ local function now()
   return time[1] .. string.sub('00000' .. time[2], -6)
 end
 
--- Returns the token and the queue entry of the holder that dequeue.lua has last left in the queue.
-local function queuedHolder()
-  local token, entry = string.match(call('HGET', vote .. ':seen', 'holder') or '', '^(%d+)|(.*)$')
-  return token and tonumber(token), entry
-end
+include('heartbeats')
 
 -- Without `fence`, only reserves the key. `fenceTtl` is '' if fencing is off; `first` is the queue head, if already
 -- read. Returns true if the vote was overwritten.
@@ -36,14 +31,13 @@ local function handOff(fence, fenceTtl, first)
     local handoffMarker, channel, owner = string.match(entry, '^(=?)([^|]*)|(.*)$')
     local seenAt, ttl = string.match(fence and handoffMarker == '=' and call('HGET', heartbeats, entry) or '', '^(%d+)|(%d+)$')
     call('ZREM', queue, entry)
-    call('HDEL', heartbeats, entry)
+    local holderToken = removeHeartbeat(entry)
     local nowUs = now()
     local last = ttl and nowUs - seenAt < HEARTBEAT_TTL_US and (call('GET', vote .. ':fence') or '0')
     local isDirect = last and tonumber(last) < tonumber(fence)
     local message = isDirect and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
-    local holderToken, holderEntry = queuedHolder()
     -- Without fencing, the node stores no token, so every holder counts as an earlier one.
-    local isSkipped = entry == holderEntry and not (isDirect and tonumber(last) < holderToken)
+    local isSkipped = holderToken and not (isDirect and tonumber(last) < holderToken)
     local receivers = not isSkipped and redis.pcall('PUBLISH', channel, message)
     if type(receivers) == 'number' and receivers > 0 then
       if isDirect then
@@ -62,5 +56,5 @@ end
 -- Removes an owner's queue entry, with or without the handoff marker.
 local function dequeue(channel, owner)
   call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. owner)
-  call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)
+  removeHeartbeat('=' .. channel .. '|' .. owner)
 end

@@ -20,7 +20,10 @@ end
 call('SET', vote, owner .. '|0|' .. ttl .. '|' .. fence .. '|' .. ARGV[4], 'PX', ttl)
 -- The owner may still be queued on a node that refused it.
 call('ZREM', vote .. ':line', ARGV[4] .. '|' .. owner, '=' .. ARGV[4] .. '|' .. owner)
-call('HDEL', vote .. ':seen', '=' .. ARGV[4] .. '|' .. owner)
+
+include('heartbeats')
+
+removeHeartbeat('=' .. ARGV[4] .. '|' .. owner)
 if fence ~= '0' then
   call('SET', vote .. ':fence', fence, 'PX', ARGV[5])
 end

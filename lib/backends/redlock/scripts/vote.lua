@@ -106,7 +106,10 @@ if value then
 end
 if hasState and ticket then
   call('ZREM', vote .. ':line', channel .. '|' .. owner)
-  call('HDEL', vote .. ':seen', channel .. '|' .. owner)
+
+  include('heartbeats')
+
+  removeHeartbeat(channel .. '|' .. owner)
 end
 local last = fence ~= '' and call('GET', vote .. ':fence') or '0'
 local isNew = fence ~= '' and tonumber(fence) > tonumber(last) and (last ~= '0' or fence + MAX_FENCE_LAG_US >= tonumber(now))
