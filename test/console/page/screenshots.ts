@@ -1,7 +1,7 @@
 /**
  * `npm run screenshots`: renders the console images in the docs from fixed data. With a folder as its argument, it
  * renders every view there instead, at desktop and phone widths. Requires the font Inter (Debian: fonts-inter).
- * The package ships these images and has a size limit, so compress them with `optipng` afterwards.
+ * The package ships these images and has a size limit, so compress them with `zopflipng` afterwards.
  */
 import { mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
