@@ -5,8 +5,8 @@
 import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
 import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
-import { asTick } from '../nest/invocation/handler-ticks.js';
-import { wrapTransparently, type Method } from '../nest/invocation/method-wrapper.js';
+import { asTick } from '../nest/methods/handler-ticks.js';
+import { wrapTransparently, type Method } from '../nest/methods/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
 import { PATCHES } from '../nest/patching/patches.js';
 

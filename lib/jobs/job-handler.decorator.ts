@@ -10,7 +10,7 @@ import type { CurrentJobRun } from './run-scope.js';
 import { checkHandlerName } from './stored/schedule-options.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { jobServiceToken } from './job.tokens.js';
-import type { Refusal } from '../nest/invocation/job-tracker.js';
+import type { Refusal } from '../nest/methods/job-tracker.js';
 
 const JOB_HANDLERS = Symbol.for('nestjs-interlock.job-handlers');
 const OPTIONS = optionNames<JobHandlerOptions>({ concurrency: true, locks: true });

@@ -7,7 +7,7 @@ import { truncate } from '../common/errors/describe-error.js';
 import type { JobCause, RunRequest } from './definitions/run-request.js';
 import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
 import { wallNowMs } from './wall-clock.js';
-import { runStorage, type CallListener } from '../nest/invocation/run-storage.js';
+import { runStorage, type CallListener } from '../nest/methods/run-storage.js';
 import type { Explanation } from './records/state/run-reasons.js';
 
 /** The current run of a job. */

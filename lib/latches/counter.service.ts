@@ -4,7 +4,7 @@ import { pause } from '../common/time/timeouts.js';
 import { StaleFenceError } from '../core/lease/fence-guard.js';
 import { assertKnownKeys } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
-import type { LaneRoute } from '../core/requests/request-lane.js';
+import type { LaneRoute } from '../core/backend-calls/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors/errors.js';

@@ -3,7 +3,7 @@ import { Lazy } from '../common/async/lazy.js';
 import { retry } from '../common/time/retry.js';
 import { checkSignal } from '../common/input/option-checks.js';
 import { OwnerIds } from '../core/lease/owner.js';
-import type { LaneRoute } from '../core/requests/request-lane.js';
+import type { LaneRoute } from '../core/backend-calls/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';

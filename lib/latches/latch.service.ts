@@ -7,7 +7,7 @@ import {
 } from '@nestjs/common';
 import { assertKnownKeys, readOptions } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
-import type { LaneRoute } from '../core/requests/request-lane.js';
+import type { LaneRoute } from '../core/backend-calls/request-lane.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/input/duration.js';

@@ -14,7 +14,7 @@ import { finishedWithin } from '../common/time/timeouts.js';
 import { ElectedSupervisor, type ElectionListener, type SupervisorHost } from './elected-supervisor.js';
 import { FailureResignations } from './failure-resignations.js';
 import { StoppedTimerMonitor } from './stopped-timer-monitor.js';
-import type { JobTracker, TermTicks } from '../nest/invocation/job-tracker.js';
+import type { JobTracker, TermTicks } from '../nest/methods/job-tracker.js';
 import { GroupWork } from '../runtime/group-work.js';
 
 export type { ElectionListener };

@@ -1,6 +1,6 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors/errors.js';
-import { decoratedValue, refuseClass } from '../nest/invocation/guarded-method.js';
+import { decoratedValue, refuseClass } from '../nest/methods/guarded-method.js';
 import { assertKnownKeys } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';

@@ -13,7 +13,7 @@ import { LockError } from '../common/errors/errors.js';
 import { setImmediate } from '../common/async/native-scheduling.js';
 import { catches, globalFiltersOf } from '../nest/internals/enhancer-metadata.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
-import { HttpReply } from '../nest/requests/http-reply.js';
+import { HttpReply } from '../nest/handlers/http-reply.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 
 const log = nestLogSink(LockExceptionFilter.name);

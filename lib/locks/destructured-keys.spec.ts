@@ -1,7 +1,7 @@
 import { runInThisContext } from 'node:vm';
 import { expect, it } from '@jest/globals';
 import { LockKeyError } from '../common/errors/errors.js';
-import type { Method } from '../nest/invocation/method-wrapper.js';
+import type { Method } from '../nest/methods/method-wrapper.js';
 import { KeyParam } from './key-param.decorator.js';
 import { methodKeys } from './method-key.js';
 

@@ -1,7 +1,7 @@
 /** Finds valid key templates that give all calls one key, or no call any. Each result is a warning. */
 import { flawOf } from '../core/input/key-flaws.js';
 import { KeyTemplate, type Placeholder } from '../core/input/key-template.js';
-import { PLATFORM_FIELDS } from '../nest/requests/request-fields.js';
+import { PLATFORM_FIELDS } from '../nest/handlers/request-fields.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { keyedParametersOf } from './method-key.js';
 import { sourceNamesOf } from './renamed-parameters.js';

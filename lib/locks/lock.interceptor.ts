@@ -1,10 +1,14 @@
 /** An interceptor that holds a lock, keyed by the request, while a handler runs. */
 import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { applyFallback } from './invocation/fallback.js';
-import { outageHandlerOf, splitOptions, type LockedOptions } from './invocation/guarded-call.js';
-import { createInterceptor, interceptorLabel, warnOfMissingKey } from './invocation/interceptor-factory.js';
-import type { RequestKey } from './invocation/request-keys.js';
+import { applyFallback } from './guarded-calls/fallback.js';
+import { outageHandlerOf, splitOptions, type LockedOptions } from './guarded-calls/guarded-call.js';
+import {
+  createInterceptor,
+  interceptorLabel,
+  warnOfMissingKey,
+} from './guarded-calls/interceptor-factory.js';
+import type { RequestKey } from './guarded-calls/request-keys.js';
 import { runtimeOf } from './runtime-of.js';
 
 export type { RequestKey };

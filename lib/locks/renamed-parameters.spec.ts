@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { runInThisContext } from 'node:vm';
 import { expect, it } from '@jest/globals';
-import type { Method } from '../nest/invocation/method-wrapper.js';
+import type { Method } from '../nest/methods/method-wrapper.js';
 import { methodKeys } from './method-key.js';
 
 function keysFor(parameters: string, key: string): unknown {

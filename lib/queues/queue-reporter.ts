@@ -1,4 +1,4 @@
-import type { Failure } from '../core/requests/outcome.js';
+import type { Failure } from '../core/backend-calls/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { LockUnavailableError } from '../common/errors/errors.js';
 import type { ResolvedQueue } from './input/queue-settings.js';

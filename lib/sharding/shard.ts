@@ -1,7 +1,7 @@
 import { LockError } from '../common/errors/errors.js';
 import { noteStopSignalRead } from '../core/context/stop-notices.js';
 import type { HeldLease } from '../core/lease/lease.js';
-import { runStorage } from '../nest/invocation/run-storage.js';
+import { runStorage } from '../nest/methods/run-storage.js';
 
 /** A partition of a group's work, owned by this instance. */
 export interface Shard {

@@ -5,8 +5,8 @@ import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
-import { guardedMethod } from '../nest/invocation/guarded-method.js';
-import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { guardedMethod } from '../nest/methods/guarded-method.js';
+import { wrapMethod } from '../nest/methods/method-wrapper.js';
 import { withFallback } from '../nest/tokens/service-fallback.js';
 import {
   missingServiceError,
@@ -15,8 +15,8 @@ import {
   serviceOf,
 } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
-import { invoke } from '../nest/invocation/invoke.js';
-import { timeLimitTest } from '../nest/invocation/time-limit.js';
+import { invoke } from '../nest/methods/invoke.js';
+import { timeLimitTest } from '../nest/methods/time-limit.js';
 import { shardServiceToken } from './shard.tokens.js';
 import { isAutomaticMock } from '../runtime/test-doubles.js';
 

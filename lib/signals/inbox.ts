@@ -1,6 +1,6 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
 import { evictOldest } from '../common/collections/evict-oldest.js';
-import type { Route } from '../core/requests/request-lane.js';
+import type { Route } from '../core/backend-calls/request-lane.js';
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
 import type { SignalStore, SyncRequest } from './signal-store.js';

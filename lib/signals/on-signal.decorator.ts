@@ -1,7 +1,7 @@
 import { assertKnownKeys } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
-import { decoratedValue } from '../nest/invocation/guarded-method.js';
+import { decoratedValue } from '../nest/methods/guarded-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';

@@ -6,7 +6,7 @@ import { retry } from '../common/time/retry.js';
 import { finishedWithin, pause, setResponseTimer } from '../common/time/timeouts.js';
 import type { Clock, Timer } from '../common/time/clock.js';
 import { quote } from '../common/errors/errors.js';
-import type { Route } from '../core/requests/request-lane.js';
+import type { Route } from '../core/backend-calls/request-lane.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { Lazy } from '../common/async/lazy.js';
 import { RootClock, type RootContext } from '../common/async/root-context.js';
-import type { Route } from '../core/requests/request-lane.js';
+import type { Route } from '../core/backend-calls/request-lane.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import { LockUnavailableError } from '../common/errors/errors.js';
 import type { MessageListener } from '../spi/server-link.js';

@@ -35,7 +35,7 @@ import { resolveSettings } from '../../lib/core/input/settings.js';
 import { checkTelemetryOptions } from '../../lib/integrations/opentelemetry/instrument-locks.js';
 import { tickSettings } from '../../lib/jobs/definitions/tick-settings.js';
 import { ElectionConfig } from '../../lib/leadership/leadership-settings.js';
-import { splitOptions } from '../../lib/locks/invocation/guarded-call.js';
+import { splitOptions } from '../../lib/locks/guarded-calls/guarded-call.js';
 import { QueueSettingsResolver } from '../../lib/queues/input/queue-settings.js';
 import { shardSettings } from '../../lib/sharding/shard-settings.js';
 import { ConcurrencyProbe, guardedApp } from '../support/apps/guarded-app.js';

@@ -21,7 +21,7 @@ import { healthOf } from './member-health.js';
 import { LockAdmin } from './lock-admin.js';
 import { Reconciler } from './reconciler.js';
 import { EtcdClaimRegistry } from './etcd-claim-registry.js';
-import { checkServer } from './startup-checks.js';
+import { checkServer } from './server-checks.js';
 
 const DEFAULT_TTL_MS = 30_000;
 

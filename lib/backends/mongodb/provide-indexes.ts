@@ -1,6 +1,6 @@
 import type { CommandRunner } from './connection/command-runner.js';
 import { failureOf, isUnauthorized, textOf } from './connection/mongodb-error.js';
-import { createIndexesCommand } from './connection/startup-checks.js';
+import { createIndexesCommand } from './connection/server-checks.js';
 
 const NAMESPACE_NOT_FOUND = 26;
 

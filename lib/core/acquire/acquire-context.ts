@@ -2,11 +2,11 @@
 import type { Claim, LockBackend, LockMode } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/time/clock.js';
 import type { FenceMonitor } from '../health/fence-monitor.js';
-import type { RequestLimiters } from '../requests/request-limiters.js';
+import type { RequestLimiters } from '../backend-calls/request-limiters.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { Link, LinkedList } from '../../common/collections/linked-list.js';
 import type { ResolvedLockOptions } from '../input/options.js';
-import type { CallRunner } from '../requests/outcome.js';
+import type { CallRunner } from '../backend-calls/outcome.js';
 import type { AcquireFailure } from './acquire-failure.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
 import type { Heartbeat } from './heartbeat.js';

@@ -7,7 +7,7 @@ import { limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease, internalSignalOf } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
-import { outcomeOf } from '../requests/outcome.js';
+import { outcomeOf } from '../backend-calls/outcome.js';
 import type { AcquireResult } from './acquire-failure.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { LockTracer } from '../telemetry/tracer.js';

@@ -1,7 +1,7 @@
 /** In-process FIFO wait queues, one per key. */
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
-import type { Failure } from '../requests/outcome.js';
+import type { Failure } from '../backend-calls/outcome.js';
 import { AnnouncedReleases, type AnnouncedRelease } from './announced-releases.js';
 import { WaiterList, type Entry } from './waiter-list.js';
 

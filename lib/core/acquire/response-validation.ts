@@ -1,7 +1,7 @@
 /** Guards the core against malformed responses and exceptions from third-party backends. */
 import { BackendError } from '../../spi/backend-error.js';
 import { isGrant, type Grant, type PendingClaim } from '../../spi/lock-backend.js';
-import type { Failure } from '../requests/outcome.js';
+import type { Failure } from '../backend-calls/outcome.js';
 
 export function isClaimResponse(value: Partial<Grant & PendingClaim> | null | undefined): boolean {
   if (typeof value !== 'object' || value === null) return false;

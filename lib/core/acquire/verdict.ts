@@ -1,7 +1,7 @@
 /** The ends of the wait for one key. */
 import type { Certainty } from '../../spi/backend-error.js';
 import type { Busy, Grant } from '../../spi/lock-backend.js';
-import type { Progress } from '../requests/request-backlog.js';
+import type { Progress } from '../backend-calls/request-backlog.js';
 import type { HandoffOffer } from '../lease/handoff-window.js';
 
 export interface Granted {

@@ -6,7 +6,7 @@ import { optionNames } from '../../common/input/option-names.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { settledWithin } from '../../common/time/timeouts.js';
 import { readOptions } from '../../common/input/option-checks.js';
-import { outcomeOf } from '../requests/outcome.js';
+import { outcomeOf } from '../backend-calls/outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 
 /** Health check options. */

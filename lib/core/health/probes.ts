@@ -4,7 +4,7 @@ import { errorOf } from '../acquire/acquire-failure.js';
 import type { AcquirePipeline } from '../acquire/acquire-pipeline.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { HeldLease } from '../lease/lease.js';
-import type { RequestLimiters } from '../requests/request-limiters.js';
+import type { RequestLimiters } from '../backend-calls/request-limiters.js';
 
 /** Bounds how long a health probe's lock survives a lost release. */
 const PROBE_TTL_MS = 10_000;

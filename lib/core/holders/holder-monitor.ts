@@ -10,7 +10,7 @@ import type { Granted, Refused } from '../acquire/verdict.js';
 import type { LockEvents } from '../telemetry/events.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
-import { outcomeOf } from '../requests/outcome.js';
+import { outcomeOf } from '../backend-calls/outcome.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { Blocker } from './blocker.js';
 import { Blockers } from './blockers.js';

@@ -6,7 +6,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import type { ReportStore, StoredReport } from '../../spi/report-store.js';
 import { asciiJson } from '../../storage/sql/statements.js';
 import type { Clock } from '../../common/time/clock.js';
-import { outcomeOf, type Failure, type Outcome } from '../requests/outcome.js';
+import { outcomeOf, type Failure, type Outcome } from '../backend-calls/outcome.js';
 
 /** Details are not worth a longer delay of an inspection, an eviction or a log line. */
 const TIMEOUT_MS = 1_000;

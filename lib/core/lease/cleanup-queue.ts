@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../../common/time/clock.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
 import { hasFreedKey } from '../../spi/freed-key.js';
 import type { LockEvents } from '../telemetry/events.js';
-import type { RequestLimiters } from '../requests/request-limiters.js';
+import type { RequestLimiters } from '../backend-calls/request-limiters.js';
 import { OverdueCleanups } from './overdue-cleanups.js';
 
 const MAX_CONCURRENCY = 32;

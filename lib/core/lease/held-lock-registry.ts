@@ -9,9 +9,9 @@ import {
 } from '../../common/errors/errors.js';
 import type { LockEvent, LockEvents } from '../telemetry/events.js';
 import type { EvictionNotices } from '../holders/eviction-notices.js';
-import type { RequestLimiters } from '../requests/request-limiters.js';
+import type { RequestLimiters } from '../backend-calls/request-limiters.js';
 import { ttlMsOf, type ResolvedLockOptions } from '../input/options.js';
-import { outcomeOf, type CallRunner } from '../requests/outcome.js';
+import { outcomeOf, type CallRunner } from '../backend-calls/outcome.js';
 import type { RequestMonitor } from '../health/request-monitor.js';
 import type { RootClock } from '../../common/async/root-context.js';
 import type { ResolvedSettings } from '../input/settings.js';

@@ -6,13 +6,13 @@ import type {
   LockSnapshot,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { groupByServer } from '../requests/group-by-server.js';
+import { groupByServer } from '../backend-calls/group-by-server.js';
 import { LinkedList } from '../../common/collections/linked-list.js';
 import type { Clock, Timer } from '../../common/time/clock.js';
 import type { LossReason } from '../../common/errors/errors.js';
 import type { LockEvent } from '../telemetry/events.js';
 import { MIN_DELAY_MS, subjectOf, type HeldLock } from './held-lock.js';
-import type { CallRunner } from '../requests/outcome.js';
+import type { CallRunner } from '../backend-calls/outcome.js';
 import { RENEWALS, type RequestMonitor } from '../health/request-monitor.js';
 
 /** A timer this overdue was set before a system suspend, and would fire late by the length of the suspend. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/time/clock.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
-import type { CallRunner } from '../requests/outcome.js';
+import type { CallRunner } from '../backend-calls/outcome.js';
 import type { HeldLock } from './held-lock.js';
 import { HandoffOffer, type HandoffWindow } from './handoff-window.js';
 

@@ -1,5 +1,5 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { failureOf } from '../requests/outcome.js';
+import { failureOf } from '../backend-calls/outcome.js';
 import type { HeldLock } from './held-lock.js';
 
 /**

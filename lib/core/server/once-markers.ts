@@ -5,7 +5,7 @@ import type { LockBackend, LockSnapshot } from '../../spi/lock-backend.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import { identityOf } from '../lease/owner.js';
-import type { RequestLimiters } from '../requests/request-limiters.js';
+import type { RequestLimiters } from '../backend-calls/request-limiters.js';
 
 /** The state of a once-per-key key that is not free. */
 export interface OnceStatus {

@@ -4,8 +4,8 @@ import type { ServerLink } from '../../spi/server-link.js';
 import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HealthProblems } from '../health/health-problems.js';
 import type { ResolvedSettings } from '../input/settings.js';
-import type { Outcome } from '../requests/outcome.js';
-import type { Route, Send } from '../requests/request-lane.js';
+import type { Outcome } from '../backend-calls/outcome.js';
+import type { Route, Send } from '../backend-calls/request-lane.js';
 
 type Kind = ServerLink['kind'];
 

@@ -4,7 +4,7 @@ import { errorMessage, quote } from '../../common/errors/errors.js';
 import { PollLoop } from '../../common/time/poll-loop.js';
 import { isRetryable } from '../../common/time/retry.js';
 import { isSlowFailure } from '../../common/time/timeouts.js';
-import { notSentAfter } from '../../core/requests/request-lane.js';
+import { notSentAfter } from '../../core/backend-calls/request-lane.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { outsideOfRuns } from '../run-scope.js';
 

@@ -1,8 +1,8 @@
 /** Builds a job definition from the arguments of `JobService.register`. */
 import { assertKnownKeys } from '../../common/input/option-checks.js';
 import { optionNames } from '../../common/input/option-names.js';
-import { invoke } from '../../nest/invocation/invoke.js';
-import type { Method } from '../../nest/invocation/method-wrapper.js';
+import { invoke } from '../../nest/methods/invoke.js';
+import type { Method } from '../../nest/methods/method-wrapper.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { planOf } from './job-plan.js';
 import { checkSchedule, type JobSchedule } from './job-schedule.js';

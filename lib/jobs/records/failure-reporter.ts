@@ -1,4 +1,4 @@
-import type { Refusal } from '../../nest/invocation/job-tracker.js';
+import type { Refusal } from '../../nest/methods/job-tracker.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { hasManyTicks } from '../rules/blocking-rule.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';

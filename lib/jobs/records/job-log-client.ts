@@ -1,5 +1,5 @@
 /** Reads and appends to the job logs, and caches their state. */
-import type { Route } from '../../core/requests/request-lane.js';
+import type { Route } from '../../core/backend-calls/request-lane.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { LockError, quote } from '../../common/errors/errors.js';

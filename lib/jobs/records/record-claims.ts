@@ -5,7 +5,7 @@
 import { CombinedSignal } from '../../common/async/abort.js';
 import { backoffMs, withJitter } from '../../common/time/backoff.js';
 import { pause } from '../../common/time/timeouts.js';
-import type { Refusal } from '../../nest/invocation/job-tracker.js';
+import type { Refusal } from '../../nest/methods/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { MAX_LATENESS_MS } from '../rules/misfire-rule.js';
 import type { JobLogClient } from './job-log-client.js';

@@ -1,5 +1,5 @@
 /** The interface through which the pipeline records runs. */
-import type { Refusal, ShardSet } from '../../nest/invocation/job-tracker.js';
+import type { Refusal, ShardSet } from '../../nest/methods/job-tracker.js';
 import type { JobDefinition, RunnableJob } from '../definitions/job-definition.js';
 import type { JobPlan } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';

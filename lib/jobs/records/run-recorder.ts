@@ -1,6 +1,6 @@
 /** Records the start and outcome of this process's job runs. */
 import { randomBytes } from 'node:crypto';
-import type { Refusal } from '../../nest/invocation/job-tracker.js';
+import type { Refusal } from '../../nest/methods/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { isCrashLooping } from '../rules/crash-rule.js';

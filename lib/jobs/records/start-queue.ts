@@ -2,7 +2,7 @@ import { unlessAborted } from '../../common/async/abort.js';
 import { pause, settledWithin } from '../../common/time/timeouts.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { internalSignalOf } from '../../core/lease/lease.js';
-import type { Refusal } from '../../nest/invocation/job-tracker.js';
+import type { Refusal } from '../../nest/methods/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { remoteWaitMs } from '../rules/late-run-rule.js';

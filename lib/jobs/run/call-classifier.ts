@@ -1,7 +1,7 @@
 /** Decides, once for each decorator that a call passes, which kind of call it is. `run-pipeline.ts` has their table. */
 import type { Lease } from '../../core/lease/lease.interface.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { isRequest } from '../../nest/invocation/handler-requests.js';
+import { isRequest } from '../../nest/methods/handler-requests.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import type { TickCall } from '../definitions/tick-call.js';

@@ -3,7 +3,7 @@ import { describeError } from '../../common/errors/describe-error.js';
 import { quote } from '../../common/errors/errors.js';
 import { pause } from '../../common/time/timeouts.js';
 import type { HeldLease } from '../../core/lease/lease.js';
-import type { Refusal } from '../../nest/invocation/job-tracker.js';
+import type { Refusal } from '../../nest/methods/job-tracker.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { tickKey } from '../definitions/tick-key.js';
 import { timeLeftMs, type TickSettings } from '../definitions/tick-settings.js';

@@ -1,5 +1,5 @@
 import { nextTick } from '../../common/async/native-scheduling.js';
-import type { ResultListener } from '../../nest/invocation/run-storage.js';
+import type { ResultListener } from '../../nest/methods/run-storage.js';
 import type { Explanation } from '../records/state/run-reasons.js';
 
 /** The first call of a guarded method in a job's body. */

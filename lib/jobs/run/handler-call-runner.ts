@@ -1,8 +1,8 @@
 /** A job's method can also be a handler. A request to it is no tick and has no record, but it must learn when to stop. */
 import { randomBytes } from 'node:crypto';
 import { forgetAbort, onceAborted } from '../../common/async/abort.js';
-import type { CallGrant } from '../../nest/invocation/job-tracker.js';
-import { runStorage } from '../../nest/invocation/run-storage.js';
+import type { CallGrant } from '../../nest/methods/job-tracker.js';
+import { runStorage } from '../../nest/methods/run-storage.js';
 import { HangDetector, LONG_WORK_MS } from '../../runtime/hang-detector.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { JobDefinition } from '../definitions/job-definition.js';

@@ -9,7 +9,7 @@
 import { CombinedSignal, onceAborted } from '../../common/async/abort.js';
 import { PollLoop } from '../../common/time/poll-loop.js';
 import { settledWithin } from '../../common/time/timeouts.js';
-import type { JobTerm, TermTicks } from '../../nest/invocation/job-tracker.js';
+import type { JobTerm, TermTicks } from '../../nest/methods/job-tracker.js';
 import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';

@@ -2,7 +2,7 @@ import { CombinedSignal } from '../../common/async/abort.js';
 import { LockTimeoutError } from '../../common/errors/errors.js';
 import { retry } from '../../common/time/retry.js';
 import type { HeldLease } from '../../core/lease/lease.js';
-import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/invocation/job-tracker.js';
+import { CLOSING, type ClaimedRun, type Refusal } from '../../nest/methods/job-tracker.js';
 import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { overlapKey } from '../definitions/tick-key.js';

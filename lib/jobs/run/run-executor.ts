@@ -4,8 +4,8 @@ import { describeForStorage } from '../../common/errors/describe-error.js';
 import { LockError } from '../../common/errors/errors.js';
 import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { skipCall, type CallGrant, type RefusalCode } from '../../nest/invocation/job-tracker.js';
-import { runStorage } from '../../nest/invocation/run-storage.js';
+import { skipCall, type CallGrant, type RefusalCode } from '../../nest/methods/job-tracker.js';
+import { runStorage } from '../../nest/methods/run-storage.js';
 import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
 import { emitHandlerFailure } from '../../runtime/handler-failures.js';
@@ -21,7 +21,7 @@ import { currentRunScope, RunScope } from '../run-scope.js';
 import type { SchedulerTimers } from '../schedule/scheduler-timers.js';
 import { Delegation } from './delegation.js';
 import { RunWatchdog } from './run-watchdog.js';
-import type { StartCheck } from './start-check.js';
+import type { AdmissionRecheck } from './admission-recheck.js';
 
 export interface RunGrant extends CallGrant {
   /** Whether it holds the lock of its tick. */
@@ -39,7 +39,7 @@ export interface RunGrant extends CallGrant {
   /**
    * Stops the run if it is paused or cancelled while it waits. A stored job has none: it waits before it is recorded.
    */
-  readonly startCheck?: StartCheck;
+  readonly recheck?: AdmissionRecheck;
 }
 
 /** One run in this process. */
@@ -210,7 +210,7 @@ export class RunExecutor {
   /** Marks a run as skipped if the operator has stopped it before its method was called, and returns whether it did. */
   skipIfRefused(scope: RunScope, call?: ScheduledCall): boolean {
     const execution = this.executions.get(scope);
-    const refusal = execution?.grant.startCheck?.refusal(call);
+    const refusal = execution?.grant.recheck?.refusal(call);
     if (!execution || !refusal) return false;
     const { job, grant } = execution;
     const markSkipped = (): void => void (scope.skip = refusal);

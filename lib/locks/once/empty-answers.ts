@@ -1,7 +1,7 @@
 /** Finds the handlers whose clients expect a result, but get none from the default `onDuplicate`. */
 import { isNonNullField } from '../../nest/internals/graphql.js';
 import { isMessageHandler, sendsOwnResponse } from '../../nest/internals/handler-metadata.js';
-import type { HandlerCall } from '../../nest/requests/handler-call.js';
+import type { HandlerCall } from '../../nest/handlers/handler-call.js';
 
 /**
  * The type `Promise<void>` looks like any other Promise at run time, so a handler is judged by what it has returned.

@@ -2,7 +2,7 @@
 import type { TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { WorkObserver, WorkResult } from '../../core/lease/work-observer.js';
-import type { ReplyFailure, ReplyWatcher } from '../../nest/requests/reply-watcher.js';
+import type { ReplyFailure, ReplyWatcher } from '../../nest/handlers/reply-watcher.js';
 import { contextTransactions, watchUsedTransactions, type OpenTransaction } from './caller-transactions.js';
 
 /**

@@ -2,7 +2,11 @@
 import type { CallHandler, ExecutionContext, NestInterceptor, Type } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { inheritedLabels } from '../../nest/discovery/method-label.js';
-import { createInterceptor, interceptorLabel, warnOfMissingKey } from '../invocation/interceptor-factory.js';
+import {
+  createInterceptor,
+  interceptorLabel,
+  warnOfMissingKey,
+} from '../guarded-calls/interceptor-factory.js';
 import { OncePolicy, type OncePerKeyOptions } from './once-options.js';
 import { onceRuntimeOf } from './once-runtime.js';
 import { runtimeOf } from '../runtime-of.js';

@@ -12,7 +12,7 @@ import { membersKey } from '../../sharding/shard-group.js';
 import { shardSettings } from '../../sharding/shard-settings.js';
 import type { ShardService } from '../../sharding/shard.service.js';
 import { inheritedLabels } from '../../nest/discovery/method-label.js';
-import { asTick } from '../../nest/invocation/handler-ticks.js';
+import { asTick } from '../../nest/methods/handler-ticks.js';
 
 export interface JobContext {
   readonly jobs: JobRuntime;

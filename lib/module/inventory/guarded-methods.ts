@@ -7,7 +7,7 @@ import type { GuardKind } from '../../nest/discovery/guard-record.js';
 import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import { admitsRuns, type Guard } from './guard.js';
 import { hasBundledName, hasUnstableName } from '../../nest/discovery/mangled-name.js';
-import { returnsObservable } from '../../nest/invocation/late-observable.js';
+import { returnsObservable } from '../../nest/methods/late-observable.js';
 
 /** One guarded method of an application. */
 export interface GuardedMethod {

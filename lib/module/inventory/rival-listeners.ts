@@ -8,7 +8,7 @@ import { recordsOf } from '../../nest/discovery/method-records.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
 import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
-import type { Method } from '../../nest/invocation/method-wrapper.js';
+import type { Method } from '../../nest/methods/method-wrapper.js';
 import { positionsOfProperty, type Parameters } from '../../locks/parameter-names.js';
 import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 

@@ -1,6 +1,6 @@
 /** Adapts a guarded handler's values to the way in which a microservice packs them. */
 import { Observable } from 'rxjs';
-import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 
 /**
  * Holds a value of undefined back until the next notification. Nest merges a value with a completion in the same tick,

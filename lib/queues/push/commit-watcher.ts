@@ -2,7 +2,7 @@
 import { backoffMs } from '../../common/time/backoff.js';
 import { PollLoop } from '../../common/time/poll-loop.js';
 import { settledWithin } from '../../common/time/timeouts.js';
-import type { Outcome } from '../../core/requests/outcome.js';
+import type { Outcome } from '../../core/backend-calls/outcome.js';
 import type { QueueStore } from '../queue-store.js';
 import type { QueueContext } from '../request-sender.js';
 

@@ -1,6 +1,6 @@
 /** Combines the pushes to one queue into ordered requests of bounded size. */
 import { Batcher } from '../../common/async/batcher.js';
-import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import type { Failure, Outcome } from '../../core/backend-calls/outcome.js';
 import { LockConfigurationError, LockUnavailableError } from '../../common/errors/errors.js';
 import { CommitWatcher } from './commit-watcher.js';
 import type { ResolvedQueue } from '../input/queue-settings.js';

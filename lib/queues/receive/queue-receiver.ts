@@ -1,7 +1,7 @@
 /** Receives and settles the messages of one queue. */
 import { nextTick } from '../../common/async/native-scheduling.js';
 import { LinkedList } from '../../common/collections/linked-list.js';
-import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import type { Failure, Outcome } from '../../core/backend-calls/outcome.js';
 import type { Timer } from '../../common/time/clock.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
 import type { IdlePoller } from './idle-poller.js';

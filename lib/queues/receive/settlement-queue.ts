@@ -1,5 +1,5 @@
 /** Orders, batches and retries the settlements of one queue. */
-import type { Failure, Outcome } from '../../core/requests/outcome.js';
+import type { Failure, Outcome } from '../../core/backend-calls/outcome.js';
 import type { ReceiveResponse, Settlement } from '../queue-store.js';
 import type { QueueContext } from '../request-sender.js';
 import type { MessageLease } from './visibility-renewer.js';

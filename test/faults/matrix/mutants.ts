@@ -188,7 +188,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['29R', '29P'],
     patches: [
       {
-        file: 'core/requests/request-limiters.ts',
+        file: 'core/backend-calls/request-limiters.ts',
         find: 'new RequestLimiter(this.clock, capacity,',
         replace: 'new RequestLimiter(this.clock, capacity * Infinity,',
       },

@@ -170,9 +170,9 @@ describe('job records in documents', () => {
 });
 
 describe('beside an instance without records', () => {
-  async function startLegacy(...providers: Provider[]): Promise<LeaderApp> {
+  async function startRecordless(...providers: Provider[]): Promise<LeaderApp> {
     fixture.apps.records = false;
-    const replica = await fixture.apps.startAs('legacy', ...providers);
+    const replica = await fixture.apps.startAs('recordless', ...providers);
     fixture.apps.records = true;
     return replica;
   }
@@ -180,26 +180,26 @@ describe('beside an instance without records', () => {
   const lasting = (replica: () => LeaderApp, ms: number) => () => sleep(replica().clock, ms);
 
   it('only the tick that no instance ran is reported', async () => {
-    const legacy = await startLegacy(fixture.job('a', EVERY_SECOND));
+    const recordless = await startRecordless(fixture.job('a', EVERY_SECOND));
     await fixture.apps.start(fixture.job('a', EVERY_SECOND));
-    await fireEachSecond('a', legacy, 40);
+    await fireEachSecond('a', recordless, 40);
     await fixture.apps.pass(1_000);
-    await fireEachSecond('a', legacy, 45);
+    await fireEachSecond('a', recordless, 45);
     expect(fixture.alerts).toMatchObject([
       { id: 'a@2026-06-01T03:00:31Z', error: expect.stringContaining('No instance ran it.') },
     ]);
   });
 
   it('a run that outlasts keep is not caught up, and a dependent job waits for it', async () => {
-    const legacy: LeaderApp = await startLegacy(
-      fixture.job('a', DAILY, { keep: '1m', work: lasting(() => legacy, 90_000) }),
+    const recordless: LeaderApp = await startRecordless(
+      fixture.job('a', DAILY, { keep: '1m', work: lasting(() => recordless, 90_000) }),
     );
     const current = await fixture.apps.start(
       fixture.job('a', DAILY, { keep: '1m', misfire: 'all' }),
       fixture.job('b', DAILY, { after: 'a' }),
     );
     await fixture.until('03:00:00');
-    await fixture.apps.fire('a', legacy, current);
+    await fixture.apps.fire('a', recordless, current);
     await fixture.apps.fire('b', current);
     await fixture.until('03:01:25');
     expect(fixture.ran).toHaveLength(1);
@@ -209,13 +209,13 @@ describe('beside an instance without records', () => {
 
   it('a crashed run that it has taken over raises no alert', async () => {
     const options = { onCrash: 'retry', keep: '1m' } as const;
-    const legacy = await startLegacy(fixture.job('a', DAILY, options));
+    const recordless = await startRecordless(fixture.job('a', DAILY, options));
     const crashing = await fixture.apps.start(
-      fixture.job('a', DAILY, { ...options, work: lasting(() => legacy, 70_000) }),
+      fixture.job('a', DAILY, { ...options, work: lasting(() => recordless, 70_000) }),
     );
     const survivor = await fixture.apps.start(fixture.job('a', DAILY, options));
     await fixture.until('03:00:00');
-    await fixture.apps.fire('a', crashing, legacy);
+    await fixture.apps.fire('a', crashing, recordless);
     fixture.apps.cut(crashing);
     await fixture.until('03:01:00');
     expect(await runHistory(survivor, 'a')).toEqual(['03:00:00 cron 1 died']);
@@ -231,11 +231,11 @@ describe('beside an instance without records', () => {
     const providers = [fixture.job('daily', DAILY, { misfire: 'all' }), hourly];
     await apps.stop(await apps.start(...providers));
     await apps.leapTo('2026-06-03T12:00:00Z');
-    const legacy = await startLegacy(hourly);
-    if (period === 'a rollback') await apps.fire('hourly', legacy);
-    await apps.stop(legacy);
+    const recordless = await startRecordless(hourly);
+    if (period === 'a rollback') await apps.fire('hourly', recordless);
+    await apps.stop(recordless);
     await apps.pass(60_000);
-    await apps.startAs('legacy', ...providers);
+    await apps.startAs('recordless', ...providers);
     await apps.pass(30_000);
     expect(fixture.ran.filter((run) => run.startsWith('daily'))).toHaveLength(caughtUp);
     expect(fixture.alerts).toHaveLength(caughtUp > 0 ? 1 : 0);

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Inject, type Type } from '@nestjs/common';
 import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { JobHandler, LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
-import { runAsRoute } from '../../../lib/nest/requests/route-calls.js';
+import { runAsRoute } from '../../../lib/nest/handlers/route-calls.js';
 import type { Instance } from '../../models/jobs/cluster.js';
 import { ClusterFixture } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';

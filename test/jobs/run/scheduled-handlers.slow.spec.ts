@@ -26,7 +26,7 @@ import {
   type OncePerTickOptions,
 } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
-import { wrapTransparently } from '../../../lib/nest/invocation/method-wrapper.js';
+import { wrapTransparently } from '../../../lib/nest/methods/method-wrapper.js';
 import { until } from '../../support/until.js';
 import type { Instance } from '../../models/jobs/cluster.js';
 import { ClusterFixture, hang } from '../support/cluster-fixture.js';

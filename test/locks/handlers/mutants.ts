@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     difference: 'subscribed after',
     patches: [
       {
-        file: 'nest/requests/then-in-same-tick.ts',
+        file: 'nest/handlers/then-in-same-tick.ts',
         find: 'return { then } as Promise<unknown>;',
         replace: 'return promise.then(onResult, onError);',
       },
@@ -31,7 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
     difference: 'returns emit() (async): the client sees {"status":500',
     patches: [
       {
-        file: 'locks/invocation/started-observable.ts',
+        file: 'locks/guarded-calls/started-observable.ts',
         find: '!hasConnectableSource(source) && ',
         replace: '',
       },
@@ -57,7 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
     difference: 'the key is "free" instead of "done"',
     patches: [
       {
-        file: 'nest/requests/http-reply-watcher.ts',
+        file: 'nest/handlers/http-reply-watcher.ts',
         find: "? 'cut-off' : state",
         replace: "? 'destroyed' : state",
       },

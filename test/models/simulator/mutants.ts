@@ -155,7 +155,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a timed-out call never frees its limiter slot',
     patches: [
       {
-        file: 'core/requests/request-limiter.ts',
+        file: 'core/backend-calls/request-limiter.ts',
         find: 'this.inFlight--;',
         replace: "if (!outcome || outcome.ok || outcome.certainty === 'denied') this.inFlight--;",
       },

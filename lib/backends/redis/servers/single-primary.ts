@@ -11,7 +11,7 @@ import { sentinelHealth } from './sentinel-health.js';
 import { PROBE_KEY, canAccessTogether } from './key-access-probe.js';
 import { SlotFences } from './slot-fences.js';
 import { slotOf } from './slots.js';
-import { checkServer } from './start-check.js';
+import { checkServer } from './server-checks.js';
 import { failedCommandOf } from '../client/driver-internals.js';
 
 /** Minimum interval between reconnects to an address that led to a replica. */

@@ -1,5 +1,5 @@
 /** The codes that say why a run did not succeed. Programs read these; the sentences beside them are for people. */
-import { CLOSING } from '../../../nest/invocation/job-tracker.js';
+import { CLOSING } from '../../../nest/methods/job-tracker.js';
 
 /** Why a run did not succeed or did not start. Later releases may add values. */
 export type JobReason =

@@ -1,5 +1,5 @@
 /** Tracks which shards of a tick have started and finished. */
-import type { ShardSet } from '../../../nest/invocation/job-tracker.js';
+import type { ShardSet } from '../../../nest/methods/job-tracker.js';
 import { allShards, parseMask } from '../../definitions/shard-mask.js';
 import type { StoredShards } from './job-entry.js';
 import { coversMissedTick, type MissedRange } from './run-reasons.js';

@@ -59,8 +59,8 @@ export class ForeignLeaderDetector {
     const leader = holder && groupMemberOf(holder.owner);
     // instances can share an identity, so the leader is one of these
     const candidates = live.filter((one) => one !== this.recorder.replica && replicaName(one) === leader);
-    // a legacy instance runs its jobs without heartbeats
-    const isKnown = leader !== undefined && (candidates.length > 0 || !this.unrecorded.mayHaveLegacy);
+    // a recordless instance runs its jobs without heartbeats
+    const isKnown = leader !== undefined && (candidates.length > 0 || !this.unrecorded.mayHaveRecordless);
     const lacking = jobs.filter(
       ({ name }) => isKnown && !replicas.withJob(name, nowMs).some((one) => candidates.includes(one)),
     );

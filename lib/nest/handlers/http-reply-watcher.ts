@@ -1,7 +1,7 @@
 /** Finds out whether an HTTP handler that did not throw has answered with an error. */
 import type { ServerResponse } from 'node:http';
 import { isGeneratorObject } from 'node:util/types';
-import { watchCalls } from '../invocation/method-wrapper.js';
+import { watchCalls } from '../methods/method-wrapper.js';
 import { FIRST_ERROR_STATUS, isClosed, isCutOff, onClose } from './handler-response.js';
 import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';
 

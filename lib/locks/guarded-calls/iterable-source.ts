@@ -2,8 +2,8 @@
 import { AsyncResource } from 'node:async_hooks';
 import { ApplicationStores } from '../../common/async/application-stores.js';
 import { detached } from '../../core/context/scope-storage.js';
-import type { HandlerCall } from '../../nest/requests/handler-call.js';
-import { cutOff, isClosed, rawResponseOf } from '../../nest/requests/handler-response.js';
+import type { HandlerCall } from '../../nest/handlers/handler-call.js';
+import { cutOff, isClosed, rawResponseOf } from '../../nest/handlers/handler-response.js';
 import {
   endByError,
   failedByGuard,

@@ -1,8 +1,8 @@
 /** Follows a returned Observable whose work must not depend on a subscriber. */
 import { Observable, ReplaySubject, type Connectable, type Observer } from 'rxjs';
 import { hasConnectableSource, needsSubscriber } from '../../core/lease/lazy-result.js';
-import { TeardownSafeSubscriber } from '../../nest/invocation/teardown-errors.js';
-import { abandon } from '../../nest/requests/abandoned-call.js';
+import { TeardownSafeSubscriber } from '../../nest/methods/teardown-errors.js';
+import { abandon } from '../../nest/handlers/abandoned-call.js';
 import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
 

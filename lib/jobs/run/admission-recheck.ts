@@ -5,7 +5,7 @@ import type { Explanation } from '../records/state/run-reasons.js';
  * Checks again whether a recorded run may start, at each decorator on the way to its method. The run may wait on that
  * way, for a late run, for `overlap` or for an inner lock, and meanwhile be paused or cancelled.
  */
-export class StartCheck {
+export class AdmissionRecheck {
   private readonly guards: ScheduledCall[] = [];
   /** Whether the method has been called. Known only once it has called itself or its `super` method. */
   private isInMethod = false;

@@ -7,7 +7,7 @@ import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { respondAfterRelease } from './delayed-response.js';
-import { endSafely, TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { endSafely, TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 
 type Handler = () => Promise<unknown>;
 

@@ -1,5 +1,5 @@
 import { LockUnavailableError } from '../../common/errors/errors.js';
-import { currentHandlerCall } from '../requests/handler-call.js';
+import { currentHandlerCall } from '../handlers/handler-call.js';
 import { isTickOf } from './handler-ticks.js';
 
 /**

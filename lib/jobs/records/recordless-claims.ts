@@ -1,8 +1,8 @@
 /** Recognizes the tick claims of an instance with `records: false`, as in the deployment that changes that option. */
 import type { HolderSnapshot } from '../../spi/lock-backend.js';
 
-/** The backends on which a supported release runs ticks without recording them. */
-const LEGACY_BACKENDS: ReadonlySet<string> = new Set(['zookeeper', 'etcd']);
+/** The backends on which instances with and without records can share a job. */
+const BACKENDS: ReadonlySet<string> = new Set(['zookeeper', 'etcd']);
 
 /**
  * Marks the claims of instances that record their runs, because a claim can outlast its instance's heartbeats. The
@@ -14,10 +14,10 @@ export function withRecordingMarker(identity: string): string {
   return identity + MARKER;
 }
 
-export class LegacyClaims {
-  /** Whether legacy instances can exist on this backend. */
+export class RecordlessClaims {
+  /** Whether recordless instances can exist on this backend. */
   readonly arePossible: boolean;
-  /** The latest tick of any job that a legacy instance is known to have claimed. */
+  /** The latest tick of any job that a recordless instance is known to have claimed. */
   private latestMs = -Infinity;
   /** The first presumed tick of each job's last warning. An audit that waits repeats its check. */
   private readonly warned = new WeakMap<object, number | undefined>();
@@ -26,14 +26,14 @@ export class LegacyClaims {
     backend: string,
     private readonly warn: (message: string) => void,
   ) {
-    this.arePossible = LEGACY_BACKENDS.has(backend);
+    this.arePossible = BACKENDS.has(backend);
   }
 
-  isLegacy({ owner }: Pick<HolderSnapshot, 'owner'>): boolean {
+  isRecordless({ owner }: Pick<HolderSnapshot, 'owner'>): boolean {
     return this.arePossible && !owner.includes(`${MARKER}~`);
   }
 
-  /** Notes that a legacy instance has claimed a tick of some job. */
+  /** Notes that a recordless instance has claimed a tick of some job. */
   add(tickMs: number): void {
     this.latestMs = Math.max(this.latestMs, tickMs);
   }
@@ -43,7 +43,7 @@ export class LegacyClaims {
   }
 
   /**
-   * Returns the leading ticks after which a legacy instance was active, and warns that they count as run.
+   * Returns the leading ticks after which a recordless instance was active, and warns that they count as run.
    *
    * @param expired ticks without a record, whose locks may have expired
    * @param search looks for further claims
@@ -59,7 +59,7 @@ export class LegacyClaims {
     const lastMs = presumed.at(-1);
     if (lastMs !== undefined && this.warned.get(job) !== presumed[0])
       this.warn(
-        `${job.name} has unrecorded ticks up to ${new Date(lastMs).toISOString()}. An instance without job records, such as one of an older release, has probably run them, so they are neither caught up nor reported. Trigger the job if it did not.`,
+        `${job.name} has unrecorded ticks up to ${new Date(lastMs).toISOString()}. An instance without job records has probably run them, so they are neither caught up nor reported. Trigger the job if it did not.`,
       );
     this.warned.set(job, presumed[0]);
     return presumed;

@@ -13,11 +13,11 @@ import { startIfRunning } from './started-observable.js';
 import { isReusable, reusableWrappers } from '../../nest/internals/reusable-result.js';
 import { watchRxjsInputs } from '../../nest/internals/rxjs-inputs.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
-import { refuseGenerator } from '../../nest/invocation/guarded-method.js';
-import type { Invocation } from '../../nest/invocation/invoke.js';
-import { warnOfReturnedFunction } from '../../nest/invocation/returned-function.js';
-import { endSafely } from '../../nest/invocation/teardown-errors.js';
-import { isStreamedBy } from '../../nest/requests/streamed-route.js';
+import { refuseGenerator } from '../../nest/methods/guarded-method.js';
+import type { Invocation } from '../../nest/methods/invoke.js';
+import { warnOfReturnedFunction } from '../../nest/methods/returned-function.js';
+import { endSafely } from '../../nest/methods/teardown-errors.js';
+import { isStreamedBy } from '../../nest/handlers/streamed-route.js';
 
 /** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
 const OFFER_MS = 1_000;

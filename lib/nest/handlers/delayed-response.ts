@@ -1,7 +1,7 @@
 import { isPromise } from 'node:util/types';
 import { Observable, type MonoTypeOperatorFunction } from 'rxjs';
 import type { RequestScope } from '../../core/boundaries/request-scope.js';
-import { endSafely, TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { endSafely, TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 
 /**
  * Holds back the end of a request's Observable until its scope has released its locks, because a serverless platform may

@@ -1,7 +1,7 @@
 /** Observes whether a RabbitMQ message is acknowledged or rejected. It never does either itself. */
 import { classOf, hasMethods, isObject } from '../../common/reflection.js';
 import { isManualConsumer } from '../internals/rpc-servers.js';
-import { reportingCalls, type CallListener, type Method } from '../invocation/method-wrapper.js';
+import { reportingCalls, type CallListener, type Method } from '../methods/method-wrapper.js';
 import { PATCHES, type MemberOf } from '../patching/patches.js';
 import type { HandlerCall } from './handler-call.js';
 import { unlessHandlerEndsNow, type ReplyTerms, type ReplyWatcher } from './reply-watcher.js';

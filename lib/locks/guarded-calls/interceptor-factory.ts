@@ -20,13 +20,13 @@ import { lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { recordLockInterceptor } from '../../nest/discovery/interceptor-record.js';
 import { isObserved } from '../../nest/internals/handler-hook.js';
 import { replayMissedMessages } from '../../nest/internals/grpc.js';
-import { disconnectSignal } from '../../nest/requests/client-disconnect.js';
-import { handlerCallOf, isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
-import { HandlerResponse } from '../../nest/requests/handler-response.js';
+import { disconnectSignal } from '../../nest/handlers/client-disconnect.js';
+import { handlerCallOf, isStreamingCall, type HandlerCall } from '../../nest/handlers/handler-call.js';
+import { HandlerResponse } from '../../nest/handlers/handler-response.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
 import { withFallback } from '../../nest/tokens/service-fallback.js';
 import { handlerName, requestKeys, type RequestKey } from './request-keys.js';
-import { warnOfReturnedFunction } from '../../nest/invocation/returned-function.js';
+import { warnOfReturnedFunction } from '../../nest/methods/returned-function.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 
 /** The parts in which the interceptors differ. */

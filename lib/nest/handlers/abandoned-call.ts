@@ -3,7 +3,7 @@ import { StreamableFile } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { HandlerCall } from './handler-call.js';
-import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 
 export interface Abandonment {
   call?: HandlerCall | undefined;

@@ -1,7 +1,7 @@
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
 import { from, isObservable, mergeMap, Observable } from 'rxjs';
-import { endSafely, TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { endSafely, TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 
 /**
  * Most versions of Nest lose the completion of an interceptor whose teardown throws, so its request never ends, and would

@@ -4,10 +4,10 @@ import type { Timer } from '../../common/time/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import { afterPendingCalls } from '../../nest/internals/pending-calls.js';
-import { TeardownSafeSubscriber } from '../../nest/invocation/teardown-errors.js';
-import { abandon, abandonment } from '../../nest/requests/abandoned-call.js';
-import { isStreamingCall, type HandlerCall } from '../../nest/requests/handler-call.js';
-import { rawResponseOf } from '../../nest/requests/handler-response.js';
+import { TeardownSafeSubscriber } from '../../nest/methods/teardown-errors.js';
+import { abandon, abandonment } from '../../nest/handlers/abandoned-call.js';
+import { isStreamingCall, type HandlerCall } from '../../nest/handlers/handler-call.js';
+import { rawResponseOf } from '../../nest/handlers/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
 import { ttlOf } from './returned-stream.js';
 

@@ -3,8 +3,8 @@ import type { WorkObserver } from '../../core/lease/work-observer.js';
 import { enclosingScopes } from '../../core/context/context.js';
 import { LockError, quote } from '../../common/errors/errors.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
-import { FollowedSource } from '../invocation/followed-source.js';
-import { TeardownSafeSubscriber } from '../invocation/teardown-errors.js';
+import { FollowedSource } from '../methods/followed-source.js';
+import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 import { thenInSameTick } from './then-in-same-tick.js';
 
 /**

@@ -4,8 +4,8 @@ import { LockConfigurationError, LockKeyError, show } from '../../common/errors/
 import type { Keys } from '../../common/input/key.js';
 import { KeyTemplate, type Placeholder } from '../../core/input/key-template.js';
 import { propertyOf } from '../../nest/discovery/method-property.js';
-import { markInvalidInput } from '../../nest/requests/invalid-input.js';
-import { isClientInput, requestFields } from '../../nest/requests/request-fields.js';
+import { markInvalidInput } from '../../nest/handlers/invalid-input.js';
+import { isClientInput, requestFields } from '../../nest/handlers/request-fields.js';
 import { checkKeys } from '../method-key.js';
 
 /** A request's key: one or more templates over the request, or a function of the execution context. */
