@@ -1,5 +1,3 @@
-import type { Shutdown } from './shutdown.js';
-
 /**
  * The job runs that go on after the drain, because Nest's scheduler delays the shutdown for them.
  *
@@ -57,13 +55,4 @@ export class AwaitedRuns {
   private endsOf(groupKey: string | undefined): Promise<void>[] {
     return [...this.runs].filter(([, key]) => key === (groupKey ?? key)).map(([ended]) => ended);
   }
-}
-
-/** This is no field of `Shutdown`, because that object may come from the lock service of an older release. */
-const byShutdown = new WeakMap<Shutdown, AwaitedRuns>();
-
-export function awaitedRunsOf(shutdown: Shutdown): AwaitedRuns {
-  const runs = byShutdown.get(shutdown) ?? new AwaitedRuns(shutdown.closers);
-  byShutdown.set(shutdown, runs);
-  return runs;
 }

@@ -1,5 +1,4 @@
 /** Balances the shards of one group across instances, without a coordinator. */
-import { awaitedRunsOf } from '../runtime/awaited-runs.js';
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
@@ -211,8 +210,8 @@ export class ShardGroup {
     shard.isReleasing = true;
     const leave = async (): Promise<void> => {
       const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate());
-      if (!hasStopped && !awaitedRunsOf(shutdown).has(key)) this.warnOfOverrun();
-      await awaitedRunsOf(shutdown).runAfter(() => shard.release(), key);
+      if (!hasStopped && !shutdown.awaitedRuns.has(key)) this.warnOfOverrun();
+      await shutdown.awaitedRuns.runAfter(() => shard.release(), key);
       this.shards.delete(shard.index);
     };
     const leaving = leave().finally(() => this.releases.delete(leaving));
@@ -223,7 +222,7 @@ export class ShardGroup {
     this.hasGivenUpShards ||= this.shards.size > 0;
     for (const shard of this.shards.values()) this.release(shard);
     await Promise.all(this.releases);
-    await awaitedRunsOf(this.context.shutdown).runAfter(async () => {
+    await this.context.shutdown.awaitedRuns.runAfter(async () => {
       await this.map.publish([]);
       await this.membership?.[Symbol.asyncDispose]();
     }, membersKey(this.settings.group));

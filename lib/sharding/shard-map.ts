@@ -16,8 +16,7 @@ interface Segment {
 
 /**
  * Each instance holds a shared lock whose owner name encodes its shards. One read therefore finds the free shards, and a
- * dead instance's entry expires with its shards. The map is only a hint: the shard's lock decides, and older releases
- * publish nothing.
+ * dead instance's entry expires with its shards. The map is only a hint: the shard's lock decides.
  */
 export class ShardMap {
   private readonly segments = new Map<number, Segment>();

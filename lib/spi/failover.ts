@@ -3,7 +3,7 @@
 /** The base defaults of all features already outlast a failover of this length. */
 export const BRIEF_FAILOVER_MS = 5_000;
 
-/** The settings of a lock service. Those of an older release have no failover time. */
+/** The settings of a lock service. */
 export interface FailoverSettings {
   readonly failoverMs?: number;
 }

@@ -48,7 +48,7 @@ async function instance(
   return locks;
 }
 
-/** Like an older release, or a third-party backend, it neither writes nor reads reports. */
+/** Like a third-party backend, it neither writes nor reads reports. */
 const WITHOUT_REPORTS = { link: undefined };
 const forever = (): Promise<never> => new Promise(() => {});
 const failureOf = (call: Promise<unknown>): Promise<unknown> =>

@@ -1,38 +1,43 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { afterEach, expect, it, jest } from '@jest/globals';
-import { privateSlot, privateStorage, sharedSlot, sharedStorage } from './async-storage.js';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { privateSlot, type AsyncSlot } from './async-storage.js';
+
+type Copy = typeof import('./async-storage.js');
+
+function loadCopy(): Promise<Copy> {
+  jest.resetModules();
+  return import('./async-storage.js');
+}
 
 /** Jest gives each test file new globals. */
 function startNextFile(): void {
-  for (const key of Object.getOwnPropertySymbols(globalThis))
-    if (key.description?.startsWith('nestjs-interlock.sample')) Reflect.deleteProperty(globalThis, key);
+  Reflect.deleteProperty(globalThis, Symbol.for('nestjs-interlock.versions'));
 }
 afterEach(startNextFile);
 
-it.each([
-  ['shared', sharedStorage],
-  ['private', privateStorage],
-])('the next test file reuses a %s storage', (_, create) => {
-  const first = create('sample');
+it.each(['sharedStorage', 'privateStorage'] as const)('the next test file reuses a %s', async (create) => {
   startNextFile();
-  expect(create('sample')).toBe(first);
+  const first = (await loadCopy())[create]('sample');
+  startNextFile();
+  expect((await loadCopy())[create]('sample')).toBe(first);
 });
 
-it('two loaded copies have different private storages', () => {
-  expect(privateStorage('sample')).not.toBe(privateStorage('sample'));
-});
-
-it('a storage is shared with an older release, whichever loads first', () => {
-  const key = Symbol.for('nestjs-interlock.sample');
-  expect(sharedStorage('sample')).toBe(Reflect.get(globalThis, key));
-  startNextFile();
-  const older = new AsyncLocalStorage();
-  Reflect.set(globalThis, key, older);
-  expect(sharedStorage('sample')).toBe(older);
+describe('two loaded copies', () => {
+  it.each([
+    ['sharedStorage', 'a'],
+    ['sharedSlot', 'a'],
+    ['privateStorage', undefined],
+    ['privateSlot', undefined],
+  ] as const)("read from each other's %s: %s", async (create, expected) => {
+    const [one, other] = [await loadCopy(), await loadCopy()].map((copy): AsyncSlot<string> =>
+      copy[create]<string>('sample'),
+    );
+    expect(one?.run('a', () => other?.getStore())).toBe(expected);
+  });
 });
 
 it('slots keep separate values across awaits, in one storage', async () => {
-  const [one, other] = [privateSlot<string>('sample'), privateSlot<string | undefined>('sample')];
+  const [one, other] = [privateSlot<string>('sample'), privateSlot<string | undefined>('other sample')];
   const run = jest.spyOn(AsyncLocalStorage.prototype, 'run');
   const readLater = async () => {
     await new Promise(setImmediate);
@@ -48,13 +53,4 @@ it('slots keep separate values across awaits, in one storage', async () => {
   run.mockRestore();
   expect((await Promise.all([...reads, readLater()])).map(String)).toEqual(['a,b', 'c,b', 'a,', 'a,', ',']);
   expect(storages.size).toBe(1);
-});
-
-it('a slot is shared with an older release, whichever loads first', () => {
-  const key = Symbol.for('nestjs-interlock.sample');
-  expect(sharedSlot('sample')).toBe(Reflect.get(globalThis, key));
-  startNextFile();
-  const older = new AsyncLocalStorage();
-  Reflect.set(globalThis, key, older);
-  expect(sharedSlot('sample')).toBe(older);
 });

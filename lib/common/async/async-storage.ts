@@ -4,6 +4,7 @@
  * therefore kept under symbols of their class, which all test files share.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { COPY_NUMBER } from '../loaded-copies.js';
 
 /** An async context that is only entered with `run`. All slots share one storage, so a further slot costs nothing. */
 export interface AsyncSlot<T> {
@@ -40,7 +41,7 @@ class Slot<T> implements AsyncSlot<T> {
 
 /** The slot of that name, shared by all loaded copies of this package. */
 export function sharedSlot<T>(name: string): AsyncSlot<T> {
-  return shared(keyOf(name), (key) => new Slot<T>(key));
+  return new Slot<T>(keyOf(name));
 }
 
 /** A slot for this copy of the package alone. Call once per name, when the module loads. */
@@ -50,7 +51,7 @@ export function privateSlot<T>(name: string): AsyncSlot<T> {
 
 /** Like {@link sharedSlot}, for a context that needs `enterWith`. */
 export function sharedStorage<T>(name: string): AsyncLocalStorage<T> {
-  return shared(keyOf(name), storageOfProcess<T>);
+  return storageOfProcess(keyOf(name));
 }
 
 /** Like {@link privateSlot}, for a context that needs `enterWith`. */
@@ -58,27 +59,12 @@ export function privateStorage<T>(name: string): AsyncLocalStorage<T> {
   return storageOfProcess(privateKeyOf(name));
 }
 
-/** All releases look a context up as a global, and the first one to load creates it. */
-function shared<T>(key: symbol, create: (key: symbol) => T): T {
-  const existing = Reflect.get(globalThis, key) as T | undefined;
-  // In older releases, each slot is a storage too.
-  if (existing instanceof AsyncLocalStorage) ownStorages.add(existing);
-  if (existing) return existing;
-  const context = create(key);
-  // After each file, Jest empties the objects that are values of globals, but not the results of getters.
-  Reflect.defineProperty(globalThis, key, { get: () => context, configurable: true });
-  return context;
-}
-
 function keyOf(name: string): symbol {
   return Symbol.for(`nestjs-interlock.${name}`);
 }
 
 function privateKeyOf(name: string): symbol {
-  const counter = keyOf(`${name}.copies`);
-  const copy = Number(Reflect.get(globalThis, counter) ?? 0) + 1;
-  Reflect.set(globalThis, counter, copy);
-  return keyOf(`${name}.${copy}`);
+  return keyOf(`${name}#${COPY_NUMBER}`);
 }
 
 function storageOfProcess<T>(key: symbol): AsyncLocalStorage<T> {

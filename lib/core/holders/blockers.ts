@@ -9,7 +9,7 @@ const MAX_TRACKED = 1_000;
 const MAX_CHECKED = 100;
 const MAX_REPORTED = 50;
 
-/** Detection is on the waiters' side, so it also covers a holder that is paused or runs an older release. */
+/** Detection is on the waiters' side, so it also covers a holder that is paused. */
 export class Blockers {
   private readonly byKey = new Map<string, Blocker>();
 

@@ -7,7 +7,7 @@ export type { HolderDetails };
 /** One holder of a key. */
 export interface HolderInfo extends HolderSnapshot {
   /**
-   * Absent for a new lock, a leadership, a shard or a tick, and for a holder that runs an older release.
+   * Absent for a new lock, a leadership, a shard or a tick.
    *
    * If a process calls `using` or `acquire` more than 200 times per second, `site` may be a guess that starts with
    * `probably`. The `site` of a decorated method is always exact.

@@ -12,7 +12,7 @@ const NESTED: ReadonlySet<string> = new Set(['retry', 'dedupe']);
 /** The word that starts a key such as `order:7`, which stands for the code that builds it. */
 const FAMILY = /^[A-Za-z]{3,40}(?![A-Za-z\d])/;
 
-/** The parts of a lock service, of any release, that the warnings need. */
+/** The parts of a lock service that the warnings need. */
 export interface InputOwner {
   readonly clock: Clock;
   readonly log: { warn?(message: string): void } | undefined;

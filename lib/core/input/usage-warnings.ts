@@ -1,5 +1,5 @@
 import { quote } from '../../common/errors/errors.js';
-import { needsCaller, needsReader, needsSubscriber } from '../lease/lazy-result.js';
+import { needsCaller, needsReader, needsSubscriber, refuseObservable } from '../lease/lazy-result.js';
 import type { LockEvents } from '../telemetry/events.js';
 import { WarnOnce } from '../../common/errors/warn-once.js';
 
@@ -13,12 +13,17 @@ export class UsageWarnings {
     if (this.logged.markIfNew(id)) this.events.log?.warn?.(message);
   }
 
-  /** Warns if the callback of `using` or `wrap` has returned work that would start only after the release. */
+  /**
+   * Warns if the callback of `using` or `wrap` has returned work that would start only after the release.
+   *
+   * @throws LockConfigurationError for an Observable
+   */
   checkResult(result: unknown, key: string, pattern: string | undefined, callback: unknown): void {
-    if (needsSubscriber(result) || needsReader(result))
+    if (needsSubscriber(result)) refuseObservable(`using() or wrap() for ${quote(key)}`);
+    if (needsReader(result))
       this.once(
         `lazy ${pattern} ${String(callback)}`,
-        `The callback of using() or wrap() for ${quote(key)} returned an Observable or a stream, which runs after the lock is released. Await it inside the callback, with lastValueFrom() or pipeline().`,
+        `The callback of using() or wrap() for ${quote(key)} returned a stream, which is read after the lock is released. Await pipeline() inside the callback.`,
       );
     if (typeof result === 'function' && needsCaller(result))
       this.once(

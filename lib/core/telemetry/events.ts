@@ -124,7 +124,7 @@ export type LockEvent =
       readonly run: string;
       /** `failed`, `timed-out`, `died`, `skipped`, or `missed` when it was due and no instance ran it. */
       readonly outcome: string;
-      /** The code of `error`, as in `JobRecord`. Absent if an older release emitted it. */
+      /** The code of `error`, as in `JobRecord`. */
       readonly reason?: string;
       readonly error: string;
       readonly attempt: number;

@@ -3,7 +3,6 @@ import type { Lease } from '../lease/lease.interface.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { AcquireResult } from '../acquire/acquire-failure.js';
 
-/** The tracer may come from another loaded release, so these names must stay. */
 export interface TracedAcquisition extends Pick<ResolvedLockOptions, 'mode' | 'pattern'> {
   readonly call?: { readonly source: { traceId: string | undefined } } | undefined;
 }

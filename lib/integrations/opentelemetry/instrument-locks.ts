@@ -1,14 +1,18 @@
 /** Attaches OpenTelemetry metrics and spans to a lock service. */
-import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
+import { metrics, trace, type Meter, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { VERSION } from '../../common/version.js';
 import { readOptions } from '../../common/input/option-checks.js';
 import { optionNames } from '../../common/input/option-names.js';
 import type { LockService } from '../../locks/lock.service.js';
 import { runtimeOf } from '../../locks/runtime-of.js';
-import { labelsOf } from './lock-metrics.js';
 import { LockSpans } from './lock-spans.js';
-import { createServiceMetrics } from './service-metrics.js';
+import type { LockEvent } from '../../core/telemetry/events.js';
+import { JobMetrics } from './job-metrics.js';
+import { LeaderMetrics } from './leader-metrics.js';
+import { labelsOf, LockMetrics } from './lock-metrics.js';
+import { QueueMetrics } from './queue-metrics.js';
+import { observeServers } from './server-metrics.js';
 import { QueueSpans } from './queue-spans.js';
 import { JobSpans } from './job-spans.js';
 import { describeError } from '../../common/errors/describe-error.js';
@@ -114,5 +118,35 @@ function tracingFailureLogger(locks: LockService): (error: unknown) => void {
     if (clock.now() - loggedAtMs < REPEAT_INTERVAL_MS) return;
     loggedAtMs = clock.now();
     log.warn(`The application's tracer threw, so spans are missing: ${describeError(error).error}`);
+  };
+}
+
+interface ServiceMetrics {
+  count(event: LockEvent): void;
+  stop(): void;
+}
+
+/** @param reads whether each collection contacts the server for its health, and for the state of the queues */
+function createServiceMetrics(
+  locks: LockService,
+  meter: Meter,
+  reads: { readonly nodes: boolean; readonly queues: boolean },
+): ServiceMetrics {
+  const base = labelsOf(locks.about);
+  const runtime = runtimeOf(locks);
+  const { queueTelemetry, jobTelemetry } = runtime;
+  const features: readonly ServiceMetrics[] = [
+    new LockMetrics(locks, meter, base),
+    new LeaderMetrics(meter, base, () => runtime.candidateGroups?.() ?? []),
+    new JobMetrics(meter, base, jobTelemetry),
+    new QueueMetrics(meter, base, reads.queues ? queueTelemetry.samplers : undefined),
+  ];
+  const stopServers = reads.nodes ? observeServers(locks, meter, base) : undefined;
+  return {
+    count: (event) => features.forEach((feature) => feature.count(event)),
+    stop: () => {
+      for (const feature of features) feature.stop();
+      stopServers?.();
+    },
   };
 }

@@ -10,7 +10,6 @@ import { CombinedSignal, onceAborted } from '../../common/async/abort.js';
 import { PollLoop } from '../../common/time/poll-loop.js';
 import { settledWithin } from '../../common/time/timeouts.js';
 import type { JobTerm, TermTicks } from '../../nest/methods/job-tracker.js';
-import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import { TAKEOVER_MS } from '../rules/handoff-rule.js';
@@ -54,7 +53,7 @@ export class LeaderHandoff {
     const repeat = (): Promise<number> => {
       // Nest delays the shutdown until a run of this group ends, which can take hours. The leader lock stays here until
       // then, so warn once that the group's other jobs run nowhere.
-      if (needsWarning && awaitedRunsOf(shutdown).has(term.key)) {
+      if (needsWarning && shutdown.awaitedRuns.has(term.key)) {
         needsWarning = false;
         log.warn(heldUpWarning(jobs));
       }

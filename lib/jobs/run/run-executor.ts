@@ -6,7 +6,6 @@ import { TimeLimit, timeLimits } from '../../core/holders/time-limit.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { skipCall, type CallGrant, type RefusalCode } from '../../nest/methods/job-tracker.js';
 import { runStorage } from '../../nest/methods/run-storage.js';
-import { awaitedRunsOf } from '../../runtime/awaited-runs.js';
 import type { JobTelemetry } from '../../runtime/job-telemetry.js';
 import { emitHandlerFailure } from '../../runtime/handler-failures.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
@@ -255,7 +254,7 @@ export class RunExecutor {
    */
   private keepAfterDrain(execution: Execution): void {
     const { job, scope } = execution;
-    execution.onAwaitedEnd = awaitedRunsOf(this.context.shutdown).add(job.groupKey, () =>
+    execution.onAwaitedEnd = this.context.shutdown.awaitedRuns.add(job.groupKey, () =>
       this.interrupt(execution),
     );
     scope.cancelling.abort(shutdownErrorOf(job));

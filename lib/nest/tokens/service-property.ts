@@ -1,6 +1,7 @@
 /** Gives decorated instances their services through hidden property injection. */
 import { Inject, Optional } from '@nestjs/common';
 import { LockConfigurationError } from '../../common/errors/errors.js';
+import { assertSingleVersion } from '../../common/loaded-copies.js';
 import { isAutomaticMock } from '../../runtime/test-doubles.js';
 import { jobRuntimeToken, lockServiceToken } from './lock.tokens.js';
 
@@ -24,6 +25,8 @@ export function injectService(prototype: object, token: symbol): void {
     get: () => undefined,
     // Nest's plain assignment would create an enumerable property, visible when instances are printed or compared
     set(this: object, service: unknown) {
+      // The module may be that of a version which does not check.
+      assertSingleVersion();
       setService(this, token, service);
       if (!service || isAutomaticMock(service)) return;
       (service as { [ON_INJECTED]?: (instance: object) => void })[ON_INJECTED]?.(this);

@@ -16,7 +16,7 @@ import { stay } from './cases/stay.js';
 import { traits } from './cases/traits.js';
 import { waiting } from './cases/waiting.js';
 import type { ContractCase, RunnableCase } from './contract-case.js';
-import { concurrencyOf, type ContractOptions } from './contract-options.js';
+import type { ContractOptions } from './contract-options.js';
 import { globalRunner } from './runner.js';
 import { ContractFixture, CASE_TIMEOUT_MS } from './contract-fixture.js';
 
@@ -88,7 +88,7 @@ export function describeCases(
   const applicable = selected.filter((one) => one.appliesTo(options.traits));
   const ahead = new LookaheadRunner(
     applicable.map((one) => () => ContractFixture.run(options, one.run)),
-    concurrencyOf(options),
+    options.concurrency ?? 1,
   );
   for (const { id } of selected) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
   describe(`the contract of a lock backend: ${name}`, () => {

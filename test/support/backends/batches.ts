@@ -93,8 +93,7 @@ export async function contendedOutcomes(
 }
 
 /**
- * The two ways to send uncontended entries to an SQL backend. A service uses `tryBatch` only with the routines of an
- * earlier release, or if that method is wrapped.
+ * The two ways to send uncontended entries to an SQL backend. A service uses `tryBatch` only if that method is wrapped.
  */
 export const SQL_BATCHES: readonly {
   readonly method: string;
