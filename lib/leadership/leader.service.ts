@@ -20,6 +20,7 @@ import { DEFAULT_GROUP, type LeadershipSettings } from './leadership-settings.js
 import { leaderServiceToken } from './leader.tokens.js';
 import type { Leadership } from './term.js';
 import { runStorage } from '../nest/methods/run-storage.js';
+import { needsSubscriber, refuseObservable } from '../core/lease/lazy-result.js';
 import { runAsBoundary } from '../nest/methods/boundary.js';
 import type { JobTracker } from '../nest/methods/job-tracker.js';
 import type { MethodTimer } from '../runtime/group-work.js';
@@ -187,7 +188,10 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
         site,
         group,
         onFollower,
-        body: () => runAsBoundary(() => fn(...args)),
+        body: async () => {
+          const result = await runAsBoundary(() => fn(...args));
+          return needsSubscriber(result) ? refuseObservable('LeaderService.wrap()') : result;
+        },
       }) as Promise<T | undefined>;
     };
   }

@@ -15,9 +15,9 @@ const dependsOnNestVersion = matcher(
   '**/{versions,internals,hook-order,request-boundary,scheduled,health,application-stores,middleware-errors,streamed-routes}.e2e',
 );
 
-/** CI repeats these on Nest 10 only, because the module system and the order of hooks changed with Nest 11. */
+/** CI repeats these on Nest 10 only, because the module system, the order of hooks and guards changed with Nest 11. */
 const dependsOnNestLifecycle = matcher(
-  '**/{module,duplicate-modules,shutdown,shutdown-handlers,supplied-client,global-filter}.e2e',
+  '**/{module,duplicate-modules,shutdown,shutdown-handlers,supplied-client,global-filter,undeclared-observables}.e2e',
 );
 
 /** The canaries, and the tests of features that use the private members or the hook order of another library. */

@@ -186,7 +186,7 @@ it('an only instance that resigns runs the latest tick between its terms', async
   await expectEveryTick('03:00:02', '03:00:30');
 });
 
-it('a leader that is partitioned hands off no tick, because an older release may run some without a record', async () => {
+it('a leader that is partitioned hands off no tick, because an instance may run some without a record', async () => {
   const old = await start(leaderJob);
   await start(leaderJob);
   await fixture.until('03:00:00.500');

@@ -35,6 +35,7 @@ import {
   type Leadership,
   type Shard,
 } from 'nestjs-interlock';
+import { callAsConsumer } from '../../lib/nest/methods/observable-results.js';
 import { Test } from '@nestjs/testing';
 import { getEventListeners } from 'node:events';
 import { Gate } from '../support/gate.js';
@@ -280,10 +281,10 @@ describe('a leader-only method', () => {
     }
   });
 
-  it('checks leadership on each subscription to an undeclared Observable', async () => {
+  it('checks leadership on each subscription to the undeclared Observable of a handler', async () => {
     const leader = await replica();
     const follower = await replica();
-    const result: unknown = leader.app.get(Jobs).undeclared();
+    const result = callAsConsumer('Jobs.undeclared', () => leader.app.get(Jobs).undeclared());
     const late = (await result) as Observable<number>;
     const seen: unknown[] = [];
     const subscription = late.subscribe((value) => void seen.push(value));

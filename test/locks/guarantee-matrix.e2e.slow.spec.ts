@@ -82,7 +82,8 @@ function expectedReport({ entry, result, moment }: Cell): RegExp | undefined {
     if (entry.includes('OnSignal')) return /0 receivers/;
     if (/LeaderOnly|OncePerTick|Sharded/.test(entry)) return /skipped/;
   }
-  if (result === 'Observable' && /using|OncePerTick|Sharded/.test(entry)) return /an Observable/;
+  // Only the caller of a handler is certain to subscribe to an Observable that the method does not declare.
+  if (result === 'Observable' && !/interceptor|Consumes|OnSignal/.test(entry)) return /an Observable/;
   if (result === 'stream' && /using|LeaderOnly|OncePerTick|Sharded/.test(entry)) return /a stream/;
   return undefined;
 }

@@ -514,15 +514,21 @@ const NESTING: Case[] = [
     },
   ],
   [
-    'a lazy result of using',
-    ['lastValueFrom()', 'pipeline()'],
+    'an Observable as the result of using',
+    ['lastValueFrom()', 'return it inside an object'],
     async (remedy) => {
-      const bodies = [
-        () => of(RAN),
-        () => lastValueFrom(of(RAN)),
-        () => pipeline(Readable.from('a'), new PassThrough()),
-      ];
+      const bodies = [() => of(RAN), () => lastValueFrom(of(RAN)), () => ({ source: of(RAN) })];
       return (await locksOf()).using('k', bodies[remedy] as () => unknown).then(ran);
+    },
+  ],
+  [
+    'a stream as the result of using',
+    ['pipeline()'],
+    async (remedy) => {
+      const stream = Readable.from('a');
+      return (await locksOf())
+        .using<unknown>('k', () => (remedy ? pipeline(stream, new PassThrough()) : stream))
+        .then(ran);
     },
   ],
 ];

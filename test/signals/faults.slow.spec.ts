@@ -72,7 +72,7 @@ describe('signals on Redis with different TTLs', () => {
     expect(remainingMs).toBeGreaterThan(60_000);
   });
 
-  it('report a possible loss when an older release lets the index expire', async () => {
+  it('report a possible loss when the index has gone', async () => {
     const signals = await subscriber('expired', '1h');
     const error = signals.wait('flush', { timeout: '10s' }).catch(String);
     await signals.tryWait('other', { timeout: 0 });

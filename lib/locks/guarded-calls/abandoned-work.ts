@@ -1,9 +1,8 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
-import { finalize, identity, map, Observable, Subject, takeUntil } from 'rxjs';
+import { finalize, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/time/clock.js';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
-import { afterPendingCalls } from '../../nest/internals/pending-calls.js';
 import { TeardownSafeSubscriber } from '../../nest/methods/teardown-errors.js';
 import { abandon, abandonment } from '../../nest/handlers/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/handlers/handler-call.js';
@@ -109,15 +108,8 @@ export class AbandonedWork {
  * Wraps a handler's Observable, so that it stays subscribed, and its lock held, after a timeout has unsubscribed from
  * it. This is for the order `LockInterceptor`, timeout interceptor, handler. There the lock interceptor sees only the
  * timeout's error, and not when the handler's work ends.
- *
- * @param attempts emits before each call of the handler. A retry shares the lock of the abandoned attempt, so that
- *   attempt is unsubscribed before its next step, or both would complete.
  */
-export function outlastInnerTimeout(
-  source: Observable<unknown>,
-  running: RunningCall,
-  attempts: Observable<void>,
-): Observable<unknown> {
+export function outlastInnerTimeout(source: Observable<unknown>, running: RunningCall): Observable<unknown> {
   return new Observable((subscriber) => {
     if (subscriber.closed) return;
     const work = new AbandonedWork(running);
@@ -125,9 +117,8 @@ export function outlastInnerTimeout(
     let values = 0;
     let isOnValue = false;
     let hasEnded = false;
-    const isAbandoned = (): boolean => subscriber.closed && !hasEnded;
     const stopUnlessAwaited = (): void => {
-      if (isAbandoned() && !work.isAwaited(values)) work.cut(() => stopped.next());
+      if (subscriber.closed && !hasEnded && !work.isAwaited(values)) work.cut(() => stopped.next());
     };
     const end = (notify: () => void): void => {
       hasEnded = true;
@@ -138,19 +129,8 @@ export function outlastInnerTimeout(
       work.onUnsubscribe(values, false, stopUnlessAwaited);
       stopUnlessAwaited();
     });
-    const untilRetried = new Observable((attempt) => {
-      const retries = attempts.subscribe(() => {
-        if (!isAbandoned()) return;
-        retries.unsubscribe();
-        afterPendingCalls(attempt, () => stopped.next());
-      });
-      source.subscribe(attempt);
-      return () => retries.unsubscribe();
-    });
-    untilRetried
+    source
       .pipe(
-        // This gives the attempt a subscription of its own, in which `stopped` is no pending call.
-        map(identity),
         takeUntil(stopped),
         finalize(() => work.onEnd()),
       )

@@ -11,6 +11,7 @@ import {
 } from '@nestjs/common';
 import { defer, finalize, mergeMap, Observable, of } from 'rxjs';
 import { LockConfigurationError } from '../../common/errors/errors.js';
+import { declaresObservable } from '../../nest/methods/observable-results.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { WarnOnce } from '../../common/errors/warn-once.js';
 import type { GuardOptions } from '../../core/input/options.js';
@@ -131,10 +132,7 @@ function spanningInnerWork(value: unknown): Observable<unknown> {
 
 /** Whether unsubscribing stops the handler: true for an Observable, false for a Promise. */
 function isCancellable(call: HandlerCall): boolean {
-  return (
-    Reflect.getMetadata('design:returntype', call.prototype, call.property) === Observable ||
-    isStreamingCall(call)
-  );
+  return declaresObservable(call.prototype, call.property) || isStreamingCall(call);
 }
 
 function unobservedWarning(handler: string): string {

@@ -1,4 +1,4 @@
-import { from, isObservable, Observable, Subject } from 'rxjs';
+import { from, isObservable, Observable } from 'rxjs';
 import { ApplicationStores } from '../../common/async/application-stores.js';
 import { LockError } from '../../common/errors/errors.js';
 import { currentScope } from '../../core/context/context.js';
@@ -52,10 +52,9 @@ export function observeCall(
       const running = new Set<Promise<unknown>>();
       const scope = currentScope();
       if (scope && call.handler) {
-        const attempts = new Subject<void>();
         const follow = (source: Observable<unknown>): Observable<unknown> =>
-          outlastInnerTimeout(source, { context, lease, call }, attempts);
-        scope.handler = { method: call.handler, started: false, running, follow, attempts };
+          outlastInnerTimeout(source, { context, lease, call });
+        scope.handler = { method: call.handler, started: false, running, follow };
       }
       try {
         // Nest subscribes outside the handler's async context, in which a further decorator finds the request.

@@ -4,7 +4,7 @@ import { recordGuard } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { guardedMethod } from '../../nest/methods/guarded-method.js';
 import { invoke } from '../../nest/methods/invoke.js';
-import { returnsObservable } from '../../nest/methods/late-observable.js';
+import { declaresObservable } from '../../nest/methods/observable-results.js';
 import { wrapMethod } from '../../nest/methods/method-wrapper.js';
 import { currentHandlerCall } from '../../nest/handlers/handler-call.js';
 import { HandlerResponse } from '../../nest/handlers/handler-response.js';
@@ -56,8 +56,10 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
     const declared: DeclaredMethod = {
       decorator: DECORATOR,
       site,
+      target,
+      property,
       lazy: 'hold',
-      isObservable: returnsObservable(method, target, property),
+      isObservable: declaresObservable(target, property),
       runtimeOf: (self) => onceRuntimeOf(findRuntime(self), policy),
     };
     const subject = describeKey(key);

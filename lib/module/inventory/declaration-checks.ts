@@ -25,7 +25,7 @@ export class DeclarationChecks implements OnModuleInit {
 
   async onModuleInit(): Promise<void> {
     const { locks } = this;
-    // a mock, or the service of another release, has nothing to check against
+    // a mock has nothing to check against
     if (this.isDone || !(locks instanceof LockService) || !(RUNTIME in locks)) return;
     this.isDone = true;
     const { context } = locks[RUNTIME];

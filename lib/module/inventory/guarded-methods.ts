@@ -7,7 +7,7 @@ import type { GuardKind } from '../../nest/discovery/guard-record.js';
 import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import { admitsRuns, type Guard } from './guard.js';
 import { hasBundledName, hasUnstableName } from '../../nest/discovery/mangled-name.js';
-import { returnsObservable } from '../../nest/methods/late-observable.js';
+import { declaresObservable } from '../../nest/methods/observable-results.js';
 
 /** One guarded method of an application. */
 export interface GuardedMethod {
@@ -90,7 +90,7 @@ function noSubscriberWarning(
   property: string | symbol,
   method: unknown,
 ): string | undefined {
-  if (typeof method !== 'function' || !returnsObservable(method, type.prototype, property)) return undefined;
+  if (typeof method !== 'function' || !declaresObservable(type.prototype, property)) return undefined;
   const site = methodName(type, { property });
   const remedy = 'Return lastValueFrom() of it instead.';
   if (scheduleOf(method))

@@ -27,7 +27,7 @@ export type GuardKind =
 /** A `per-tick` key contains its tick, so no other tick has it. A `changing` key may recur, as a rotating partition does. */
 export type KeyKind = 'fixed' | 'changing' | 'per-tick';
 
-/** One decorator on one method. Shared between loaded copies of this package, so member names must stay. */
+/** One decorator on one method. Shared between loaded copies of this package. */
 export interface GuardRecord {
   readonly kind: GuardKind;
   readonly property: string | symbol;
@@ -82,4 +82,16 @@ export function hasClaimedRuns(instance: object, method: string | symbol): boole
 /** Whether one of the method's guards has an `atMost`. */
 export function hasTimeLimit(instance: object, method: string | symbol): boolean {
   return guardsOf(instance).some(({ atMostMs, property }) => atMostMs !== undefined && property === method);
+}
+
+const guardedMethods = new WeakMap<object, ReadonlySet<string | symbol>>();
+
+/** The methods of a class that have a decorator of this package. The result is cached, so call it only after startup. */
+export function guardedMethodsOf(prototype: object): ReadonlySet<string | symbol> {
+  let properties = guardedMethods.get(prototype);
+  if (!properties) {
+    properties = new Set(guardsOf(prototype).map(({ property }) => property));
+    guardedMethods.set(prototype, properties);
+  }
+  return properties;
 }

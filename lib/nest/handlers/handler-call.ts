@@ -15,13 +15,24 @@ export interface HandlerCall {
   readonly prototype: object;
   readonly method: object;
   readonly property: string;
-  /** Set if the call is in the async context only so that a decorator can recognize a result that Nest streams. */
+  /** Set if the call is in the async context only so that a decorator can recognize a result that Nest consumes. */
   isOnlyForResult?: boolean;
   /** Set once the handler has returned. A timer that it has started still finds the call in its async context. */
   hasReturned?: boolean;
 }
 
 const storage = sharedSlot<HandlerCall>('handler-call');
+
+const ARE_OBSERVED = Symbol.for('nestjs-interlock.observes-handlers');
+
+export function noteHandlersObserved(): void {
+  Reflect.set(globalThis, ARE_OBSERVED, true);
+}
+
+/** Whether each guarded handler in this process finds its call in the async context. */
+export function areHandlersObserved(): boolean {
+  return ARE_OBSERVED in globalThis;
+}
 
 export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
   return storage.run(call, handler);
@@ -30,9 +41,9 @@ export function runAsHandler<T>(call: HandlerCall, handler: () => T): T {
 /** Returns the current call only if the method with this label is its handler, not for a method that the handler calls. */
 export function currentHandlerCall(site: string, property: string | symbol): HandlerCall | undefined {
   const call = storage.getStore();
-  if (!call || typeof property !== 'string') return undefined;
-  if (!inheritedLabels(call.prototype, property).includes(site)) return undefined;
-  return call.property === property ? call : undefined;
+  return call?.property === property && inheritedLabels(call.prototype, property).includes(site)
+    ? call
+    : undefined;
 }
 
 /** Like {@link currentHandlerCall}, for a caller that knows only the label. */

@@ -22,7 +22,6 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
       { key },
     );
   }
-  for (const { handler } of scopes) handler?.attempts.next();
   const result = run();
   for (const { handler } of scopes) {
     if (!handler) continue;

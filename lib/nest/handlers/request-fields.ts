@@ -99,7 +99,7 @@ function messageFields(context: ExecutionContext, warn: Warn): Lookup {
   };
 }
 
-/** Earlier releases read a bare name from the arguments, so that remains the fallback. */
+/** A bare name reads a field of the request or context, and otherwise the argument. */
 function resolverFields(execution: ExecutionContext, warn: Warn): Lookup {
   const call = resolverCallOf(execution);
   const [args, context] = [fieldsOf(call.args), fieldsOf(call.context)];

@@ -9,7 +9,7 @@ import { isTickOf } from './handler-ticks.js';
 export function isRequest(site: string, property: string | symbol | undefined): boolean {
   if (property === undefined) return false;
   const call = currentHandlerCall(site, property);
-  return call !== undefined && !call.hasReturned && !isTickOf(property);
+  return call !== undefined && !call.isOnlyForResult && !call.hasReturned && !isTickOf(property);
 }
 
 /** A request fails where a tick would be skipped, or its client would take it for done. */

@@ -9,6 +9,7 @@ import { isStreamedBy, unobservedRoutes } from '../handlers/streamed-route.js';
 import { runAsBoundary } from './boundary.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
+import { callAsConsumer } from './observable-results.js';
 import { warnOfReturnedFunction } from './returned-function.js';
 import { nestLogSink } from '../logging/log-sink.js';
 import { WarnOnce } from '../../common/errors/warn-once.js';
@@ -43,7 +44,8 @@ async function settle(
   method: Method,
   call: () => unknown,
 ): Promise<unknown> {
-  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
+  const returned = await (lazy === 'consume' ? callAsConsumer(site, call) : call());
+  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, returned, site);
   warnOfReturnedFunction(decorator, site, result);
   if (lazy === 'consume') {
     if (needsSubscriber(result)) {

@@ -181,7 +181,7 @@ describe('the key of LockInterceptor', () => {
     ['<args.id>', '(id: "client")', { req: { id: 'req-1' } }, 'client', 0],
     ['<args.user.id>', `(user: ${OTHER})`, { req: { user: server } }, 'client', 0],
     ['<args.id>', '', { req: { id: 'req-1' } }, 'has no key', 0],
-    // as earlier releases read them
+    // a bare name falls back to the argument
     ['<id>', '(id: "client")', { req: { id: 'req-1' } }, 'client', 1],
     ['<id>', '', { req: { id: 'req-1' } }, 'has no key', 0],
     ['<input.id>', `(input: ${OTHER})`, { req: {} }, 'client', 1],

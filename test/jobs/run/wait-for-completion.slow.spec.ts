@@ -4,7 +4,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { applyDecorators, type Provider } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
-import { from, lastValueFrom, type Observable } from 'rxjs';
+import { from, lastValueFrom, Observable } from 'rxjs';
 import {
   currentLease,
   LeaderOnly,
@@ -241,17 +241,20 @@ describe('a waitForCompletion run that the shutdown tells to stop', () => {
   function consuming<T>(
     produce: (one: Instance) => T,
     consume: (result: T, one: Instance) => Promise<unknown>,
+    returnType: unknown = Promise,
   ) {
-    const Producer = providerWith([Locked('item')], () => produce(caller), 'Producer') as typeof Nested;
+    const decorators = [Locked('item'), Reflect.metadata('design:returntype', returnType)];
+    const Producer = providerWith(decorators, () => produce(caller), 'Producer') as typeof Nested;
     let caller: Instance;
     const work = async (one: Instance) => consume((await (caller = one).app.get(Producer).run()) as T, one);
     return deploy(fixture, { work, others: () => [Producer] });
   }
 
-  it('stays done if it awaits a locked Observable of an inferred type', async () => {
+  it('stays done if it awaits a locked Observable', async () => {
     const { outcome } = await consuming<Observable<void>>(
       (one) => from(sleep(one, 20_000)),
       (result) => lastValueFrom(result),
+      Observable,
     );
     expect([outcome, fixture.reported]).toEqual(['done', []]);
   });

@@ -99,7 +99,14 @@ const ENTRIES: Record<string, Entry> = {
     decorators: () => [LeaderOnly(), Reflect.metadata('design:returntype', Observable)],
     body: () => defer(work),
   },
-  '@LeaderOnly with an undeclared Observable': { decorators: () => [LeaderOnly()], body: () => defer(work) },
+  '@LeaderOnly on a handler with an undeclared Observable': {
+    decorators: () => [OnSignal('s'), LeaderOnly()],
+    body: () => defer(work),
+    trigger: async () => {
+      await app.get(LeaderService).waitForLeadership();
+      await app.get(SignalService).broadcast('s');
+    },
+  },
   'LeaderService.wrap': { trigger: () => app.get(LeaderService).wrap(work)() },
   '@Sharded': { decorators: () => [sharded()] },
   'a registered job': { trigger: () => runRegistered(work) },

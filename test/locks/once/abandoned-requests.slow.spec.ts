@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import { describe, expect, test } from '@jest/globals';
 import { Res, Sse, StreamableFile, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { NEVER, of, Subject, takeUntil, type Observable } from 'rxjs';
+import { concatAll, from, NEVER, of, Subject, Observable, takeUntil } from 'rxjs';
 import { Locked, LockInterceptor, OncePerKey } from 'nestjs-interlock';
 import { provideLocks } from 'nestjs-interlock/testing';
 import { Gate, until } from '../../support/gate.js';
@@ -331,9 +331,9 @@ test('a locked service runs once for a once-per-key handler whose client has lef
     charges = 0;
 
     @Locked('cart')
-    async charge(): Promise<Observable<string>> {
+    charge(): Observable<string> {
       this.charges++;
-      return gate.opened;
+      return from(gate.opened).pipe(concatAll());
     }
   }
   const payments = new Payments();

@@ -15,6 +15,7 @@ import {
   OncePerKey,
 } from 'nestjs-interlock';
 import { LockDriver, LockTestingModule, passThroughLocks, provideLocks } from 'nestjs-interlock/testing';
+import { callAsConsumer } from '../../../lib/nest/methods/observable-results.js';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { closeLater } from '../../support/apps/http-app.js';
 import { Instances } from '../../support/apps/instances.js';
@@ -110,13 +111,17 @@ describe('an Observable', () => {
     expect(await stateOfKey()).toBe('free');
   });
 
-  test('that an async method returns is done only if something subscribes', async () => {
+  test('that an async method returns is done only if that is a handler, and its caller subscribes', async () => {
     const { webhooks, stateOfKey } = await start();
     const source = defer(() => of('ran'));
-    await webhooks.later(source);
+    await expect(webhooks.later(source)).rejects.toThrow('without declaring that type');
+    expect(await stateOfKey()).toBe('free');
+    const handle = () =>
+      callAsConsumer('Webhooks.later', () => webhooks.later(source)) as Promise<typeof source>;
+    await handle();
     await world.clock.advance(1_000);
     expect(await stateOfKey()).toBe('free');
-    expect(await lastValueFrom(await webhooks.later(source))).toBe('ran');
+    expect(await lastValueFrom(await handle())).toBe('ran');
     expect(await stateOfKey()).toBe('done');
   });
 });

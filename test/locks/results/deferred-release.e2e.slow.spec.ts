@@ -1,8 +1,9 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, Post } from '@nestjs/common';
-import { currentLease, Locked, OncePerKey } from 'nestjs-interlock';
+import { currentLease, Locked, LockLostError, OncePerKey } from 'nestjs-interlock';
 import { connectable, defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
+import { callAsConsumer } from '../../../lib/nest/methods/observable-results.js';
 import { Gate } from '../../support/gate.js';
 import { guardedApp, turns } from '../../support/apps/guarded-app.js';
 
@@ -76,16 +77,19 @@ class ShopController {
   }
 }
 
-/** The compiler infers an Observable, but the call returns a Promise of one. */
-async function made(result: unknown): Promise<Observable<string>> {
-  return (await result) as Observable<string>;
+/** Calls a method as a handler, and resolves with the Observable to which the caller of a handler subscribes. */
+async function handle(
+  shop: Shop,
+  method: 'sell' | 'watch' | 'later' | 'limited',
+): Promise<Observable<string>> {
+  return (await callAsConsumer(`Shop.${method}`, () => shop[method]())) as Observable<string>;
 }
 
-describe('an undeclared Observable', () => {
+describe("a handler's undeclared Observable", () => {
   it('runs under the lock that was held when it was created', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
-    const buy = async (): Promise<string> => lastValueFrom(await made(shop.sell()));
+    const buy = async (): Promise<string> => lastValueFrom(await handle(shop, 'sell'));
     const results = await Promise.allSettled([buy(), buy(), buy()]);
     expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected', 'rejected']);
   });
@@ -94,7 +98,7 @@ describe('an undeclared Observable', () => {
     const { app, locks, clock } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     await locks.using('k', async ({ signal }) => {
-      for (let call = 0; call < 20; call++) await made(shop.watch());
+      for (let call = 0; call < 20; call++) await handle(shop, 'watch');
       expect(getEventListeners(signal, 'abort')).toHaveLength(1);
       await clock.advance(1_000);
       expect(getEventListeners(signal, 'abort')).toEqual([]);
@@ -107,7 +111,7 @@ describe('an undeclared Observable', () => {
     shop.source = defer(() =>
       locks.using('k', { wait: 0 }, ({ fence }) => `${currentLease()?.key} ${fence}`),
     );
-    expect(await lastValueFrom(await made(shop.watch()))).toBe('k 1');
+    expect(await lastValueFrom(await handle(shop, 'watch'))).toBe('k 1');
   });
 
   it('keeps the lock when returned by an HTTP handler', async () => {
@@ -129,7 +133,7 @@ describe('an undeclared Observable', () => {
     for (const end of ['complete', 'error', 'unsubscribe'] as const) {
       const source = new Subject<string>();
       shop.source = source;
-      const subscription = (await made(shop.watch())).subscribe({ error: () => undefined });
+      const subscription = (await handle(shop, 'watch')).subscribe({ error: () => undefined });
       expect(await isFree()).toBe(false);
       if (end === 'complete') source.complete();
       if (end === 'error') source.error(new Error('planned'));
@@ -138,29 +142,29 @@ describe('an undeclared Observable', () => {
       expect(await isFree()).toBe(true);
     }
     shop.source = of('a', 'b');
-    expect(await lastValueFrom((await made(shop.watch())).pipe(take(1)))).toBe('a');
+    expect(await lastValueFrom((await handle(shop, 'watch')).pipe(take(1)))).toBe('a');
     await turns();
     expect(await isFree()).toBe(true);
   });
 
-  it('repeats the call under a new lock for each further subscription', async () => {
+  it('fails a further subscriber, and does not repeat the call', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
-    const stream = await made(shop.watch());
+    const stream = await handle(shop, 'watch');
     expect(await lastValueFrom(stream)).toBe('sold');
-    expect(await lastValueFrom(stream)).toBe('sold');
-    expect(shop.calls).toEqual(['k', 'k']);
+    await expect(lastValueFrom(stream)).rejects.toThrow(/Shop.watch did not run .* Declare the return type/);
+    expect(shop.calls).toEqual(['k']);
   });
 
-  it('releases the lock after a second without subscribers, and still serves a late one', async () => {
+  it('releases the lock after a second without subscribers, and fails a late one', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
-    const stream = await made(shop.watch());
+    const stream = await handle(shop, 'watch');
     await clock.advance(999);
     expect(locks.gauges.held).toBe(1);
     await clock.advance(1);
     expect(locks.gauges.held).toBe(0);
-    expect(await lastValueFrom(stream)).toBe('sold');
+    await expect(lastValueFrom(stream)).rejects.toThrow('Shop.watch did not run for this subscriber');
     expect(shop.calls).toEqual(['k']);
   });
 
@@ -169,14 +173,14 @@ describe('an undeclared Observable', () => {
     const shop = app.get(Shop);
     const gate = new Gate();
     shop.before = gate.opened;
-    shop.source = defer(() => of(`held: ${currentLease()?.held}`));
-    const stream = made(shop.later());
+    shop.source = defer(() => of(String(shop.calls.push('subscribed'))));
+    const stream = handle(shop, 'later');
     await turns();
     await locks.forceRelease('k');
     await clock.settle();
     gate.open();
-    expect(await lastValueFrom(await stream)).toBe('held: true');
-    expect(shop.calls).toEqual(['k', 'k']);
+    await expect(lastValueFrom(await stream)).rejects.toThrow(LockLostError);
+    expect(shop.calls).toEqual(['k']);
   });
 
   it('does not repeat a call that has exceeded its atMost', async () => {
@@ -184,7 +188,7 @@ describe('an undeclared Observable', () => {
     const shop = app.get(Shop);
     const gate = new Gate();
     shop.before = gate.opened;
-    const stream = made(shop.limited());
+    const stream = handle(shop, 'limited');
     await turns();
     await clock.advance(1_000);
     gate.open();
@@ -225,10 +229,10 @@ describe('an undeclared Observable', () => {
 
   it('stops waiting for a subscriber when its lock is lost', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
-    const stream = await made(app.get(Shop).watch());
+    const stream = await handle(app.get(Shop), 'watch');
     await locks.forceRelease('k');
     await clock.settle();
     expect(locks.gauges.held).toBe(0);
-    expect(await lastValueFrom(stream)).toBe('sold');
+    await expect(lastValueFrom(stream)).rejects.toThrow(LockLostError);
   });
 });

@@ -2,21 +2,8 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import {
-  concat,
-  defer,
-  firstValueFrom,
-  forkJoin,
-  from,
-  isObservable,
-  lastValueFrom,
-  map,
-  NEVER,
-  of,
-  switchMap,
-  Observable,
-} from 'rxjs';
-import { LeaderOnly, Locked, LockModule, LockService, memory, OncePerKey } from 'nestjs-interlock';
+import { concat, defer, firstValueFrom, lastValueFrom, map, NEVER, Observable } from 'rxjs';
+import { Locked, LockModule, LockService, memory, OncePerKey } from 'nestjs-interlock';
 import { closeLater } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { changed } from '../../support/apps/rig.js';
@@ -36,65 +23,10 @@ async function start<T>(type: Type<T>): Promise<{ service: T; locks: LockService
   return { service: app.get(type), locks: app.get(LockService) };
 }
 
-describe.each([
-  ['@Locked', () => Locked('sku:<0>')],
-  ['@OncePerKey', () => OncePerKey('sku:<0>', hour)],
-  ['@LeaderOnly', () => LeaderOnly()],
-])('%s with an inferred return type', (_name, Guard) => {
-  class Stock {
-    @Guard()
-    reserve(sku: string) {
-      return respond(sku);
-    }
-
-    @Guard()
-    count(sku: string) {
-      return Promise.resolve([sku]);
-    }
-  }
-
-  test('runs its Observable for each kind of caller', async () => {
-    const { service } = await start(Stock);
-    expect(await lastValueFrom(of('a').pipe(switchMap((sku) => service.reserve(sku))))).toBe('a');
-    expect(await lastValueFrom(forkJoin([service.reserve('b')]))).toEqual(['b']);
-    expect(await lastValueFrom(service.reserve('c').pipe(map((sku) => sku + sku)))).toBe('cc');
-    expect(await lastValueFrom(service.reserve('d'))).toBe('d');
-  });
-
-  test('runs its Observable behind a tracing wrapper, which chains the result', async () => {
-    const { service } = await start(Stock);
-    const result = service.reserve('a') as unknown as Promise<unknown>;
-    const traced = result.then((value) => value).catch((error: Error) => Promise.reject(error));
-    expect(await lastValueFrom(forkJoin([traced]))).toEqual(['a']);
-  });
-
-  test("emits an Observable from the caller's own then as a value", async () => {
-    const { service } = await start(Stock);
-    const values = of(1, 2);
-    expect(await lastValueFrom(from(service.count('a').then(() => values)))).toBe(values);
-  });
-
-  test('still returns a plain Promise of any other result', async () => {
-    const { service } = await start(Stock);
-    const result = service.count('a');
-    expect([Promise.resolve(result) === result, isObservable(result), Object.keys(result)]).toEqual([
-      true,
-      false,
-      [],
-    ]);
-    expect(await lastValueFrom(from(result))).toEqual(['a']);
-  });
-});
-
 describe('after firstValueFrom', () => {
   class Accounts {
     @Locked('account', { wait: 0 })
     declared(): Observable<string> {
-      return respond('sent');
-    }
-
-    @Locked('account', { wait: 0 })
-    inferred() {
       return respond('sent');
     }
 
@@ -116,7 +48,7 @@ describe('after firstValueFrom', () => {
     }
   }
 
-  test.each(['declared', 'inferred', 'endless', 'stacked', 'once'] as const)(
+  test.each(['declared', 'endless', 'stacked', 'once'] as const)(
     'a single attempt finds the key free: %s',
     async (method) => {
       const { service, locks } = await start(Accounts);

@@ -5,6 +5,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { currentLease, Locked, LockInterceptor, type Lease } from 'nestjs-interlock';
 import { lastValueFrom, Observable, of } from 'rxjs';
+import { callAsConsumer } from '../../../lib/nest/methods/observable-results.js';
 import { Gate, until } from '../../support/gate.js';
 import { guardedApp, turns } from '../../support/apps/guarded-app.js';
 
@@ -162,7 +163,9 @@ describe('a returned stream keeps the lock until', () => {
       const { files, isFree } = await start();
       const gate = new Gate();
       files.result = of(Readable.from(parts(gate)));
-      const stream = await lastValueFrom((await files[method]()) as Observable<Readable>);
+      const stream = await lastValueFrom(
+        (await callAsConsumer(`Files.${method}`, () => files[method]())) as Observable<Readable>,
+      );
       const content = text(stream);
       await turns();
       expect(isFree()).toBe(false);
