@@ -17,7 +17,7 @@ const ADMINISTRATION: BackendUse = { create: false, locksUserKeys: false };
 
 type BackendFactory = (url: string, storage: StorageOptions, use: BackendUse) => Promise<LockBackend>;
 
-const redis: BackendFactory = async (url) => (await loadRedis()).redis(url);
+const redis: BackendFactory = async (url) => (await import('../backends/redis/index.js')).redis(url);
 const postgres: BackendFactory = async (url, storage, { create }) =>
   refusingMovedRoutines(
     (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create }),
@@ -166,20 +166,14 @@ function refusingMovedRoutines(backend: LockBackend): LockBackend {
   return backend;
 }
 
-/** On a busy machine, loading node-redis would use up the start timeout. */
-async function loadRedis(): Promise<typeof import('../backends/redis/index.js')> {
-  await (await import('../backends/redis/client/create-client.js')).preloadDriver();
-  return import('../backends/redis/index.js');
-}
-
 async function redisNodes(url: string): Promise<LockBackend> {
   const { escapeUserInfo } = await import('../backends/redis/client/topology-url.js');
-  return (await loadRedis()).redis(escapeUserInfo(url));
+  return (await import('../backends/redis/index.js')).redis(escapeUserInfo(url));
 }
 
 async function redlock(url: string, _: StorageOptions, { locksUserKeys }: BackendUse): Promise<LockBackend> {
   const { nodeUrlsOf } = await import('../backends/redis/client/topology-url.js');
-  const { redlock: factory } = await loadRedis();
+  const { redlock: factory } = await import('../backends/redis/index.js');
   // A restarted node may have lost its vote on an application's key, but not on one that only this process locks.
   return factory({ nodes: nodeUrlsOf(url), durable: !locksUserKeys });
 }

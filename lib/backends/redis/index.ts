@@ -31,8 +31,7 @@ export type { RedlockNode, RedlockOptions } from '../redlock/quorum-settings.js'
 export { redlock } from '../redlock/redlock.js';
 
 /**
- * Creates a backend for Redis or Valkey 6.2 or newer. Connects with `ioredis` 5 or 6, or with `redis` (node-redis) 5.1
- * or newer if only that is installed.
+ * Creates a backend for Redis or Valkey 6.2 or newer. Connects with `ioredis`, which is installed with this package.
  *
  * @param url server URL; without arguments, `redis://localhost:6379`
  * @param options additional client options, and the lock settings `lockDelay`, `replicas`

@@ -6,7 +6,7 @@ import { withWrittenOptions } from '../../spi/written-options.js';
 
 /**
  * Creates a Redlock backend on independent Redis or Valkey primaries, so that the failover of one server
- * cannot lose a lock. Exclusive locks only. Requires `ioredis` 5 or 6, or `redis` 5.1 or newer.
+ * cannot lose a lock. Exclusive locks only.
  *
  * @throws LockConfigurationError synchronously, if there are fewer than three nodes or an option is invalid
  *

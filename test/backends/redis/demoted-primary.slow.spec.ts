@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import { Logger } from '@nestjs/common';
 import { Redis } from 'ioredis';
 import { LockService } from 'nestjs-interlock';
+import { redis } from 'nestjs-interlock/redis';
 import { Tunnel } from '../../support/network/tunnel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/until.js';
@@ -24,10 +25,10 @@ afterEach(async () => {
 });
 afterAll(() => Promise.all([demoted.stop(), promoted.stop()]));
 
-async function start({ library, supply }: Omit<ClientKind, 'name'>) {
+async function start({ supply }: Omit<ClientKind, 'name'>) {
   const target = { host: '127.0.0.1', port: address.port };
   const supplied = supply?.(target);
-  const locks = new LockService(supplied ? library.redis(supplied.client) : library.redis(target));
+  const locks = new LockService(supplied ? redis(supplied.client) : redis(target));
   cleanUps.push(
     () => supplied?.close(),
     () => locks.stop(),
@@ -41,7 +42,7 @@ function withIoredis(options: object): Omit<ClientKind, 'name'> {
     'error',
     () => undefined,
   );
-  return { library: KINDS[0]!.library, supply: () => ({ client, close: () => client.disconnect() }) };
+  return { supply: () => ({ client, close: () => client.disconnect() }) };
 }
 
 async function failOver(): Promise<void> {
@@ -49,8 +50,8 @@ async function failOver(): Promise<void> {
   await demoted.call('REPLICAOF', '127.0.0.1', promoted.port);
 }
 
-it.each(KINDS.filter(({ supply }) => !supply))('an own client of $name follows the address', async (kind) => {
-  const health = await start(kind);
+it("the backend's own client follows the address", async () => {
+  const health = await start({});
   await failOver();
   expect((await health()).error).toMatch(/it is a replica, which rejects writes\.$/);
   await until(async () => (await health()).status === 'up', 'the instance is ready');

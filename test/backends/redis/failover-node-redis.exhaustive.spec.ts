@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, jest } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { createCluster, createSentinel } from 'redis';
 import { redis } from '../../../lib/backends/redis/index.js';
@@ -6,11 +6,6 @@ import { clusterTarget, sentinelTarget } from '../../support/backends/failover-t
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { expectQuickRecovery, failoverFaults, testFailovers } from './failover-suite.js';
-
-// Static imports are resolved first, so the test servers keep their ioredis.
-jest.unstable_mockModule('ioredis', () => {
-  throw new Error("Cannot find package 'ioredis'");
-});
 
 describe('failover with node-redis clients', () => {
   let sentinels: RedisSentinelTopology;
@@ -42,34 +37,30 @@ describe('failover with node-redis clients', () => {
     return redis(client);
   };
 
-  describe.each(['user-supplied', 'owned'])('that are %s', (owner) => {
-    const isSupplied = owner === 'user-supplied';
+  testFailovers(
+    'Sentinel, node-redis',
+    'reports every loss in time, settles every waiter, and leaves nothing behind, with Sentinel',
+    () => ({ ...sentinelTarget(sentinels), backend: bySentinels }),
+    failoverFaults(['losing', 'frozen', 'clean']),
+    (report, fault) => {
+      expectQuickRecovery(report);
+      // Control: unreplicated writes really are lost.
+      const { late, lateKept } = report;
+      if (fault === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
+    },
+  );
 
-    testFailovers(
-      `Sentinel, node-redis, ${owner}`,
-      'reports every loss in time, settles every waiter, and leaves nothing behind, with Sentinel',
-      () => ({ ...sentinelTarget(sentinels), ...(isSupplied && { backend: bySentinels }) }),
-      failoverFaults(['losing', 'frozen', 'clean']),
-      (report, fault) => {
-        expectQuickRecovery(report);
-        // Control: unreplicated writes really are lost.
-        const { late, lateKept } = report;
-        if (fault === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
-      },
-    );
-
-    testFailovers(
-      `Cluster, node-redis, ${owner}`,
-      'reports every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
-      () => ({ ...clusterTarget(cluster), ...(isSupplied && { backend: inCluster }) }),
-      failoverFaults(['losing', 'frozen', 'clean']),
-      (report, fault) => {
-        expectQuickRecovery(report);
-        const { lost, late, lateKept, doubles } = report;
-        if (fault === 'losing')
-          expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
-        if (fault === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
-      },
-    );
-  });
+  testFailovers(
+    'Cluster, node-redis',
+    'reports every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
+    () => ({ ...clusterTarget(cluster), backend: inCluster }),
+    failoverFaults(['losing', 'frozen', 'clean']),
+    (report, fault) => {
+      expectQuickRecovery(report);
+      const { lost, late, lateKept, doubles } = report;
+      if (fault === 'losing')
+        expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
+      if (fault === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+    },
+  );
 });

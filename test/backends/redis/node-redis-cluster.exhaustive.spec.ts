@@ -1,15 +1,10 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { createCluster } from 'redis';
 import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
 import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { granted, until } from '../../support/backends/redis-fixture.js';
 import { modes, testMoves } from './cluster-moves.js';
-
-// Static imports are resolved first, so the test servers keep their ioredis.
-jest.unstable_mockModule('ioredis', () => {
-  throw new Error("Cannot find package 'ioredis'");
-});
 
 const clusterOf = ({ nodes }: RedisClusterTopology, options: object) =>
   createCluster({ rootNodes: nodes.map((socket) => ({ socket })), ...options });
@@ -40,36 +35,6 @@ describe('locks on a Redis cluster with node-redis', () => {
     fixture.start(redis(client(options), settings));
 
   testMoves(fixture, () => topology, connect);
-
-  describe('from an address', () => {
-    const connectOwned = (options: object = {}): Promise<Client> =>
-      fixture.start(redis({ cluster: topology.nodes, ...options }));
-
-    testMoves(fixture, () => topology, connectOwned);
-
-    it('redirects many concurrent requests to a new primary without an unknown outcome', async () => {
-      const { backend } = await connectOwned();
-      await topology.failOver(await topology.primaryOf(0));
-      const claims = Array.from({ length: 300 }, (_, nth) => fixture.claim({ key: `trial:${nth}` }));
-      expect(await Promise.all(claims.map((claim) => granted(backend, claim)))).toHaveLength(300);
-    });
-
-    it('has grants acknowledged under a key prefix, and lists them', async () => {
-      const { backend, reports } = await connectOwned({
-        keyPrefix: 'app:',
-        replicas: 1,
-        replicaTimeout: '4s',
-      });
-      const keys = Array.from({ length: 9 }, (_, nth) => `trial:${nth}`);
-      for (const key of keys) await granted(backend, fixture.claim({ key }));
-      const listed: string[] = [];
-      for await (const lock of backend.list('trial:')) if (lock) listed.push(lock.key);
-      expect(listed.sort()).toEqual(keys);
-      expect(await (await topology.primaryOf('{trial:0}')).call('EXISTS', 'app:{trial:0}')).toBe(1);
-      expect((await backend.nodes()).filter(({ state }) => state === 'up')).toHaveLength(6);
-      expect(reports).toEqual([]);
-    });
-  });
 
   it('reports all nodes and roles without connections to the replicas', async () => {
     const { backend } = await connect();

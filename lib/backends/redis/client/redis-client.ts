@@ -162,7 +162,7 @@ export function assertNoClient(target: unknown): void {
   if (!('connect' in target && typeof target.connect === 'function')) return;
   if ('isOpen' in target && !('withTypeMapping' in target) && !('totalClients' in target))
     throw new LockConfigurationError(
-      'redis() received a client of redis 4, which is too old: upgrade to redis 5.1 or newer, or install ioredis and pass the server address.',
+      'redis() received a client of redis 4, which is too old: upgrade to redis 5.1 or newer, or pass the server address.',
     );
   const what =
     'totalClients' in target

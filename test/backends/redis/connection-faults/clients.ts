@@ -1,15 +1,10 @@
-import { jest } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
-import { preloadDriver } from '../../../../lib/backends/redis/client/create-client.js';
-import * as withIoredis from '../../../../lib/backends/redis/index.js';
 import type { NodeRedisClient, RedisClient, RedisOptions } from '../../../../lib/backends/redis/index.js';
 import type { ServerAddress } from '../../../../lib/backends/redis/client/redis-client.js';
 import type { Topology } from './deployments.js';
 
 declare const NEST_MAJOR: number;
-
-type Library = typeof withIoredis;
 
 export interface SuppliedClient {
   readonly client: RedisClient | NodeRedisClient;
@@ -19,7 +14,6 @@ export interface SuppliedClient {
 /** A driver, and who owns its client. */
 export interface ClientKind {
   readonly name: string;
-  readonly library: Library;
   /** Undefined if the library connects by itself. */
   readonly supply?: (target: RedisOptions) => SuppliedClient;
 }
@@ -39,39 +33,21 @@ const WITH_TIMEOUTS: ClientSettings = {
   nodeRedis: { pingInterval: 500, socket: { socketTimeout: 2_000, reconnectStrategy: 100 } },
 };
 
-const withNodeRedis = await loadWithoutIoredis();
-
 export function clientKindsFor(topology: Topology, settings = WITH_TIMEOUTS): readonly ClientKind[] {
   // The Nest 11 project has node-redis 5, whose Sentinel clients are rejected.
   const isSupported = topology !== 'Sentinel' || NEST_MAJOR > 11;
   return [
-    { name: 'ioredis', library: withIoredis },
-    { name: 'node-redis', library: withNodeRedis },
-    {
-      name: 'user-supplied ioredis',
-      library: withIoredis,
-      supply: (target) => ioredisClient(target, settings),
-    },
+    { name: 'ioredis' },
+    { name: 'user-supplied ioredis', supply: (target) => ioredisClient(target, settings) },
     ...(isSupported
       ? [
           {
             name: 'user-supplied node-redis',
-            library: withNodeRedis,
             supply: (target: RedisOptions) => nodeRedisClient(target, settings),
           },
         ]
       : []),
   ];
-}
-
-/** Loads a second copy of the backend, which finds only node-redis. */
-async function loadWithoutIoredis(): Promise<Library> {
-  await preloadDriver();
-  jest.resetModules();
-  jest.unstable_mockModule('ioredis', () => {
-    throw new Error("Cannot find package 'ioredis'");
-  });
-  return import('../../../../lib/backends/redis/index.js');
 }
 
 function ioredisClient({ cluster, ...target }: RedisOptions, { ioredis }: ClientSettings): SuppliedClient {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RedlockOptions } from '../../../../lib/backends/redis/index.js';
+import { redis, redlock, type RedlockOptions } from '../../../../lib/backends/redis/index.js';
 import { lockName } from '../../../../lib/backends/redis/operations/key-names.js';
 import { slotOf } from '../../../../lib/backends/redis/servers/slots.js';
 import { isGrant, type LockBackend } from '../../../../lib/spi/lock-backend.js';
@@ -35,14 +35,14 @@ export class Instance {
     private readonly deployment: Deployment,
     quorumOptions: Partial<RedlockOptions>,
   ) {
-    const { library, supply } = kind;
+    const { supply } = kind;
     const { targets } = deployment;
     if (supply) this.supplied = firewall.run(() => targets.map(supply));
     const nodes = supply ? this.supplied.map(({ client }) => client) : targets;
     this.backend =
       nodes.length > 1
-        ? library.redlock({ nodes, durable: true, nodeTimeout: REQUEST_TIMEOUT_MS, ...quorumOptions })
-        : library.redis(nodes[0] as never);
+        ? redlock({ nodes, durable: true, nodeTimeout: REQUEST_TIMEOUT_MS, ...quorumOptions })
+        : redis(nodes[0] as never);
   }
 
   static async create(

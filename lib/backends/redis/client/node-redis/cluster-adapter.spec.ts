@@ -2,8 +2,7 @@ import { EventEmitter, once } from 'node:events';
 import { expect, it } from '@jest/globals';
 import { ManualClock } from '../../../../testing/manual-clock.js';
 import { slotOf } from '../../servers/slots.js';
-import { NodeRedisClusterAdapter } from './cluster-adapter.js';
-import { REDIRECTION_TIMEOUT_MS } from './cluster-replies.js';
+import { NodeRedisClusterAdapter, REDIRECTION_TIMEOUT_MS } from './cluster-adapter.js';
 import type { NodeRedisCluster, SendOptions } from './node-redis-client.js';
 
 /** The key has moved to a node that never connects, so its command stays queued until it is aborted. */

@@ -5,28 +5,29 @@ import type { Clock } from '../../../../common/time/clock.js';
 import { setResponseTimer, within } from '../../../../common/time/timeouts.js';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
-import type { KnownOptions, RedisCluster } from '../redis-client.js';
+import type { KnownOptions, RedisCluster, ServerAddress } from '../redis-client.js';
 import type {
   NodeRedisCluster,
   NodeRedisClusterOptions,
   NodeRedisMember,
   NodeRedisSingle,
 } from './node-redis-client.js';
-import {
-  MAX_REDIRECTIONS,
-  parseRedirection,
-  parseSlots,
-  REDIRECTION_TIMEOUT_MS,
-  RETRY_DELAY_MS,
-} from './cluster-replies.js';
 import { knownOptionsOf } from './duplicate-options.js';
-import { distinct, formatAddress } from './lookup.js';
 import { NodeRedisAdapter } from './node-redis-adapter.js';
 import { scriptCommand, sendOptions, type NodeRedisConnection } from './node-redis-connection.js';
 import { optionsOf, slotMapOf } from '../driver-internals.js';
 
 const PROBE_TIMEOUT_MS = 500;
 const CONNECT_POLL_MS = 10;
+const MAX_REDIRECTIONS = 8;
+const RETRY_DELAY_MS = 50;
+/** How long a redirected command waits for the connection to its new node. */
+export const REDIRECTION_TIMEOUT_MS = 1_000;
+/** After these errors the server has not executed the command, so it is safe to send it again. */
+const REDIRECTION = /^(?:MOVED|ASK|TRYAGAIN) /;
+
+/** An entry of `CLUSTER SLOTS`, without its replicas. */
+type SlotRange = readonly [from: number, to: number, primary: readonly [host: string | null, port: number]];
 
 /**
  * Sends each command directly to its node, and through the cluster client only after a redirection: that client would
@@ -131,7 +132,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
 
   private async redirect(key: string, command: readonly string[], refusal: unknown): Promise<unknown> {
     let latest = refusal;
-    for (let tries = 0; tries < MAX_REDIRECTIONS && parseRedirection(messageOf(latest)); tries++) {
+    for (let tries = 0; tries < MAX_REDIRECTIONS && REDIRECTION.test(messageOf(latest)); tries++) {
       if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await realDelay(RETRY_DELAY_MS);
       // The client would otherwise queue the command indefinitely.
       const timeout = new AbortController();
@@ -205,9 +206,9 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
   private async reportsOnlyLivePrimaries(adapter: NodeRedisAdapter): Promise<boolean> {
     // Reported addresses cannot be probed behind address translation.
     if (this.options.natMap) return true;
-    const ranges = parseSlots(await adapter.call('CLUSTER', 'SLOTS'), adapter.options.host ?? '');
+    const primaries = primariesIn(await adapter.call('CLUSTER', 'SLOTS'), adapter.options.host ?? '');
     const ready = new Set(this.client.masters.filter(({ client }) => client?.isReady).map(formatAddress));
-    const probes = distinct(ranges.map(({ primary }) => primary))
+    const probes = primaries
       .filter((address) => !ready.has(formatAddress(address)))
       .map((address) => isReachable(adapter.duplicate(address), this.clock));
     return (await Promise.all(probes)).every(Boolean);
@@ -219,6 +220,21 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
     const missing = client.masters.filter((member) => !member.client);
     await Promise.all(missing.map(async (member) => client.nodeClient(member)));
   }
+}
+
+/**
+ * Returns each primary in a reply to `CLUSTER SLOTS` once.
+ *
+ * @param askedHost the host of the responding node, which stands in where the cluster reports none
+ */
+function primariesIn(reply: unknown, askedHost: string): ServerAddress[] {
+  const ranges = reply as readonly SlotRange[];
+  const primaries = ranges.map(([, , [host, port]]) => ({ host: host || askedHost, port }));
+  return [...new Map(primaries.map((address) => [formatAddress(address), address])).values()];
+}
+
+function formatAddress({ host, port }: ServerAddress): string {
+  return `${host}:${port}`;
 }
 
 async function isReachable(probe: NodeRedisConnection, clock: Clock): Promise<boolean> {

@@ -1,10 +1,10 @@
 /** Adapts a user-supplied node-redis connection to the ioredis interface. */
 import type { Clock } from '../../../../common/time/clock.js';
-import type { KnownOptions, ServerAddress } from '../redis-client.js';
+import type { KnownOptions } from '../redis-client.js';
 import { knownOptionsOf, type DuplicateOptions } from './duplicate-options.js';
 import type { NodeRedisSingle } from './node-redis-client.js';
 import { NodeRedisConnection, SocketState } from './node-redis-connection.js';
-import { duplicateOf, type OwnedConnection } from './owned-connection.js';
+import { OwnedConnection, type Original } from './owned-connection.js';
 
 /** Observes the client, which reconnects by its own settings. Duplicates belong to this library. */
 export class NodeRedisAdapter extends NodeRedisConnection {
@@ -76,11 +76,10 @@ export class NodeRedisAdapter extends NodeRedisConnection {
     client.off('end', this.onEnd);
   }
 
-  /** @param leader see {@link duplicateOf} */
-  duplicate(settings: DuplicateOptions = {}, leader?: () => ServerAddress | undefined): OwnedConnection {
+  duplicate(settings: DuplicateOptions = {}, primary?: Original['primary']): OwnedConnection {
     const { client, clock } = this;
     if (!client) throw new Error('there is no server to connect to');
-    return duplicateOf({ template: client, clock }, client.options ?? {}, settings, leader);
+    return new OwnedConnection({ template: client, options: client.options ?? {}, clock, primary }, settings);
   }
 
   protected attach(client: NodeRedisSingle): void {

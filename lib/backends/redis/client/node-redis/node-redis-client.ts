@@ -70,7 +70,6 @@ export interface NodeRedisOptions {
   readonly password?: string;
   readonly credentialsProvider?: unknown;
   readonly database?: number;
-  readonly maintNotifications?: string;
   readonly keyPrefix?: string;
 }
 
