@@ -1,7 +1,7 @@
 /**
  * `npm run test:newest`: runs the tests that depend on other libraries' internals, and the contract of each driver. Peer
- * dependencies get the latest release that our package accepts, and other packages the newest within their ranges. It
- * works in a copy of the working tree, so the lockfiles here do not change.
+ * dependencies and ioredis get the latest release that an application may use, and other packages the newest within
+ * their ranges. It works in a copy of the working tree, so the lockfiles here do not change.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,10 +26,13 @@ async function copyWorkingTree(copy) {
     if (existsSync(join(root, servers))) symlinkSync(join(root, servers), join(copy, servers));
 }
 
-/** The peers that accept any version. For the others, the tests already use the newest accepted major version. */
-function unboundedPeers() {
+/**
+ * The peers that accept any version, and ioredis, because an application may supply a client of any version. For the
+ * other peers, the tests already use the newest accepted major version.
+ */
+function unboundedPackages() {
   const { peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  return Object.keys(peerDependencies).filter((name) => peerDependencies[name] === '*');
+  return ['ioredis', ...Object.keys(peerDependencies).filter((name) => peerDependencies[name] === '*')];
 }
 
 /** @param {string} copy */
@@ -38,7 +41,7 @@ async function installNewest(copy) {
   const npm = (folder, ...args) => run('npm', args, { cwd: join(copy, folder), timeout: UPDATE_TIMEOUT_MS });
   await Promise.all(PACKAGE_FOLDERS.map((folder) => npm(folder, 'update', '--package-lock-only')));
   // Other packages may not accept the latest release of a peer yet, but their ranges are not under test.
-  const latest = unboundedPeers().map((name) => `${name}@latest`);
+  const latest = unboundedPackages().map((name) => `${name}@latest`);
   await npm('.', 'install', '--package-lock-only', '--force', '--save-dev', ...latest);
   // The test command installs the other folders.
   await npm('.', 'ci', '--force');

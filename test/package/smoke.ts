@@ -4,7 +4,7 @@
  * only the tarball and the newest Nest for that. It also follows the guide for an existing application, on Nest 11.
  */
 import assert from 'node:assert/strict';
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, readdir, rename, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ delete process.env['npm_config_node_options'];
 const LIMIT_BYTES = 8_700_000;
 
 /** Optional peers that some entry points need. */
-const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb', '@nestjs/terminus', '@opentelemetry/api'];
+const CLIENTS = ['redis', 'pg', 'mysql2', 'mongodb', '@nestjs/terminus', '@opentelemetry/api'];
 
 /** An existing application, whose other packages are too old for this one to use. */
 const NEST_10_APPLICATION = [
@@ -59,7 +59,7 @@ const COMPILER_OPTIONS = {
 
 interface Versions {
   readonly nest: 11 | 12;
-  /** The major version of both Redis clients. */
+  /** The major version of both Redis clients. The package uses the application's ioredis. */
   readonly redis: 5 | 6;
   readonly mongodb: 6 | 7;
 }
@@ -158,10 +158,6 @@ const ROOT_ALONE = `require('nestjs-interlock');
 const drivers = ['ioredis', 'redis', 'pg', 'mysql2', 'mongodb'].filter((name) => require.resolve(name) in require.cache);
 if (drivers.length > 0) throw new Error('the root entry point loads ' + drivers);`;
 
-const LOCK_ON_REDIS = `const { redis } = require('nestjs-interlock/redis');
-const locks = new (require('nestjs-interlock').LockService)(redis(process.env.REDIS_URL));
-locks.using('k', { wait: '1m' }, () => undefined).finally(() => locks.stop());`;
-
 async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   for (const check of [BACKENDS_ALONE, ROOT_ALONE])
     await run('node', ['--input-type=commonjs', '-e', check], { cwd: folder });
@@ -180,17 +176,14 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
     await rename(join(folder, 'node_modules', client), join(aside, client));
   }
   for (const file of files) await run('node', [file], { cwd: folder, env });
+  await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
   await compileWithoutDriver(folder);
-  log(`${folder.slice(-7)}: without their packages, the entry points say what to install`);
+  log(`${folder.slice(-7)}: without optional packages, Redis works and the others say what to install`);
 
   const restore = (client: string) => rename(join(aside, client), join(folder, 'node_modules', client));
   await restore('mongodb');
   await checkMongodbBundle(folder, env);
-  await restore('redis');
-  await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
-  await run('node', ['--input-type=commonjs', '-e', LOCK_ON_REDIS], { cwd: folder, env });
-  log(`${folder.slice(-7)}: without ioredis, both formats connect with node-redis`);
-  for (const client of CLIENTS) if (client !== 'mongodb' && client !== 'redis') await restore(client);
+  for (const client of CLIENTS) if (client !== 'mongodb') await restore(client);
 }
 
 /** Checks the declarations too: `skipLibCheck` would hide their import of a missing package. */
@@ -267,6 +260,10 @@ async function checkProject(
   await makeProject(folder, line, source);
   log(`${folder.slice(-7)}: installed from ${source}`);
   await checkFiles(folder);
+  assert(
+    !existsSync(join(folder, 'node_modules/nestjs-interlock/node_modules/ioredis')),
+    'ioredis is installed twice',
+  );
   const { env, example } = await prepared;
   await probe(folder, env);
   await compile(folder, line);

@@ -1,10 +1,10 @@
 /**
  * `npm run versions`: acquires and releases a lock on every server with the oldest and newest release of each peer
- * dependency, and on the newest runtimes. Reports failures but exits with 0, because third-party releases can cause
- * them at any time.
+ * dependency and of ioredis, and on the newest runtimes. Reports failures but exits with 0, because third-party
+ * releases can cause them at any time.
  */
 import { rmSync } from 'node:fs';
-import { cp, mkdtemp, readdir, writeFile } from 'node:fs/promises';
+import { cp, mkdtemp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
@@ -14,13 +14,15 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
+const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
+
 const PROBE_LIMIT_MS = 60_000;
 /** The current and upcoming major versions of Node.js, installed from npm. */
 const NODES = [22, 24, 26];
 
 type Packages = Readonly<Record<string, string>>;
 
-/** The oldest supported version of each peer. The optional ranges are wider, so that they never block an install. */
+/** The oldest supported version of each. The optional ranges are wider, so that they never block an install. */
 const OLDEST: Packages = {
   '@grpc/grpc-js': '1.9.0',
   '@grpc/proto-loader': '0.7.0',
@@ -96,7 +98,9 @@ await script(async () => {
 
   await run('npm', ['pack', '--pack-destination', scratch]);
   const tarball = join(scratch, (await readdir(scratch)).find((name) => name.endsWith('.tgz')) ?? '');
-  const newest = Object.fromEntries(Object.keys(OLDEST).map((name) => [name, 'latest']));
+  const latest = Object.fromEntries(Object.keys(OLDEST).map((name) => [name, 'latest']));
+  // The package would not use an ioredis outside its range.
+  const newest = { ...latest, ioredis: manifest.dependencies.ioredis };
   const folders = { oldest: join(scratch, 'oldest'), newest: join(scratch, 'newest') };
 
   await attempt(`the oldest packages: ${Object.entries(OLDEST).join(' ').replaceAll(',', '@')}`, async () => {

@@ -1,5 +1,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { readFileSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { Redis } from 'ioredis';
@@ -216,6 +219,37 @@ describe('starting on a Redis server', () => {
     expect(await fixture.admin.info('keyspace')).toMatch(/db3:keys=2/);
     expect(await fixture.admin.dbsize()).toBe(0);
   });
+
+  it('reaches the same locks by every form of address', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'socket-'));
+    const path = join(folder, 'redis');
+    await using server = await RedisServer.start('--unixsocket', path);
+    try {
+      const claim = fixture.claim();
+      await granted((await fixture.connect(redis(server.url))).backend, claim);
+      const { port } = server;
+      for (const address of [
+        `127.0.0.1:${port}`,
+        { host: '127.0.0.1', port },
+        path,
+        `unix://${path}`,
+        { path },
+      ]) {
+        const { backend } = await fixture.connect(redis(address));
+        expect(isGrant(await backend.claim(fixture.claim({ key: claim.key })))).toBe(false);
+      }
+    } finally {
+      await fixture.clear();
+      await rm(folder, { recursive: true });
+    }
+  });
+
+  it.each([{ socket: { host: '127.0.0.1' } }, { database: 2 }])(
+    'refuses the node-redis option in %j, which ioredis would ignore',
+    (options) => {
+      expect(() => redis(fixture.server.url, options)).toThrow(/has no option \w+: use .* host, port and db/);
+    },
+  );
 
   it('grants nothing after reconnecting to a server that lacks the database', async () => {
     await using next = await RedisServer.start('--databases', '2');

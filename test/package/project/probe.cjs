@@ -33,7 +33,7 @@ exports.probe = async function probe({ NestFactory, entry, mongodb, mysql, postg
   };
   const installed = process.argv.includes('--with-clients');
   for (const [client, backend] of Object.entries(backends)) {
-    if (installed || client === 'memory') {
+    if (installed || client === 'memory' || client === 'ioredis') {
       const app = await boot({ backend: backend() });
       const locks = app.get(entry.LockService);
       assert.equal(await locks.using('k', async ({ fence }) => typeof fence), 'bigint');
