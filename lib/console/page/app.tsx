@@ -34,7 +34,6 @@ const VIEWS = {
   queue: QueuePage,
   locks: LockList,
   instances: InstanceList,
-  replicas: InstanceList,
   leaders: InstanceList,
   shards: InstanceList,
   servers: InstanceList,

@@ -4,8 +4,8 @@
  */
 import { useEffect, useState } from 'preact/hooks';
 
-/** `leaders`, `shards` and `servers` are sections of the instances view, and `replicas` is its former name. */
-const LISTS = ['jobs', 'queues', 'locks', 'instances', 'replicas', 'leaders', 'shards', 'servers'] as const;
+/** `leaders`, `shards` and `servers` are sections of the instances view. */
+const LISTS = ['jobs', 'queues', 'locks', 'instances', 'leaders', 'shards', 'servers'] as const;
 const ITEMS = ['job', 'run', 'queue'] as const;
 
 export type ListView = 'overview' | (typeof LISTS)[number];

@@ -6,11 +6,6 @@ export interface ScheduleFields {
   readonly at?: string;
 }
 
-/** The form that 0.2 declared. */
-interface CronFields extends ScheduleFields {
-  readonly cron: string;
-}
-
 /**
  * The body of `POST act`: an admin action. The user's identity comes from the request, never from this body.
  *
@@ -42,7 +37,7 @@ export type ConsoleAction =
       readonly type: 'reschedule-job';
       readonly job: string;
       readonly version?: string | undefined;
-    } & (CronFields | ScheduleFields))
+    } & ScheduleFields)
   | {
       readonly type: 'pause-jobs' | 'resume-jobs';
       readonly jobs: readonly string[];

@@ -1,4 +1,4 @@
-/** One holder of a key. A new lock, an internal one, and a holder that runs an older release have no details. */
+/** One holder of a key. A new lock and an internal one have no details. */
 export interface HolderRow {
   readonly replica: string;
   readonly fence: string;

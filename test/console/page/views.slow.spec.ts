@@ -138,14 +138,14 @@ describe('the address', () => {
     await page.getByRole('heading', { name: '2 failed jobs' }).waitFor();
   });
 
-  it('still accepts the links of the single-page console, and falls back to the overview', async () => {
+  it('opens the view or section that a link names, and falls back to the overview', async () => {
     const { page } = await visit(degraded, {
       viewport: { width: 1_000, height: 400 },
       reducedMotion: 'reduce',
     });
     for (const [hash, heading] of [
       ['#jobs', 'Jobs'],
-      ['#replicas', 'Instances'],
+      ['#instances', 'Instances'],
       ['#leaders', 'Leaders'],
       ['#queues', 'Queues'],
       ['#shards', 'Shards'],

@@ -22,7 +22,6 @@ const TAB_OF: Readonly<Record<Route['view'], Tab>> = {
   queue: 'queues',
   locks: 'locks',
   instances: 'instances',
-  replicas: 'instances',
   leaders: 'instances',
   shards: 'instances',
   servers: 'instances',
