@@ -29,6 +29,10 @@ const DATABASES: readonly Database[] = [
   { name: 'MariaDB', start: () => MariadbServer.start(...AS_MYSQL), backend: mysql },
 ];
 
+const ADVICE = /is missing, run the output of `npx nestjs-interlock (.*)`\.$/;
+/** The tables of queues end in `_v1`. */
+const QUEUE_ROUTINE = /(_queue_\w+)_v(?!1\b)\d+\b/g;
+
 const services: { readonly locks: LockService; readonly queues: QueueService }[] = [];
 async function closeAll(): Promise<void> {
   for (const { locks, queues } of services.splice(0)) {
@@ -59,16 +63,20 @@ describe.each(variants(DATABASES))('queues on $name', ({ start, backend }) => {
     expect(await replicas[0]?.inspect('start')).toMatchObject({ waiting: 6 });
   });
 
-  it('name the command that prints the DDL if their tables are missing and may not be created', async () => {
-    const locks = new LockService(backend(server.url, { name: 'migrated' }));
-    await locks.start();
-    await locks.stop();
-    const { message } = (await failure(
-      replica(backend(server.url, { name: 'migrated', create: false })),
-    )) as Error;
-    const [, command = ''] =
-      /is missing, run the output of `npx nestjs-interlock (.*)`\.$/.exec(message) ?? [];
+  async function execute(script: string): Promise<void> {
+    // in the syntax of the command-line clients
+    const statements = script.includes('DELIMITER')
+      ? script.replace(/DELIMITER \S+/g, '').split('//')
+      : [script];
+    for (const statement of statements) if (statement.trim()) await server.query(statement);
+  }
+
+  /** Expects a start without `create` to fail, and returns the output of the command that its error names. */
+  async function migrationAdvisedFor(name: string): Promise<string> {
+    const { message } = (await failure(replica(backend(server.url, { name, create: false })))) as Error;
+    expect(message).toMatch(ADVICE);
     expect(message.length).toBeLessThan(1_000);
+    const [, command = ''] = ADVICE.exec(message) ?? [];
     const output = new PassThrough();
     const printed = text(output);
     await runCommandLine(command.split(' '), {
@@ -78,15 +86,43 @@ describe.each(variants(DATABASES))('queues on $name', ({ start, backend }) => {
       environment: {},
     });
     output.end();
-    const script = await printed;
-    // in the syntax of the command-line clients
-    const statements = script.includes('DELIMITER')
-      ? script.replace(/DELIMITER \S+/g, '').split('//')
-      : [script];
-    for (const statement of statements) if (statement.trim()) await server.query(statement);
-    const queues = await replica(backend(server.url, { name: 'migrated', create: false }));
+    return printed;
+  }
+
+  async function createLockSchema(name: string): Promise<void> {
+    const locks = new LockService(backend(server.url, { name }));
+    await locks.start();
+    await locks.stop();
+  }
+
+  /** Creates all tables, and the queue routines under the names of their fourth version. */
+  async function createOutdatedSchema(name: string): Promise<void> {
+    await createLockSchema(name);
+    await execute((await migrationAdvisedFor(name)).replace(QUEUE_ROUTINE, '$1_v4'));
+  }
+
+  async function expectDelivery(name: string, create: boolean): Promise<void> {
+    const queues = await replica(backend(server.url, { name, create }));
     await queues.push('mail', 1);
-    expect((await queues.take('mail'))?.data).toBe(1);
+    expect((await queues.pop('mail'))?.data).toBe(1);
+  }
+
+  it('name the command that prints the DDL if their tables are missing and may not be created', async () => {
+    await createLockSchema('migrated');
+    await execute(await migrationAdvisedFor('migrated'));
+    await expectDelivery('migrated', false);
+  });
+
+  it('name that command if their routines are outdated and may not be created', async () => {
+    await createOutdatedSchema('outdated');
+    await execute(await migrationAdvisedFor('outdated'));
+    await expectDelivery('outdated', false);
+  });
+
+  it('upgrade outdated routines if they may create them', async () => {
+    await createOutdatedSchema('upgraded');
+    await expectDelivery('upgraded', true);
+    await expectDelivery('upgraded', false);
   });
 
   it('keep working after their rows are deleted manually', async () => {

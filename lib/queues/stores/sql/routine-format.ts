@@ -157,7 +157,6 @@ export function rejectIfLate(response: string | undefined): void {
 export function decodeStepResult(rows: readonly string[]): StepResult {
   const head = (rows[0] ?? '').slice(1).split(' ');
   const [dueUs = 0, stuck = 0, nowUs = 0, count = 0] = head.map(Number);
-  // the version 1 routine stops after `ended`
   const [ended = '', buried = '', more, ...wakeups] = head.slice(4);
   const taken = rows.slice(1).map((row) => deliveryOf(row, nowUs));
   return {
