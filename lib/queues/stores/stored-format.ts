@@ -1,4 +1,4 @@
-/** Encodings that all queue stores share. Processes of earlier releases read them too. */
+/** Encodings that all queue stores share. They are part of the stored data, so they must not change. */
 import { abridgeToSize } from '../../common/errors/abridge.js';
 import {
   DEAD_LETTER_CURSOR,
@@ -23,8 +23,8 @@ const MAX_CAUSE_LENGTH = 1_950;
 const NO_DEATH: Death = { reason: '', deliveries: 0, agoMs: 0 };
 
 /**
- * Appends the metadata as whitespace between two newlines. `JSON.parse` ignores it, so a release without metadata sees the
- * same payload, and moves or deletes the metadata with its message. A separate field would be left behind.
+ * Appends the metadata as whitespace between two newlines. `JSON.parse` ignores it, and the server moves or deletes it
+ * with its message, without knowing of it.
  */
 export function encodePayload({ data, metadata }: Payload): string {
   if (!metadata) return data;
@@ -87,7 +87,7 @@ function decodeFailure([deliveries, reason = '', error]: readonly string[]): Omi
   return error ? { ...failure, error: decodeURIComponent(error) } : failure;
 }
 
-/** The position of a dead letter in a listing. Earlier releases gave several letters the same `place`. */
+/** The position of a dead letter in a listing. Letters that early releases stored can share a `place`. */
 export interface ListPosition {
   readonly place: string;
   readonly id: string;

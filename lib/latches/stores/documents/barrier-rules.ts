@@ -14,7 +14,7 @@ interface Barrier {
   parties: number;
   /** The waiting parties: id → the expiry of its lease. */
   here: Record<string, number>;
-  /** The longest TTL among the parties since none was waiting. Releases before 0.3 do not maintain it. */
+  /** The longest TTL among the parties since none was waiting. A barrier stored before 0.3 lacks it. */
   maxTtlMs?: number;
   /**
    * The results of the parties whose wait is over, by id and oldest first. A party learns its result by polling, when

@@ -13,8 +13,8 @@ const AFTER_SETS = ',"ears":{';
  * Reads and writes a latch document without transferring its two growing sets, so that each count costs the client
  * the same however many came before. The database searches the stored JSON and splices new members into it.
  *
- * The sets cannot move to rows of their own: older releases read them from the document, and would count an ID twice.
- * Every release writes `parts`, `calls` and `ears` in that order, and members contain no quotes or braces.
+ * Stored latches have their sets in the document, so moving the sets to rows of their own would need a migration.
+ * Every stored document has `parts`, `calls` and `ears` in that order, and members contain no quotes or braces.
  *
  * An instance serves one read and the write that follows it.
  */

@@ -67,7 +67,7 @@ call('HSET', listenerKey, '#channel', ARGV[2], '#mark', ARGV[3])
 call('HDEL', listenerKey, '#since')
 call('PEXPIRE', listenerKey, lease)
 call('PEXPIRE', inboxKey, lease)
--- A subscriber that is missing from the index was sent nothing. Older releases can make the index expire early.
+-- A subscriber that is missing from the index was sent nothing. The server may have evicted the index.
 if call('ZADD', indexKey, now + lease, listener) == 1 then
   reply[1] = 0
 end
