@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { beforeExpiry, checkSafety } from '../support/before-expiry.js';
-import { decodeListCursor, encodeListCursor } from '../../lib/queues/listing/list-cursor.js';
+import { decodeListCursor, encodeListCursor } from '../../lib/queues/listing/message-list.js';
 import type {
   NewMessage,
   Delivery,

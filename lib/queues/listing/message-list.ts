@@ -1,8 +1,10 @@
 /** Options and results of listing waiting and delayed messages. */
-import { decodeListCursor, encodeListCursor } from './list-cursor.js';
 import { pageQueryOf } from './page-query.js';
 import { decodeKey } from '../input/push-options.js';
-import type { ListedPage, ListedState, MessageQuery } from '../queue-store.js';
+import type { ListCursor, ListedPage, ListedState, MessageQuery } from '../queue-store.js';
+
+const CURSOR = /^(ready|blocked|outbox|delayed|in-flight):([\w-]{0,64}):(-?1?\d{1,18}):([\w-]{0,64})$/;
+const WAITING_SECTIONS: ReadonlySet<string> = new Set(['ready', 'blocked', 'outbox']);
 
 /** Options of `QueueService.listWaiting` and `listDelayed`. */
 export interface ListMessagesOptions {
@@ -76,4 +78,16 @@ export async function listMessages<T>(
     key: decodeKey(message.key),
   }));
   return { messages, cursor: page.next && encodeListCursor(page.next) };
+}
+
+export function encodeListCursor({ section, group, place, tieBreaker }: ListCursor): string {
+  return `${section}:${group}:${place}:${tieBreaker}`;
+}
+
+/** Undefined if `text` is not a cursor of a listing of this state. */
+export function decodeListCursor(text: string, state: ListedState): ListCursor | undefined {
+  const [, section, group = '', place = '', tieBreaker = ''] = CURSOR.exec(text) ?? [];
+  if (section === undefined || (WAITING_SECTIONS.has(section) ? 'waiting' : section) !== state)
+    return undefined;
+  return { section: section as ListCursor['section'], group, place, tieBreaker };
 }
