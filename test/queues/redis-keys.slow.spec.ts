@@ -5,6 +5,8 @@ import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Peer } from './store-suite.js';
 
+const DAY_MS = 86_400_000;
+
 const server = await RedisServer.start();
 const trial = new BackendFixture();
 const { backend } = await trial.start(redis(server.url));
@@ -78,4 +80,39 @@ it('lets the keys of a queue expire unless it has messages or is paused', async 
   expect(await keysWithoutTtl()).toEqual(['{test:q}:queue']);
   await store.pause('q', false);
   expect(await keysWithoutTtl()).toEqual([]);
+});
+
+describe('the keys of dead letters', () => {
+  const keys = [':messages', ':states', ':ready', ''].map((part) => `{test:q}:dead${part}`);
+  const daysLeft = (): Promise<number[]> =>
+    Promise.all(keys.map(async (key) => Math.round(Number(await server.call('PTTL', key)) / DAY_MS)));
+
+  async function deadLetter(): Promise<void> {
+    const peer = newPeer();
+    await peer.push('1');
+    const { id, fence } = (await peer.take())!;
+    const settlements = [{ action: 'bury', id, fence, delayMs: 0, reason: '' } as const];
+    await peer.serve({ settlements }, { keepDeadMs: 14 * DAY_MS });
+  }
+
+  /** As if nothing had used the queue for two weeks. */
+  async function age(): Promise<void> {
+    for (const key of keys) await server.call('PEXPIRE', key, DAY_MS);
+  }
+
+  beforeEach(deadLetter);
+
+  it('expire a day after the retention of the last letter', async () => {
+    expect(await daysLeft()).toEqual([15, 15, 15, 15]);
+    await age();
+    await deadLetter();
+    expect(await daysLeft()).toEqual([15, 15, 15, 15]);
+  });
+
+  it('outlast the retention of a message that is pushed to the dead-letter queue', async () => {
+    await age();
+    await Object.assign(new Peer('q:dead'), { store }).push('2');
+    expect((await daysLeft()).slice(0, 3)).toEqual([15, 15, 15]);
+    expect(await store.count('q')).toMatchObject({ dead: 2 });
+  });
 });

@@ -90,7 +90,7 @@ export interface JobDetails extends Omit<JobListRow, 'history'> {
     /** The schedule that a reset restores, if it is known. */
     readonly original?: Pick<JobRow, 'pattern' | 'timeZone'>;
   };
-  /** Undefined if the job's record has no rules, as in the history that early releases stored. */
+  /** Undefined if the job's stored plan has none, as in the job logs that early releases wrote. */
   readonly rules?: JobRules;
   readonly instances: number;
   readonly canReschedule: boolean;

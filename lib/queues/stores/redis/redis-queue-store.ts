@@ -41,6 +41,8 @@ import { scripts } from './scripts.generated.js';
 
 const compose = (...parts: (keyof typeof scripts)[]): string => parts.map((part) => scripts[part]).join('\n');
 const pushScript = compose('pushOne', 'state', 'idempotency', 'repair', 'push');
+/** A dead-letter queue has a TTL even while it holds messages, so a push restarts it through `reclaim`. */
+const pushDeadScript = compose('state', 'idempotency', 'retention', 'reclaim', 'repair', 'push');
 const receiveScript = compose(
   'drain',
   'state',
@@ -94,7 +96,7 @@ export class RedisQueueStore implements QueueStore {
     const what = `push to the queue ${name}`;
     const response = await this.link.run({
       what,
-      script: pushScript,
+      script: isDeadLetterQueue(name) ? pushDeadScript : pushScript,
       keys,
       given: args,
       replicated: true,

@@ -18,8 +18,8 @@ end
 local function scheduleExpiry()
   -- far longer than responses must be kept
   local IDLE_MS = 3600000
-  -- Older releases add dead letters without extending the TTL.
-  local MARGIN_MS = 30 * 86400000
+  -- As in the other stores. A consumer may still hold a letter when its retention ends.
+  local ABANDONED_MS = 86400000
   local call = redis.call
   local source = string.gsub(KEYS[1], ':dead$', ':queue')
   local dead = string.gsub(source, ':queue$', ':dead')
@@ -33,7 +33,7 @@ local function scheduleExpiry()
   local ttlMs = IDLE_MS
   if call('EXISTS', dead .. ':messages') == 1 then
     local keepMs = tonumber(call('HGET', dead, 'keep') or '')
-    ttlMs = keepMs and keepMs + MARGIN_MS
+    ttlMs = keepMs and keepMs + ABANDONED_MS
     for _, suffix in ipairs({ ':messages', ':states', ':ready', ':delayed', ':flying' }) do
       setTtl(dead .. suffix, ttlMs)
     end
