@@ -6,7 +6,8 @@ import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { optionNames } from '../../common/input/option-names.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { resolveServerList } from '../shared/connection/connection-options.js';
-import { quotePart } from '../shared/connection/connection-string.js';
+import { quotePart, WITHHELD } from '../shared/connection/connection-string.js';
+import { refuseConflict } from '../shared/connection/place.js';
 import type { EtcdCertificates, Login } from './client/etcd-client.js';
 
 /** The options of `etcd()`. */
@@ -66,6 +67,13 @@ export function settingsOf(
   if (!FOLDER.test(folder))
     throw new LockConfigurationError(
       `etcd() received the invalid folder ${folder === path ? quotePart(path, list) : show(folder)}; use a name such as interlock or /locks/shop, without a trailing slash.`,
+    );
+  if (path !== '' && path !== folder)
+    refuseConflict(
+      'etcd',
+      'key prefix',
+      `${diagnostics.withheldReason ? WITHHELD : show(path)} in the URL`,
+      `${show(folder)} in \`folder\``,
     );
   return {
     addresses: [first.address, ...others.map(({ address }) => address)],

@@ -4,10 +4,11 @@ import type { Clock } from '../../common/time/clock.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
 import {
   resolveConnection,
-  type AddressSyntax,
   type ConnectionConfig,
+  type DriverSyntax,
 } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
+import { authorityOf } from '../shared/connection/place.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
 import { loginTimeout } from '../shared/sql/stalled-logins.js';
@@ -17,13 +18,20 @@ import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
 import { coreOf, destroySocket, onEachSocket } from './driver-internals.js';
 
-const SYNTAX: AddressSyntax<'mysql'> = {
+const SYNTAX: DriverSyntax = {
   factory: 'mysql',
   example: 'mysql://user:password@host:3306/database',
   foreignSchemes: /^(?:redis|valkey|postgres|mongodb|http|prisma|sqlserver)/,
   schemeless: /^\w+:\/[\w-]*(?:\?|$)/,
   urlOptions: ['uri', 'url', 'connectionString'],
-  yieldsToHost: (name) => name !== 'uri',
+  mustMatchOptions: (name) => name !== 'uri',
+  placeInUrl(url) {
+    const { host, port, path } = authorityOf(url);
+    // mysql2 needs a host in a URL with a socket, but connects to the socket.
+    return { host: [parametersOf(url).get('socketPath'), ...host], port, database: path };
+  },
+  placeOptions: { host: ['socketPath', 'host'], port: ['port'], database: ['database'] },
+  defaultPlace: { host: 'localhost', port: 3306 },
 };
 
 /** The parameters whose values may contain an @. */

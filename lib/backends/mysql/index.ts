@@ -45,8 +45,9 @@ import { coerceOptions } from '../../common/input/option-values.js';
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
  *
  * @param url connection URL, such as `mysql://app:secret@localhost/shop`
- * @param options client options, which override the URL, and the lock settings `schema`, `name`, `create`, `lockDelay`
- * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
+ * @param options client options, whose credentials override the URL's, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid, the URL is undefined or empty, or an option
+ *   names another host, port or database than the URL
  *
  * @example
  * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }) })

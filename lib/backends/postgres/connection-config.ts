@@ -1,37 +1,54 @@
 /** Merges the URL and options of `postgres()` into options for pg. */
+import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import {
-  isPlaceholder,
   isSet,
   resolveConnection,
-  type AddressSyntax,
   type ConnectionConfig,
   type DriverOptions,
+  type DriverSyntax,
 } from '../shared/connection/connection-options.js';
-import { isUrlObject, parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import { parametersOf, splitUrl, WITHHELD } from '../shared/connection/connection-string.js';
+import { authorityOf, type Place } from '../shared/connection/place.js';
 import { PASSWORD_FUNCTION_FAILED } from '../shared/sql/login-error.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
 import { messageOf } from '../shared/sql/sql-error.js';
+import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { resolveParameters } from './driver-internals.js';
 
-const SYNTAX: AddressSyntax<'postgres'> = {
+const SYNTAX: DriverSyntax = {
   factory: 'postgres',
   example: 'postgres://user:password@host:5432/database',
   foreignSchemes: /^(?:redis|valkey|mysql|mariadb|mongodb|http|prisma|sqlserver)/,
   schemeless: /^(?:\/|socket:|\w+:\/[\w-]*(?:\?|$))/,
   urlOptions: ['connectionString', 'url', 'uri'],
-  yieldsToHost: (name, url) => name !== 'connectionString' && isPlaceholder(url),
+  mustMatchOptions: (name, url) => name !== 'connectionString' && splitUrl(url).scheme === '',
+  placeInUrl,
+  placeOptions: { host: ['host'], port: ['port'], database: ['database'] },
+  defaultPlace: { host: 'localhost', port: 5432 },
 };
 
 /** The options that pg discards when it has a URL, even one that lacks them. */
 const URL_FIELDS: readonly string[] = ['host', 'port', 'database', 'user', 'password'];
 
-/** The normalized arguments of `postgres()`. */
-export interface PostgresConfig extends ConnectionConfig {
-  /** True if the URL came in a form that earlier releases ignored, such as `{ url }`. */
-  readonly wasUrlIgnored: boolean;
+/**
+ * Normalizes the arguments of `postgres()`.
+ *
+ * @throws LockConfigurationError if they leave the place of the locks in doubt
+ */
+export function postgresConfig(target: unknown, more?: object): ConnectionConfig {
+  const config = addressConfig(target, more);
+  const parameters = parametersOf(config.url);
+  const schema = parameters.get('schema') ?? parameters.get('currentSchema');
+  // The parameter is meant for an ORM, and `fenceGuard()` and `migration()` cannot see it.
+  if (schema && schema !== 'public' && config.options['schema'] === undefined)
+    throw new LockConfigurationError(
+      `The PostgreSQL URL names the schema ${config.diagnostics.withheldReason ? WITHHELD : show(schema)}, but the lock tables default to "public". Set \`schema\` (--schema on the command line) to the one where running instances hold their locks, or to any schema if there are none.`,
+    );
+  return config;
 }
 
-export function postgresConfig(target: unknown, more?: object): PostgresConfig {
+/** Normalizes the address of a connection, which need not have the lock tables. */
+export function addressConfig(target: unknown, more?: object): ConnectionConfig {
   const { url, options, diagnostics } = withValidPoolSize(resolveConnection(SYNTAX, target, more), 'max');
   const { scheme, hosts } = splitUrl(url ?? '');
   const hasHost = (scheme && hosts) || /^(?:\/|socket:)/.test(url ?? '') || parametersOf(url).get('host');
@@ -42,15 +59,21 @@ export function postgresConfig(target: unknown, more?: object): PostgresConfig {
     diagnostics.warn('`ssl: false` overrides the TLS setting in the PostgreSQL URL. Remove one of the two.');
   if (typeof options['password'] === 'function')
     options['password'] = namingFailures(options['password'] as PasswordFunction);
-  const wasUrlIgnored =
-    isUrlObject(target) || (typeof target === 'object' && !(target as DriverOptions)['connectionString']);
   // pg takes JDBC's ssl=false for a request to use TLS.
-  return {
-    url: url?.replace(/([?&]ssl=)false\b/, (_, name) => `${name}0`),
-    options,
-    diagnostics,
-    wasUrlIgnored,
-  };
+  return { url: url?.replace(/([?&]ssl=)false\b/, (_, name) => `${name}0`), options, diagnostics };
+}
+
+/** Follows pg, which also reads `/socket/folder database` and `socket:/folder?db=database`. */
+function placeInUrl(url: string): Place {
+  if (url.startsWith('/')) {
+    const [host, database] = url.split(' ');
+    return { host, database };
+  }
+  const { host, port, path } = authorityOf(url.replace(/^(\w+:)(?=\/(?!\/))/, '$1//'));
+  const query = parametersOf(url);
+  return url.startsWith('socket:')
+    ? { host: `/${path}`, port: query.get('port'), database: query.get('db') }
+    : { host: query.get('host') || host, port: query.get('port') || port, database: path };
 }
 
 type PasswordFunction = (...args: unknown[]) => unknown;
@@ -66,8 +89,13 @@ function namingFailures(password: PasswordFunction): PasswordFunction {
   };
 }
 
+/** Returns the options for pg. */
+export function driverOptions({ url, options }: ConnectionConfig): Promise<DriverOptions> {
+  return mergeOptions(url, withoutLockSettings(options));
+}
+
 /** Combines a URL and options so that the options take precedence; pg gives it to the URL. */
-export async function mergeOptions(url: string | undefined, options: DriverOptions): Promise<DriverOptions> {
+async function mergeOptions(url: string | undefined, options: DriverOptions): Promise<DriverOptions> {
   if (url === undefined) return options;
   const parsed = await resolveParameters({ connectionString: url });
   const query = parametersOf(url);

@@ -2,14 +2,13 @@
 import { systemClock } from '../../common/time/clock.js';
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
-import { postgresConfig } from './connection-config.js';
+import { driverOptions, postgresConfig } from './connection-config.js';
 import { addressOf, withClient } from './connections.js';
-import { locateLocks } from './lock-location.js';
 import { differenceOf } from './migration.js';
 import { originOf } from './moved-functions.js';
 import { type PostgresClient, rowsOf } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
-import { postgresNames } from './postgres-names.js';
+import { postgresNames, type PostgresNames } from './postgres-names.js';
 import { describeChanges, migrationAdvice } from './skipped-changes.js';
 import { pendingChanges, type TableChange } from './table-changes.js';
 
@@ -32,7 +31,7 @@ SELECT format('%s has prepared the transaction "%s" and not ended it', owner, gi
 
 /** Returns warnings about conditions that slow locks down. */
 export function warningsAt(url: string, given: TableLocation): Promise<readonly string[]> {
-  return withDatabase(url, given, async (client, where) => {
+  return withDatabase(url, given, async (client, names) => {
     const [oldest] = await rowsOf(
       client,
       `SELECT who, age, to_char(since, 'YYYY-MM-DD HH24:MI:SS TZ'), remedy FROM (${VACUUM_BLOCKERS}) AS k WHERE age >= ${MIN_SNAPSHOT_AGE} ORDER BY age DESC LIMIT 1`,
@@ -52,16 +51,13 @@ export function warningsAt(url: string, given: TableLocation): Promise<readonly 
       warnings.push(
         `${hidden} connections of other users could not be inspected and may retain old row versions: GRANT pg_read_all_stats TO this user`,
       );
-    const changes = await changesOf(client, where);
-    if (changes.length > 0)
-      warnings.push(
-        `${describeChanges(changes)}: ${migrationAdvice(postgresNames(where.schema, where.name), changes)}`,
-      );
+    const changes = await changesOf(client, names);
+    if (changes.length > 0) warnings.push(`${describeChanges(changes)}: ${migrationAdvice(names, changes)}`);
     const [orm] = await rowsOf(
       client,
       `SELECT relname::text FROM pg_class WHERE relname IN ('_prisma_migrations', '__drizzle_migrations')`,
     );
-    if (orm && where.schema === 'public')
+    if (orm && names.schema === 'public')
       warnings.push(
         'the lock tables are in the schema "public", where Prisma reports them as drift and drizzle-kit push offers to drop them: use a dedicated schema, or exclude them in the ORM',
       );
@@ -71,8 +67,7 @@ export function warningsAt(url: string, given: TableLocation): Promise<readonly 
 
 /** Returns the DDL for the objects that the database lacks; '' if it has them all. */
 export function differenceAt(url: string, given: TableLocation): Promise<string> {
-  return withDatabase(url, given, async (client, where) => {
-    const names = postgresNames(where.schema, where.name);
+  return withDatabase(url, given, async (client, names) => {
     const found = await rowsOf(
       client,
       `SELECT format('"%s"."%s"', n.nspname, o.name) FROM (
@@ -82,32 +77,26 @@ export function differenceAt(url: string, given: TableLocation): Promise<string>
     );
     const has = new Set(found.map(([name]) => name));
     const [[isMoved] = []] = await rowsOf(client, `SELECT (${originOf(names)} IS NOT NULL)::text`);
-    const isDue = isMoved === 'true' || (await changesOf(client, where)).length > 0;
+    const isDue = isMoved === 'true' || (await changesOf(client, names)).length > 0;
     return differenceOf(names, (name) => has.has(name), isDue);
   });
 }
 
-async function changesOf(
-  client: PostgresClient,
-  { schema, name }: TableLocation,
-): Promise<readonly TableChange[]> {
-  const [[changes = '[]'] = []] = await rowsOf(
-    client,
-    `SELECT ${pendingChanges(postgresNames(schema, name))}::text`,
-  );
+async function changesOf(client: PostgresClient, names: PostgresNames): Promise<readonly TableChange[]> {
+  const [[changes = '[]'] = []] = await rowsOf(client, `SELECT ${pendingChanges(names)}::text`);
   return JSON.parse(changes) as readonly TableChange[];
 }
 
-/** Connects as the backend would, and passes `work` the schema that the backend would use. */
+/** Connects as the backend would. */
 function withDatabase<T>(
   url: string,
   given: TableLocation,
-  work: (client: PostgresClient, where: TableLocation) => Promise<T>,
+  work: (client: PostgresClient, names: PostgresNames) => Promise<T>,
 ): Promise<T> {
   const config = postgresConfig(url, given);
-  const requested = postgresNames(given.schema, given.name);
+  const names = postgresNames(given.schema, given.name);
   return config.diagnostics.connect({ report: () => undefined }, async () => {
-    const { options, names } = await locateLocks(config, requested, systemClock, () => undefined);
+    const options = await driverOptions(config);
     return withClient(options, systemClock, (client) => work(client, names)).catch((error: unknown) => {
       throw cannotStart(`PostgreSQL at ${addressOf(options)}`, error, refusalOf(error), 'postgres');
     });

@@ -37,8 +37,9 @@ import { coerceOptions } from '../../common/input/option-values.js';
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
  * @param url connection URL; without arguments, pg reads `PGHOST` and related variables
- * @param options client options, which override the URL, and the lock settings `schema`, `name`, `create`, `lockDelay`
- * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
+ * @param options client options, whose credentials override the URL's, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid, the URL is undefined or empty, or an option
+ *   names another host, port or database than the URL
  *
  * @example
  * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }) })

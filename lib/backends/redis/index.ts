@@ -35,8 +35,8 @@ export { redlock } from '../redlock/redlock.js';
  *
  * @param url server URL; without arguments, `redis://localhost:6379`
  * @param options additional client options, and the lock settings `lockDelay`, `replicas`
- * @throws LockConfigurationError synchronously, if a lock setting is invalid, the client is unsupported, or
- *   the URL is undefined, empty or would be partly ignored
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid, the client is unsupported, the URL is
+ *   undefined, empty or would be partly ignored, or an option names another host, port, database or key prefix
  *
  * @example
  * LockModule.forRoot({ backend: redis('redis://localhost:6379') })

@@ -60,16 +60,21 @@ describe('a pasted address', () => {
     expect(output).toContain('cannot be reached');
   });
 
-  it.each([
-    ['redis', 'connectionString', 'redis://other.invalid/4'],
-    ['postgres', 'url', 'undefined'],
-    ['postgres', 'uri', 'postgres://$(HOST)/shop'],
-    ['mysql', 'url', '$DATABASE_URL'],
-    ['mysql', 'url', 'mysql://other.invalid:7002/shop'],
-  ] as const)('yields to the host option in %s({ %s: %j })', async (call, name, url) => {
-    const { targets, output } = await attempt(call, { host: 'db.invalid', port: 7001, [name]: url });
-    expect([...targets]).toEqual([HOST]);
-    expect(output).toContain(`ignores \`${name}\``);
+  it.each<Row<[object]>>([
+    ...DRIVERS.flatMap((name): Row<[object]>[] => [
+      [name, `${name}://DB.invalid:7001/1`, { host: 'db.INVALID', port: '7001' }],
+      [name, `${name}://db.invalid/1`, { port: 7001 }],
+      [name, `${name}://${HOST}/1`, { host: '', port: undefined, url: '' }],
+      [name, { connectionString: `${name}://${HOST}`, host: 'db.invalid', port: 7001 }, {}],
+    ]),
+  ])('leads %s(%j, %j) to the one server that they name', async (call, target, options) => {
+    const { targets } = await attempt(call, target, options);
+    expect(targets.map((address) => address.toLowerCase())).toEqual([HOST]);
+  });
+
+  it.each(DRIVERS)('leads %s() to an IPv6 address that `host` repeats with its brackets', async (call) => {
+    const { targets } = await attempt(call, `${call}://[2001:db8::1]:7001/1`, { host: '[2001:DB8::1]' });
+    expect(targets.map((address) => address.toLowerCase())).toEqual(['2001:db8::1:7001']);
   });
 
   it.each([`"redis://${HOST}"`, `valkey://${HOST}`, ` jdbc:postgresql://${HOST}/a`, `MYSQL://${HOST}/a`])(
@@ -90,6 +95,11 @@ describe('a pasted address', () => {
     ['redis', 'redis://$(HOST):6379', 'not expanded'],
     ['redis', { host: HOST }, '`host` contains a URL, a port'],
     ['redis', { host: 'db.invalid', port: 70_000 }, '`port` is not between'],
+    ['redis', { url: `redis://${HOST}`, host: 'other.invalid:7002' }, '`host` contains a URL, a port'],
+    ['postgres', { url: 'undefined', host: 'db.invalid' }, 'does not start with a scheme'],
+    ['postgres', { uri: 'postgres://$(HOST)/shop', host: 'db.invalid' }, 'not expanded'],
+    ['mysql', { url: '$DATABASE_URL', host: 'db.invalid' }, 'not expanded'],
+    ['mysql', { url: ' ' }, 'it is empty'],
     ['zookeeper', { url: HOST }, 'pass the address first'],
     ['mongodb', { url: HOST }, 'not a MongoClient or Mongoose connection'],
     ['mongodb', undefined, 'check that the setting is defined'],
@@ -150,6 +160,8 @@ describe('a password', () => {
   const misplaced = fc.constantFrom<Use>(
     (name, url) => [name, { url }],
     (name, url) => [name, { host: url }],
+    (name, url) => [name, url, name === 'etcd' ? { folder: 'other' } : { host: 'other.invalid' }],
+    (name, url) => [name, { url, uri: `${name}://other.invalid` }],
     (_, url) => ['redis', { cluster: [url] }],
     (_, url) => ['redlock', { nodes: [url, url, url] }],
     (_, url) => ['module', url],

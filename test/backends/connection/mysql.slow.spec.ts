@@ -87,6 +87,11 @@ describe('a MySQL server', () => {
     expect(await useLock(mysql(`mysql://${server.address}/shop?user=app&password=pw`))).toBe('');
   });
 
+  it("logs in with the password option instead of the URL's, whichever is right", async () => {
+    expect(await useLock(mysql(`mysql://app:stale@${server.address}/shop`, { password: 'pw' }))).toBe('');
+    expect(await startError(mysql(urlOf('app'), { password: 'stale' }))).toMatch(/^denied: .*Access denied/);
+  });
+
   it('is verified as strictly as the URL asks', async () => {
     const [{ folder } = {}] = await queryMysql(server.url, 'SELECT @@datadir AS folder');
     const url = urlOf('secure');

@@ -1,6 +1,4 @@
-import { once } from 'node:events';
 import { chown, readFile, stat, writeFile } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -105,35 +103,30 @@ describe('options beside a PostgreSQL URL', () => {
     ).toBe('');
   });
 
-  it("fall back to the URL's login, with a warning, if only that works", async () => {
-    expect(await useLock(postgres(server.urlOf('ann:right'), { password: 'stale' }))).toContain(
-      'different logins',
+  it("fail the startup if their password is wrong, although the URL's is right", async () => {
+    expect(await startError(postgres(server.urlOf('ann:right'), { password: 'stale' }))).toMatch(
+      /^denied: .*password authentication failed/,
     );
   });
 
-  it("select the database, even after the URL's database gets lock tables", async () => {
-    const options = { database: 'other', name: 'fresh' };
-    expect(await locate(server.url, options)).toEqual(['other "public"."fresh_lock"', '']);
-    await useLock(postgres(server.url, { name: 'fresh' }));
-    expect(await locate(server.url, options)).toEqual(['other "public"."fresh_lock"', '']);
+  it('supply the port and the database that the URL leaves out', async () => {
+    const options = { port: String(server.port), database: 'other' };
+    expect(await locate('postgres://postgres@127.0.0.1', options)).toEqual([
+      'other "public"."interlock_lock"',
+      '',
+    ]);
   });
 
-  it('leave existing locks in their database, with a warning', async () => {
-    await useLock(postgres(server.url, { name: 'old' }));
-    await useLock(postgres(server.urlOf('postgres', 'other'), { name: 'old' }));
-    for (const database of ['other', 'absent'])
-      expect(await locate(server.url, { database, name: 'old' })).toEqual([
-        'postgres "public"."old_lock"',
-        expect.stringContaining('so the locks stay there'),
+  it.each([undefined, '', ' ', 'other'])(
+    "keep the locks in the URL's database with database: %j",
+    async (database) => {
+      const options = { host: '127.0.0.1', port: server.port, database };
+      expect(await locate(server.urlOf('postgres', 'other'), options)).toEqual([
+        'other "public"."interlock_lock"',
+        '',
       ]);
-  });
-
-  it("do not move the locks while the URL's server is down", async () => {
-    await using down = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
-    await once(down, 'listening');
-    const url = `postgres://postgres@127.0.0.1:${(down.address() as AddressInfo).port}/postgres`;
-    expect(await startError(postgres(url, { port: server.port }))).toMatch(/^unknown: .*cannot be checked/);
-  });
+    },
+  );
 
   it.each([0, '', NaN])('use the default pool size for max: %p', async (max) => {
     expect(await useLock(postgres(server.url, { max: max as number }))).toContain('default pool size');
@@ -145,19 +138,22 @@ describe('options beside a PostgreSQL URL', () => {
 });
 
 describe('?schema= in a PostgreSQL URL', () => {
-  it('is used if "public" cannot be, and stays in use', async () => {
-    for (const user of ['app', 'postgres'])
-      expect(await locate(`${server.urlOf(user)}?schema=tenant`, { name: 'own' })).toEqual([
-        'postgres "tenant"."own_lock"',
+  it.each(['tenant', 'public'])(
+    'leaves the choice to the option schema: %j, also in `listen`',
+    async (schema) => {
+      const url = `${server.url}?schema=tenant`;
+      expect(await locate(url, { schema, listen: url })).toEqual([
+        `postgres "${schema}"."interlock_lock"`,
         '',
       ]);
-  });
+    },
+  );
 
-  it('does not move the locks out of "public", and warns until `schema` is set', async () => {
-    const url = `${server.url}?schema=tenant`;
-    const location = 'postgres "public"."interlock_lock"';
-    expect(await locate(url, { schema: 'public' })).toEqual([location, '']);
-    expect(await locate(url, {})).toEqual([location, expect.stringContaining('names the schema "tenant"')]);
+  it('needs no option if it names "public"', async () => {
+    expect(await locate(`${server.url}?schema=public`, {})).toEqual([
+      'postgres "public"."interlock_lock"',
+      '',
+    ]);
   });
 });
 

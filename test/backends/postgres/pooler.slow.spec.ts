@@ -48,25 +48,6 @@ describe('behind a transaction pooler', () => {
     await trial.close();
   });
 
-  it.each([
-    { databases: 'postgres', auth: 'any' },
-    { databases: 'postgres', auth: 'trust' },
-    { databases: '*', auth: 'trust' },
-  ])("a `database` option that names no database leaves the locks in the URL's: %j", async (settings) => {
-    await using own = await Pgbouncer.start(trial.server, 5, 'transaction', settings);
-    const claim = trial.claim({ key: `trial:${own.port}` });
-    await granted((await trial.connect(postgres(own.url))).backend, claim);
-    // With a wildcard, PgBouncer does not respond to the second instance.
-    for (let instance = 0; instance < 2; instance++) {
-      const { backend, reports } = await trial.connect(
-        postgres(own.url, { database: 'left_over', connectionTimeoutMillis: 2_000 }),
-      );
-      expect(reports[0]?.message).toContain('It has lock tables, so the locks stay there');
-      await busy(backend, trial.claim({ key: claim.key }));
-    }
-    await trial.stopAll();
-  });
-
   it('locks work, and the fallback to polling is reported once', async () => {
     const { backend, reports } = await trial.connect(postgres(bouncer.url));
     expect(reports.map(String)).toEqual([

@@ -31,6 +31,16 @@ describe('locks on a Redis cluster', () => {
 
   const connect = (): Promise<Client> => fixture.start(redis({ cluster: topology.nodes }));
 
+  it('logs in at every node with the password option instead of the one in the URL', async () => {
+    for (const server of topology.servers)
+      await server.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
+    const hosts = topology.servers.map(({ address }) => address).join(',');
+    const { backend } = await fixture.start(
+      redis(`redis+cluster://ann:stale@${hosts}`, { password: 'right' }),
+    );
+    expect((await backend.nodes()).map(({ state }) => state)).toEqual(Array(6).fill('up'));
+  });
+
   it('stores one fencing token per slot and continues above it', async () => {
     const { backend } = await connect();
     const ahead = BigInt(Date.now() + 3_600_000) * 1_000n;

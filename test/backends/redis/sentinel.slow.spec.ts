@@ -46,9 +46,9 @@ describe('locks behind Redis Sentinels', () => {
     ]);
   });
 
-  it('takes everything but the address from an additional URL', async () => {
+  it('takes the database from an additional URL without a host', async () => {
     const { backend } = await fixture.start(
-      redis('redis://ignored/2', { sentinels: topology.sentinels, name: topology.name }),
+      redis('redis:///2', { sentinels: topology.sentinels, name: topology.name }),
     );
     await granted(backend, fixture.claim());
     expect(await (await topology.primary()).call('INFO', 'keyspace')).toMatch(/^db2:keys=[^0]/m);

@@ -25,7 +25,6 @@ export class Pgbouncer implements AsyncDisposable {
     server: PostgresServer,
     connections = 5,
     mode: 'transaction' | 'session' = 'transaction',
-    { databases = '*', auth = 'any' } = {},
   ): Promise<Pgbouncer> {
     const program = findPgbouncer();
     if (!program) throw new Error('pgbouncer is missing: run `node scripts/servers/prerequisites.mjs`.');
@@ -33,12 +32,12 @@ export class Pgbouncer implements AsyncDisposable {
     const port = await freePort();
     const configuration = [
       '[databases]',
-      `${databases} = host=127.0.0.1 port=${server.port} user=postgres`,
+      `* = host=127.0.0.1 port=${server.port} user=postgres`,
       '[pgbouncer]',
       'listen_addr = 127.0.0.1',
       `listen_port = ${port}`,
       'unix_socket_dir =',
-      `auth_type = ${auth}`,
+      'auth_type = any',
       `auth_file = ${join(folder, 'users')}`,
       `pool_mode = ${mode}`,
       `default_pool_size = ${connections}`,

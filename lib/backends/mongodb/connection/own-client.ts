@@ -24,8 +24,6 @@ const SYNTAX: AddressSyntax = {
   example: EXAMPLE,
   foreignSchemes: /^(?!mongodb(?:\+srv)?$)/,
   schemeless: /(?!)/,
-  urlOptions: [],
-  yieldsToHost: () => false,
 };
 
 const driver = lazyDriver('mongodb', 'mongodb', () => import('mongodb'));

@@ -7,9 +7,9 @@ import {
   checkUrl,
   isSet,
   resolveConnection,
-  type AddressSyntax,
   type ConnectionConfig,
   type DriverOptions,
+  type DriverSyntax,
 } from '../../shared/connection/connection-options.js';
 import {
   isUrlObject,
@@ -18,24 +18,32 @@ import {
   withoutParameters,
 } from '../../shared/connection/connection-string.js';
 import { withoutUnusableCredentials } from '../../shared/connection/credential-options.js';
+import { authorityOf, type Place } from '../../shared/connection/place.js';
 import { normalizeOptions, normalizeUrl } from './normalize-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 
-const SYNTAX: AddressSyntax<'redis'> = {
+const SYNTAX: DriverSyntax = {
   factory: 'redis',
   example: 'redis://user:password@host:6379',
   foreignSchemes: /^(?!(?:redis|valkey)s?(?:\+cluster|\+sentinel)?$|unix$)/,
   // A socket path, a port, or [credentials@]host[:port].
   schemeless: /^(?:\/|(?:[^/]*@)?(?:[\w.-]+|\[[\da-f:.]+\]|(?=:\d))(?::\d+)?(?:[/?]|$))/i,
   urlOptions: ['url', 'uri', 'connectionString'],
-  yieldsToHost: (name) => name === 'connectionString',
+  mustMatchOptions: (name) => name === 'connectionString',
+  placeInUrl,
+  placeOptions: {
+    host: ['sentinels', 'path', 'host'],
+    port: ['sentinels', 'port'],
+    database: ['db'],
+    'key prefix': ['keyPrefix'],
+    primary: ['name'],
+  },
+  defaultPlace: { host: 'localhost', port: 6379, database: 0 },
 };
 
-/** The options that decide where the locks are. */
-const LOCATION: readonly string[] = ['host', 'port', 'path', 'db', 'keyPrefix', 'name'];
-const CREDENTIALS = ['username', 'password'];
+const PLACE_OPTIONS = Object.values(SYNTAX.placeOptions).flat();
 /** The options that a cluster client only reads from `redisOptions`. */
-const NODE_OPTIONS = [...CREDENTIALS, 'tls'];
+const NODE_OPTIONS = ['username', 'password', 'tls'];
 /** A cluster client skips these too, but works without them. */
 const NODE_TUNING = [
   'commandTimeout',
@@ -46,33 +54,51 @@ const NODE_TUNING = [
   'socketTimeout',
 ];
 
-/** The normalized arguments of `redis()`, or a node of `redlock()`. */
-export interface RedisConfig extends ConnectionConfig {
-  /** Credentials from the options, which take precedence over those in the URL. */
-  readonly login?: DriverOptions;
-}
-
-/** @throws LockConfigurationError if ioredis would ignore part of the address */
-export function redisConfig(target: unknown, more?: object): RedisConfig {
+/**
+ * Normalizes the arguments of `redis()`, or a node of `redlock()`.
+ *
+ * @throws LockConfigurationError if they name different places, or ioredis would ignore part of the address
+ */
+export function redisConfig(target: unknown, more?: object): ConnectionConfig {
   const config = expandTopology(resolveConnection(SYNTAX, target, more));
   const { diagnostics } = config;
   const options: DriverOptions = normalizeOptions(checkNodes(config.options, diagnostics));
   diagnostics.warn(...ignoredInTopology(options));
   dropBlankDatabase(config.url ?? '', options, diagnostics);
-  const { hosts, userInfo } = splitUrl(config.url ?? '');
+  const { hosts } = splitUrl(config.url ?? '');
   const hasEndpoint = ['host', 'path', 'sentinels', 'cluster', 'Connector'].some((name) => options[name]);
   if (!hasEndpoint && /^:?\d*$/.test(hosts) && !/^(?:\/|unix:)|[?&](?:path|host)=/.test(config.url ?? ''))
     diagnostics.noteMissingHost();
   if (config.url === undefined) return { url: undefined, options, diagnostics };
 
+  // ioredis would prefer the parameter to the option. Those that name the place agree, unless the option is blank.
   const url = withoutParameters(
     normalizeUrl(config.url),
-    (name) => isSet(options[name]) && ![...LOCATION, ...CREDENTIALS].includes(name),
+    (name) => isSet(options[name]) && !PLACE_OPTIONS.includes(name),
   );
-  warnOfIgnored(url, options, diagnostics);
-  const login = pick(options, CREDENTIALS);
-  const hasCredentials = userInfo !== '' || CREDENTIALS.some((name) => parametersOf(url).has(name));
-  return { url, options, diagnostics, ...(hasCredentials && Object.keys(login).length > 0 && { login }) };
+  const asksForTls = /^(?:true|1)$/i.test(parametersOf(url).get('ssl') ?? '');
+  if (asksForTls && splitUrl(url).scheme !== 'rediss' && !options['tls'])
+    diagnostics.warn(
+      'The Redis connection is not encrypted, because ioredis ignores ssl=true. Use rediss://.',
+    );
+  return { url, options, diagnostics };
+}
+
+/** Follows ioredis, which also reads a bare port, and takes the path of any other scheme for a socket. */
+function placeInUrl(url: string): Place {
+  if (/^\d+$/.test(url)) return { port: url };
+  const { host, port, path } = authorityOf(url);
+  const query = parametersOf(url);
+  const isSentinel = topologyOf(url) === 'sentinel';
+  const hasSocket = path !== '' && !/^(?:(?:redis|valkey)[\w+]*:)?\/\//.test(url);
+  const database = (!hasSocket && !isSentinel && path.replace(/\/$/, '')) || query.get('db');
+  return {
+    host: [hasSocket ? `/${path}` : query.get('path'), ...host, query.get('host')],
+    port: port.some(Boolean) ? port : query.get('port'),
+    database,
+    'key prefix': query.get('keyPrefix'),
+    primary: isSentinel ? path : query.get('name'),
+  };
 }
 
 function expandTopology(config: ConnectionConfig): ConnectionConfig {
@@ -132,25 +158,6 @@ function dropBlankDatabase(url: string, options: DriverOptions, diagnostics: Con
   diagnostics.warn(
     'db is blank, so the locks are in Redis database 0, which other environments may share. Set it to a number, or omit it.',
   );
-}
-
-/** The URL decides the location: an idle Redis database does not show whether running processes lock there. */
-function warnOfIgnored(url: string, options: DriverOptions, diagnostics: ConnectionDiagnostics): void {
-  const { scheme, hosts, path } = splitUrl(url);
-  const parameters = parametersOf(url);
-  const [, host, port] = /^\[?(.*?)\]?(?::(\d+))?$/.exec(hosts) ?? [];
-  const inUrl: DriverOptions = { host, port, db: scheme && /^\/(\d+)/.exec(path)?.[1] };
-  for (const [name, value] of Object.entries(pick(options, LOCATION))) {
-    const effective = inUrl[name] || parameters.get(name);
-    if (effective && effective !== String(value))
-      diagnostics.warn(
-        `redis() ignores \`${name}\`, because the URL has another value and running instances may hold locks there. Remove the option; to move the locks, stop all instances and change the URL.`,
-      );
-  }
-  if (scheme !== 'rediss' && !options['tls'] && /^(?:true|1)$/i.test(parameters.get('ssl') ?? ''))
-    diagnostics.warn(
-      'The Redis connection is not encrypted, because ioredis ignores ssl=true. Use rediss://.',
-    );
 }
 
 function pick(options: DriverOptions, names: readonly string[]): DriverOptions {

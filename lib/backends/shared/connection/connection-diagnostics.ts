@@ -41,6 +41,11 @@ export class ConnectionDiagnostics {
     return this.suspicion?.reason;
   }
 
+  /** Whether startup will fail without connecting. */
+  get isRejected(): boolean {
+    return this.rejection !== undefined;
+  }
+
   warn(...messages: readonly string[]): void {
     for (const message of messages) this.warnings.add(message);
   }

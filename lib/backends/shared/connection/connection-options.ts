@@ -3,10 +3,11 @@ import { LockConfigurationError, show } from '../../../common/errors/errors.js';
 import { ignoredByDriver, ignoredInUrl, ignoredOptions } from './ignored-options.js';
 import { coerceBoolean, coerceInteger, isBlank, unquote } from '../../../common/input/option-values.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
-import { cleanUrl, isUrlObject, splitUrl, type UrlParts } from './connection-string.js';
+import { cleanUrl, isUrlObject, splitUrl } from './connection-string.js';
 import { checkTarget } from './check-target.js';
 import { withoutUnusableCredentials } from './credential-options.js';
 import type { DriverFactory } from './option-spellings.js';
+import { assertOnePlace, type GivenUrl, type PlaceSyntax } from './place.js';
 
 export type DriverOptions = Record<string, unknown>;
 
@@ -19,13 +20,17 @@ export interface AddressSyntax<Factory extends string = string> {
   readonly foreignSchemes: RegExp;
   /** The accepted forms that do not start with `scheme://`. */
   readonly schemeless: RegExp;
+}
+
+/** The arguments of a backend that passes a URL and options to its driver. */
+export interface DriverSyntax extends AddressSyntax<DriverFactory>, PlaceSyntax {
   /** The options that may hold the URL, by precedence. */
   readonly urlOptions: readonly string[];
   /**
-   * True if a URL option must yield to `host` or a socket path. Drivers skip the options that they do not know, so
-   * instances of earlier releases hold their locks at that endpoint.
+   * True for a URL option that release 0.13 ignores beside `host` or a socket path. Its instances lock where the other
+   * options point, so such a URL must not add a port or database to them.
    */
-  readonly yieldsToHost: (name: string, url: UrlParts) => boolean;
+  readonly mustMatchOptions: (name: string, url: string) => boolean;
 }
 
 /** The normalized arguments of a backend factory. */
@@ -44,6 +49,7 @@ const SERVER_TIMEOUT = /^(?:statement|lock|idle_in_transaction_session)_timeout$
 const NESTED_OPTIONS: ReadonlySet<string> = new Set(['ssl', 'tls', 'redisOptions']);
 /** The backends warn before they use the defaults of these options. */
 const REPORTED_IF_BLANK: ReadonlySet<string> = new Set(['db', 'max', 'connectionLimit']);
+const ENDPOINT_OPTIONS = ['path', 'socketPath', 'host'];
 const MAX_PORT = 65_535;
 
 /** False for the values that an unset environment variable produces. */
@@ -51,28 +57,20 @@ export function isSet(value: unknown): boolean {
   return value !== undefined && value !== null && value !== '';
 }
 
-/** True for the text that an unset variable leaves in place of a URL, such as `undefined` or `${DATABASE_URL}`. */
-export function isPlaceholder({ scheme, hosts }: UrlParts): boolean {
-  return scheme === '' || /\$[{(]|^undefined(?::|$)/.test(hosts);
-}
-
-/** Normalizes `(url, options)`, `(options)` and `({ url, ...options })`, and checks the address. */
-export function resolveConnection(
-  syntax: AddressSyntax<DriverFactory>,
-  target: unknown,
-  more?: object,
-): ConnectionConfig {
+/**
+ * Normalizes `(url, options)`, `(options)` and `({ url, ...options })`, and checks the address.
+ *
+ * @throws LockConfigurationError if the arguments name different places
+ */
+export function resolveConnection(syntax: DriverSyntax, target: unknown, more?: object): ConnectionConfig {
   const diagnostics = new ConnectionDiagnostics(syntax.factory, syntax.example);
   const isUrl = typeof target === 'string' || isUrlObject(target);
-  const options = coerceDriverOptions(withoutUnusableCredentials((isUrl ? more : target) ?? {}, diagnostics));
-  // The driver's own option, such as `connectionString`, overrides the argument; `url` does not.
-  if (isUrl) options['url'] = target;
-  else dropOverriddenUrls(syntax, options, diagnostics);
-  const address = syntax.urlOptions.map((name) => options[name]).find(isSet);
-  for (const name of syntax.urlOptions) delete options[name];
-  let url: string | undefined;
-  if (typeof address === 'string' || isUrlObject(address)) url = checkUrl(syntax, address, diagnostics);
-  else if (address) diagnostics.reject(`the URL is ${show(address)}, not a string`);
+  const given = coerceDriverOptions(withoutUnusableCredentials((isUrl ? more : target) ?? {}, diagnostics));
+  const urls = takeUrls(syntax, isUrl ? target : undefined, given, diagnostics);
+  const url = urls[0]?.url;
+  const options = checkEndpoint(given, diagnostics);
+  if (url !== undefined && isBlank(options['database'])) delete options['database'];
+  if (!diagnostics.isRejected) assertOnePlace(syntax, urls, options, diagnostics);
   diagnostics.warn(...ignoredByDriver(syntax.factory, options), ...ignoredInUrl(syntax.factory, url));
   if (!isUrl)
     diagnostics.warn(
@@ -83,7 +81,36 @@ export function resolveConnection(
         ' in its second argument',
       ),
     );
-  return { url, options: checkEndpoint(options, diagnostics, url !== undefined), diagnostics };
+  return { url, options, diagnostics };
+}
+
+/** Removes the URLs from the options, and returns them by precedence. The argument has the rank of `url`. */
+function takeUrls(
+  syntax: DriverSyntax,
+  argument: string | URL | undefined,
+  options: DriverOptions,
+  diagnostics: ConnectionDiagnostics,
+): GivenUrl[] {
+  const hasEndpoint = argument === undefined && ENDPOINT_OPTIONS.some((name) => options[name]);
+  const urls: GivenUrl[] = [];
+  for (const name of syntax.urlOptions) {
+    if (name === 'url' && argument !== undefined)
+      urls.push({
+        source: 'the URL',
+        url: checkUrl(syntax, argument, diagnostics),
+        areOptionsComplete: false,
+      });
+    const address = options[name];
+    delete options[name];
+    // Spaces or quotes alone are an error if nothing else names a server.
+    if (!address || (isBlank(address) && (hasEndpoint || urls.length > 0))) continue;
+    if (typeof address === 'string' || isUrlObject(address)) {
+      const url = checkUrl(syntax, address, diagnostics);
+      const areOptionsComplete = hasEndpoint && syntax.mustMatchOptions(name, url);
+      urls.push({ source: `\`${name}\``, url, areOptionsComplete });
+    } else diagnostics.reject(`the URL is ${show(address)}, not a string`);
+  }
+  return urls;
 }
 
 /** Returns the clean form of a URL, and records what is wrong with it. */
@@ -104,38 +131,31 @@ export function checkUrl(
   return url;
 }
 
-/**
- * Returns the options with a clean host and port, and records what is wrong with them.
- *
- * @param hasUrl true if a URL can stand in for an invalid option
- */
-export function checkEndpoint(
-  given: object,
-  diagnostics: ConnectionDiagnostics,
-  hasUrl = false,
-): DriverOptions {
+/** Returns the options with a clean host and port, and records what is wrong with them. */
+export function checkEndpoint(given: object, diagnostics: ConnectionDiagnostics): DriverOptions {
   const options: DriverOptions = { ...given };
-  const drop = (name: string, reason: string, isFatal = !hasUrl): void => {
+  const reject = (name: string, reason: string): void => {
     delete options[name];
-    if (isFatal) diagnostics.reject(`\`${name}\` ${reason}`);
-    else
-      diagnostics.warn(`${diagnostics.factory}() ignores \`${name}\`, which ${reason}. Check the setting.`);
+    diagnostics.reject(`\`${name}\` ${reason}`);
   };
-  for (const name of ['path', 'socketPath', 'host']) {
+  for (const name of ENDPOINT_OPTIONS) {
     const value = options[name];
     if (typeof value !== 'string' && !isUrlObject(value)) continue;
-    const text = unquote(String(value));
+    // Only a URL has brackets around an IPv6 address.
+    const text = unquote(String(value)).replace(/^\[([\da-f:.]+)\]$/i, '$1');
     options[name] = text;
     const isHostName = name === 'host' && !text.startsWith('/') && !options['path'] && !options['socketPath'];
     if (/:\/\/|:.*@/s.test(text) || (isHostName && /[@/=\s]|^[^:]*:[^:]*$/.test(text)))
-      drop(name, 'contains a URL, a port or credentials');
+      reject(name, 'contains a URL, a port or credentials');
   }
   const { port } = options;
   if (port === undefined || port === null) return options;
   const number = typeof port === 'string' ? Number.parseInt(unquote(port), 10) : Number(port);
   options['port'] = number;
-  if (Number.isNaN(number)) drop('port', `is ${show(port)}`, false);
-  else if (number < 0 || number > MAX_PORT) drop('port', `is not between 1 and ${MAX_PORT}`);
+  if (Number.isNaN(number)) {
+    delete options['port'];
+    diagnostics.warn(`${diagnostics.factory}() ignores \`port\`, which is ${show(port)}. Check the setting.`);
+  } else if (number < 0 || number > MAX_PORT) reject('port', `is not between 1 and ${MAX_PORT}`);
   return options;
 }
 
@@ -166,24 +186,6 @@ export function resolveServerList(
     if (splitUrl(url).userInfo.includes(',')) diagnostics.suspectCredentials();
   }
   return { address, diagnostics };
-}
-
-function dropOverriddenUrls(
-  syntax: AddressSyntax,
-  options: DriverOptions,
-  diagnostics: ConnectionDiagnostics,
-): void {
-  const endpoint = ['host', 'path', 'socketPath'].find((name) => options[name]);
-  if (!endpoint) return;
-  for (const name of syntax.urlOptions) {
-    const value = options[name];
-    if (!value || (typeof value !== 'string' && !isUrlObject(value))) continue;
-    if (!syntax.yieldsToHost(name, splitUrl(cleanUrl(value)))) continue;
-    delete options[name];
-    diagnostics.warn(
-      `${syntax.factory}() ignores \`${name}\` and connects to \`${endpoint}\`, where running instances may hold locks. Remove \`${name}\`.`,
-    );
-  }
 }
 
 /**

@@ -59,7 +59,9 @@ export function credentialsOf(userInfo: string): { readonly username: string; re
   return { username: decodeURIComponent(username), password: decodeURIComponent(password.join(':')) };
 }
 
+export const WITHHELD = '(not shown: it may contain an unescaped password)';
+
 /** Quotes the faulty part of an address for a message, unless it could be part of a password. */
 export function quotePart(part: string, address: string): string {
-  return mayContainSecret(address) ? '(not shown: it may contain an unescaped password)' : quote(part);
+  return mayContainSecret(address) ? WITHHELD : quote(part);
 }
