@@ -1,11 +1,13 @@
 /** Verifies a MySQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
+import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { messageOf } from '../shared/sql/sql-error.js';
 import { createDatabase, hasDatabase, missingDatabase } from './lock-database.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { namesIn, procedureName, TABLES, type MysqlNames } from './mysql-names.js';
+import { namedIn, namesIn, procedureName, TABLES, type MysqlNames } from './mysql-names.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { unqualified, changeTables, pendingChanges } from './table-changes.js';
 import { PROCEDURES } from './routines/definitions.js';
@@ -52,21 +54,27 @@ export async function checkDatabase(
     refuse(
       'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
     );
-  const current = namesIn(names.schema, names.name);
-  const isCurrent = await isComplete(connection, current, where);
+  const isCurrent = await isComplete(connection, names, where);
   // The connection's own database belongs to the application, which may be about to create it again.
   if (!isCurrent && isSchemaGiven && where !== schema && !(await hasDatabase(connection, where))) {
     if (!create || !(await createDatabase(connection, where)))
       throw await missingDatabase(connection, server, where, create);
   }
-  const wasDropped = !isCurrent && (await isDropped(connection, current, where));
-  if (!isCurrent && !create) {
-    const problem = (await hasTables(connection, names, where))
-      ? `the lock routines are missing in the database "${where}", as after a mysqldump without --routines, or the user lacks EXECUTE on them`
+  const wasDropped = !isCurrent && (await isDropped(connection, names, where));
+  if (!isCurrent) {
+    const lacksOnlyRoutines = await hasTables(connection, names, where);
+    const absence = lacksOnlyRoutines
+      ? `the lock routines are missing in the database "${where}", as after an upgrade of this library or a mysqldump without --routines, or the user lacks EXECUTE on them`
       : `the lock tables are missing in the database "${where}"`;
-    return refuse(`${problem}: ${REMEDIES.SQL_TABLES_MISSING}`, 'denied', 'SQL_TABLES_MISSING');
+    if (!create) refuse(`${absence}: ${REMEDIES.SQL_TABLES_MISSING}`, 'denied', 'SQL_TABLES_MISSING');
+    await createSchema(connection, migrationOf(names), `${where}.${names.name}`).catch((error: unknown) => {
+      if (!lacksOnlyRoutines || refusalOf(error) !== 'permission') throw error;
+      const command = migrationCommand({ kind: 'mysql', nameOf: (part) => namedIn(names, part) });
+      refuse(
+        `${absence}, and the user is not allowed to create them (${messageOf(error)}): have an administrator run the output of ${command}, and grant EXECUTE on the new routines`,
+      );
+    });
   }
-  if (!isCurrent) await createSchema(connection, migrationOf(current), `${where}.${names.name}`);
   const due = await pendingChanges(connection, names, where);
   const problem = `its tables are from an older release and lack a column: ${due.join('; ')}`;
   if (due.length > 0 && !create) refuse(problem);

@@ -1,5 +1,6 @@
 /** Verifies a PostgreSQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
+import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { originalUnusable, worksOnOriginal } from '../shared/sql/moved-routines.js';
 import { messageOf } from '../shared/sql/sql-error.js';
@@ -65,18 +66,21 @@ export async function checkDatabase(
     refuse(
       `its default_transaction_isolation is ${state.isolation}, so a blocked statement would not see the preceding commit: set it to "read committed" for this user (ALTER ROLE … SET) or in the connection options`,
     );
+  const absence = state.hasTables
+    ? `the lock routines are missing in the schema "${names.schema}", as after an upgrade of this library`
+    : `the lock tables are missing in the schema "${names.schema}"`;
   if (!state.complete && !create)
-    refuse(
-      `the lock ${state.hasTables ? 'routines' : 'tables'} are missing in the schema "${names.schema}": ${REMEDIES.SQL_TABLES_MISSING}`,
-      'denied',
-      'SQL_TABLES_MISSING',
-    );
+    refuse(`${absence}: ${REMEDIES.SQL_TABLES_MISSING}`, 'denied', 'SQL_TABLES_MISSING');
   const isNeeded = state.due.some(isColumn);
   try {
     if (!state.complete) await createSchema(connection, names);
     else if (create && state.due.some(({ isOurs }) => isOurs))
       await upgradeTables(connection, names, isNeeded);
   } catch (error) {
+    if (state.hasTables && !state.complete && refusalOf(error) === 'permission')
+      refuse(
+        `${absence}, and the user is not allowed to create them (${messageOf(error)}): have the owner of the tables run the output of ${commandFor(names)}`,
+      );
     if (!isBusy(error)) throw error;
     refuse(`its tables must be altered for this release, but ${messageOf(error)}`, 'unknown');
   }
@@ -134,6 +138,10 @@ export async function retryChanges(
 ): Promise<readonly TableChange[]> {
   await upgradeTables(connection, names, false);
   return (await readState(connection, names)).due;
+}
+
+function commandFor(names: PostgresNames): string {
+  return migrationCommand({ kind: 'postgres', nameOf: (part) => namedIn(names, part) });
 }
 
 function isColumn({ purpose }: TableChange): boolean {

@@ -181,6 +181,25 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
     return (password) => trial.server.urlOf(`${APP}:${password}`);
   }
 
+  it.each([
+    [false, /after an upgrade of this library .*: run the migration, or start once with `create: true`/],
+    [true, /have an administrator run the output of `npx nestjs-interlock sql mysql --name old_true`/],
+  ])(
+    'refuses outdated routines that it may not replace with create: %s, until the migration',
+    async (create, remedy) => {
+      const name = `old_${create}`;
+      const url = (await createApp())('old');
+      for (const sql of migrationStatements({ name }))
+        await trial.server.query(sql.replaceAll('_v11`', '_v10`'));
+
+      const message = await refusal(mysql(url, { name, create }));
+      expect(message).toContain('the lock routines are missing in the database');
+      expect(message).toMatch(remedy);
+      for (const sql of migrationStatements({ name })) await trial.server.query(sql);
+      await granted((await trial.connect(mysql(url, { name, create }))).backend, trial.claim());
+    },
+  );
+
   it('creates a missing schema, also concurrently and after it was dropped', async () => {
     const backend = (create = true): LockBackend => mysql(trial.server.url, { schema: SCHEMA, create });
     const locks = new Locks(backend(), { ttl: 300, callTimeout: '5s' });

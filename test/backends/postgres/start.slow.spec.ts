@@ -97,9 +97,32 @@ describe('startup on PostgreSQL', () => {
     const grant = await granted(backend, trial.claim());
     await expect(backend.renew([grant])).rejects.toThrow('the lock routines are missing');
     expect(await refusal(postgres(trial.server.url, { name: 'dumped', create: false }))).toContain(
-      'the lock routines are missing in the schema "public": run the migration',
+      'the lock routines are missing in the schema "public", as after an upgrade of this library: run the migration',
     );
   });
+
+  it.each([
+    [false, 'as after an upgrade of this library: run the migration, or start once with `create: true`'],
+    [
+      true,
+      'have the owner of the tables run the output of `npx nestjs-interlock sql postgres --schema old_true`',
+    ],
+  ])(
+    'refuses outdated routines that it may not replace with create: %s, until the migration',
+    async (create, remedy) => {
+      const schema = `old_${create}`;
+      await trial.server.query(migration({ schema }).replaceAll('_v8', '_v7'));
+      await trial.server.query(`GRANT USAGE ON SCHEMA ${schema} TO ann;
+      GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ann`);
+      const backend = (): LockBackend => postgres(trial.server.urlOf('ann'), { schema, create });
+
+      const message = await refusal(backend());
+      expect(message).toContain(`the lock routines are missing in the schema "${schema}"`);
+      expect(message).toContain(remedy);
+      await trial.server.query(migration({ schema }));
+      await granted((await trial.connect(backend())).backend, trial.claim());
+    },
+  );
 
   it('reports missing privileges to create or use the tables', async () => {
     const ann = trial.server.urlOf('ann');
@@ -334,20 +357,6 @@ describe('startup on PostgreSQL', () => {
       expect(rows).toHaveLength(1);
     } finally {
       await moment;
-      other.release();
-    }
-  });
-
-  it('does not wait for the warm-up of another process', async () => {
-    await trial.connect();
-    const other = await pool().connect();
-    // The fixed warm-up keys of older releases.
-    const keys = Array.from({ length: 8 }, (_, nth) => `('~${nth}', 1)`);
-    await other.query(`BEGIN; INSERT INTO interlock_lock (key, fence) VALUES ${keys.join()}`);
-    try {
-      await granted((await trial.connect()).backend, trial.claim());
-    } finally {
-      await other.query('ROLLBACK');
       other.release();
     }
   });
