@@ -1,4 +1,4 @@
-/** Calls the lock procedures of the version in use. */
+/** Calls the lock procedures. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
@@ -29,7 +29,7 @@ export class ProcedureCaller {
     private readonly server: string,
   ) {}
 
-  /** Follows a schema check, which may have chosen another version or recreated a procedure. */
+  /** Follows a schema check, which may have qualified the names or recreated a procedure. */
   use(names: MysqlNames): void {
     this.names = names;
     this.statements = {};

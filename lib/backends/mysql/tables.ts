@@ -11,8 +11,8 @@ const TEXT = (length: number): string => `VARCHAR(${length}) CHARACTER SET ascii
 export interface Table {
   readonly name: string;
   /**
-   * Column types by name. New columns need a default that suits older releases; existing ones are never changed or
-   * dropped.
+   * Column types by name. A new column needs a default that suits the stored rows and those that the previous release
+   * writes. Existing columns are never changed or dropped.
    */
   readonly columns: Readonly<Record<string, string>>;
   readonly keys?: readonly string[];

@@ -3,8 +3,8 @@
  *
  * A guard holds FOR KEY SHARE on its lease's row. That admits ordinary updates, such as renewals and new waiters, and
  * excludes only FOR UPDATE, DELETE and a change of the key. The usual releases therefore begin with FOR UPDATE, and a
- * trigger covers every other change of owner, including those of older releases. Guards of older releases, and those on
- * a table without the trigger, hold FOR SHARE, which excludes every update.
+ * trigger covers every other change of owner. A table from an older release lacks the trigger until it is upgraded. A
+ * guard on such a table holds FOR SHARE, which excludes every update.
  */
 import { latest } from '../../storage/sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';

@@ -5,10 +5,10 @@
 import { scripts as queueScripts } from '../../storage/sql/schema/queues/postgres/scripts.generated.js';
 import { QUEUE_TABLES } from '../../storage/sql/schema/queues/definitions.js';
 import { SCHEDULES } from '../../storage/sql/schema/schedules.js';
-import { storedVersionPattern, TABLES, type PostgresNames } from './postgres-names.js';
+import { storedVersionPattern, TABLES, VERSION, type PostgresNames } from './postgres-names.js';
 import { scripts as lockScripts } from './routines/scripts.generated.js';
 
-/** Only older releases have installed these. */
+/** A schema that an older release created may still have these, because functions are never dropped. */
 const FORMER_FUNCTIONS = [
   'commit_and_notify',
   'contend',
@@ -56,7 +56,7 @@ function referencePattern({ name }: Namespace): string {
   return `'"([^"]+)"[.]"${name}_(${OBJECTS.join('|')})"'`;
 }
 
-/** Covers all features and versions, because triggers and older releases still call older functions. */
+/** Covers all features and versions, because a trigger keeps calling the version of the function that it was created with. */
 function selectMoved(names: Namespace): string {
   const { schema, name } = names;
   const foreignText = `replace(prosrc, '"${schema}"."${name}_', '')`;
@@ -67,7 +67,7 @@ function selectMoved(names: Namespace): string {
 
 /** An SQL expression for an {@link Origin} as JSON; NULL if all functions name their own schema. */
 export function originOf(names: PostgresNames): string {
-  const sweep = `'${names.name}_sweep_v${names.version}'`;
+  const sweep = `'${names.name}_sweep_v${VERSION}'`;
   // A lookup by qualified name would fail in a schema that the user may not use.
   const isReachable = `EXISTS (SELECT FROM pg_namespace AS n
       JOIN pg_class AS c ON c.relnamespace = n.oid AND c.relname = '${names.name}_lock'

@@ -1,4 +1,4 @@
-/** Counters that the server computes, beside the compare-and-set of earlier releases. */
+/** Counters that the server computes, beside the compare-and-set that the other backends use. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { MongoClient } from 'mongodb';

@@ -154,7 +154,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     ['the release of a shared lease', { mode: 'shared' }, (lease: Lease) => lease.release()],
     ['an eviction', {}, (lease: Lease) => locks.forceRelease(lease.key)],
     [
-      'a statement that had to wait for another guard, as those of older releases do',
+      'a statement that had to wait for another guard',
       {},
       async (lease: Lease) => {
         using other = await snapshot();

@@ -170,7 +170,7 @@ describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) =>
   });
 
   it.each(['exclusive', 'shared'] as const)(
-    'let an earlier waiter leave, also under the row lock of an older release: %s',
+    'let an earlier waiter leave, also under the row lock of a guard without the trigger: %s',
     async (mode) => {
       const backend = await start();
       const grant = await granted(backend, trial.claim({ mode }));

@@ -18,7 +18,7 @@ const RENEW_OUTCOMES = new Map<string, RenewOutcome>([
 export const POLL_MS = 300;
 export const MAX_POLL_MS = 900;
 export const STANDBY_POLL_MS = 2_400;
-/** The scripts of every release take a later expiry for a clock that was set back. */
+/** The scripts take a later expiry for a clock that was set back. */
 const MAX_HEARTBEAT_TTL_MS = 3_000;
 /** Tolerates two late or lost heartbeats out of three. */
 const HEARTBEATS_PER_TTL = 10 / 3;

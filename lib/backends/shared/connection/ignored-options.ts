@@ -1,6 +1,6 @@
 /**
- * Words the warnings about options that have no effect. Refusing one would stop an application that starts today, and
- * applying one could move its locks away from those of running instances. Values are never printed.
+ * Words the warnings about options that have no effect. Refusing one would stop an application that the previous release
+ * starts, and applying one could move its locks away from those of running instances. Values are never printed.
  */
 import { parametersOf } from './connection-string.js';
 import { moduleRemedyFor, remedyFor, type DriverFactory } from './option-spellings.js';

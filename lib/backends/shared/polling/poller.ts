@@ -6,7 +6,7 @@ import { setImmediate } from '../../../common/async/native-scheduling.js';
 import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from './wakeup-source.js';
 
-/** The reply of the older MySQL procedures must fit into 4,096 characters. Further waiters go in the next poll. */
+/** On MySQL, the reply must fit into 65,536 characters, fencing tokens included. Further waiters go in the next poll. */
 const MAX_ENTRIES = 1_000;
 /** Queues due within this time join the current poll. */
 const SOON_MS = 2;
@@ -155,7 +155,7 @@ export class Poller implements PollerState, WakeupListener {
     if (this.closed) return;
 
     const isAnyAvailable = positions.includes(String(SHOULD_RETRY));
-    // The releaser sent no wake-up: it was a shared holder, runs another release, or lacks the privilege.
+    // The releaser sent no wake-up: it was a shared holder, has a supplied pool, or lacks the privilege.
     if (isAnyAvailable && !followsWakeup) this.wasWoken = false;
     updateQueues(due, positions, this.server.clock.now());
     this.armForNext();

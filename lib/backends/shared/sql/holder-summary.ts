@@ -3,8 +3,8 @@
  * Holders may have expired since the count, but every new one is added, so the summary never undercounts: it is safe
  * for admitting a claim, and is trusted briefly for refusing one.
  *
- * It is stored in the unused `owner` column and starts with this prefix and a space, as no owner does. Release 0.1.0
- * clears it on a grant, which forces a recount.
+ * It is stored in the unused `owner` column and starts with this prefix and a space, as no owner does. A row without
+ * a summary, such as one that release 0.1.0 has stored, is recounted.
  */
 export const SUMMARY_PREFIX = '+';
 

@@ -48,7 +48,7 @@ export interface SqlSession {
    */
   renewGuarded?(claim: Claim, waitS: number): Promise<string>;
   /** Undefined while the database lacks the routine. */
-  readonly contendedBatch?: ContendedBatch | undefined;
+  readonly contendedBatch: ContendedBatch | undefined;
   /** The maximum number of entries of {@link executeKeyBatch}; 1 while the database lacks the routine. */
   readonly keyBatchSize: number;
   /**
