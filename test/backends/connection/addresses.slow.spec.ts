@@ -60,16 +60,23 @@ describe('a pasted address', () => {
     expect(output).toContain('cannot be reached');
   });
 
-  it.each<Row<[object]>>([
-    ...DRIVERS.flatMap((name): Row<[object]>[] => [
+  it.each(
+    DRIVERS.flatMap((name): Row<[object]>[] => [
       [name, `${name}://DB.invalid:7001/1`, { host: 'db.INVALID', port: '7001' }],
       [name, `${name}://db.invalid/1`, { port: 7001 }],
       [name, `${name}://${HOST}/1`, { host: '', port: undefined, url: '' }],
       [name, { connectionString: `${name}://${HOST}`, host: 'db.invalid', port: 7001 }, {}],
     ]),
-  ])('leads %s(%j, %j) to the one server that they name', async (call, target, options) => {
+  )('leads %s(%j, %j) to the one server that they name', async (call, target, options) => {
     const { targets } = await attempt(call, target, options);
     expect(targets.map((address) => address.toLowerCase())).toEqual([HOST]);
+  });
+
+  it.each<Row<[string]>>([
+    ['postgres', 'postgres://app@/shop?host=/run/postgresql', '/run/postgresql/.s.PGSQL.5432'],
+    ['mysql', 'mysql://app@localhost/shop?socketPath=/run/mysqld/mysqld.sock', '/run/mysqld/mysqld.sock'],
+  ])('leads %s(%j) to its socket', async (call, url, socket) => {
+    expect([...(await attempt(call, url)).targets]).toEqual([socket]);
   });
 
   it.each(DRIVERS)('leads %s() to an IPv6 address that `host` repeats with its brackets', async (call) => {

@@ -75,10 +75,13 @@ export function refuseConflict(factory: string, part: Part, one: string, other: 
 /** Returns the decoded hosts and the ports of a URL, and its path without the leading slash. */
 export function authorityOf(url: string): { host: string[]; port: unknown[]; path: string } {
   const { hosts, path } = splitUrl(url);
-  const servers = hosts.split(',').map((server) => /^(.*?)(?::([^:\]]*))?$/s.exec(server) ?? []);
+  const servers = hosts
+    .split(',')
+    .sort()
+    .map((server) => /^(.*?)(?::([^:\]]*))?$/s.exec(server) ?? []);
   return {
-    host: servers.map(([, host = '']) => unescape(host)).sort(),
-    port: servers.map(([, , port]) => port).sort(),
+    host: servers.map(([, host = '']) => unescape(host)),
+    port: servers.map(([, , port]) => port),
     path: unescape(path.slice(1)),
   };
 }
