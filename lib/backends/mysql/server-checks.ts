@@ -3,7 +3,6 @@ import { BackendError } from '../../spi/backend-error.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { createDatabase, hasDatabase, missingDatabase } from './lock-database.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
@@ -93,6 +92,47 @@ async function isStatementLogged(connection: Queryable): Promise<boolean> {
   const sql = `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format')`;
   const values = new Map(await rowsOf<[string, string]>(connection, sql));
   return values.get('log_bin') === 'ON' && values.get('binlog_format') === 'STATEMENT';
+}
+
+/** A user sees only the databases on which it has a privilege. */
+async function hasDatabase(connection: Queryable, schema: string): Promise<boolean> {
+  const sql = 'SELECT 1 FROM information_schema.schemata WHERE schema_name = ?';
+  return (await rowsOf(connection, sql, [schema])).length > 0;
+}
+
+/** Safe to run concurrently. Returns false if the user lacks the privilege. */
+async function createDatabase(connection: Queryable, schema: string): Promise<boolean> {
+  try {
+    await connection.query({ sql: creationOf(schema) });
+    return true;
+  } catch (error) {
+    if (refusalOf(error) === 'permission') return false;
+    throw error;
+  }
+}
+
+/** Returns the error for a database that startup may not create, with the statements for an administrator. */
+async function missingDatabase(
+  connection: Queryable,
+  server: string,
+  schema: string,
+  create: boolean,
+): Promise<BackendError> {
+  const [[user = ''] = []] = await rowsOf<string[]>(connection, 'SELECT CURRENT_USER()');
+  const account = user.replace(/^(.*)@(.*)$/s, "'$1'@'$2'");
+  const privileges = `SELECT, INSERT, UPDATE, DELETE, EXECUTE${create ? ', CREATE, CREATE ROUTINE, REFERENCES' : ''}`;
+  const statements = `${creationOf(schema)}; GRANT ${privileges} ON \`${schema}\`.* TO ${account};`;
+  const nextStep = create ? '' : ' Then run the migration.';
+  return new BackendError(
+    `${server} cannot be used: the lock tables are missing, because the database "${schema}" does not exist or the user lacks the privileges for it. Have an administrator run: ${statements}${nextStep}`,
+    'denied',
+    { code: 'SQL_TABLES_MISSING', serverMessage: account },
+  );
+}
+
+/** The name has been validated, so it needs no escaping. */
+function creationOf(schema: string): string {
+  return `CREATE DATABASE IF NOT EXISTS \`${schema}\``;
 }
 
 /** Checks both tables and procedures, since either can be dropped without the other. */

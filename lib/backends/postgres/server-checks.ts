@@ -1,8 +1,8 @@
 /** Verifies a PostgreSQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
+import { ROUTINES_MOVED } from '../../spi/moved-routines.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
-import { originalUnusable, worksOnOriginal } from '../shared/sql/moved-routines.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { createPrivately } from './api-roles.js';
 import { migrationOf, migrationLock } from './migration.js';
@@ -125,10 +125,19 @@ export async function checkMovedFunctions(
     });
   const { origin } = await readState(connection, names);
   if (!origin) return undefined;
-  const link = { kind: 'postgres', nameOf: (part: string) => namedIn(names, part) } as const;
   const finding = `routines in the schema "${names.schema}" refer to the schema "${origin.schema}"`;
-  if (origin.breaksLocks) throw originalUnusable({ server, link, finding });
-  return worksOnOriginal({ server, link, finding });
+  const remedy = `Run the output of ${commandFor(names)} as the owner of the routines, and restart.`;
+  if (origin.breaksLocks)
+    throw new BackendError(
+      `${server} cannot be used: ${finding}, as after a copy or a rename, and the original is missing or denied to this user. ${remedy}`,
+      'denied',
+      { code: ROUTINES_MOVED },
+    );
+  return new BackendError(
+    `On ${server}, ${finding}, as after a copy. They therefore work on the locks, messages and jobs of the original. ${remedy}`,
+    'denied',
+    { code: ROUTINES_MOVED },
+  );
 }
 
 /** Makes another attempt at the changes that startup skipped, and returns those that remain. */
