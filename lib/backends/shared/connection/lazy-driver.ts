@@ -5,18 +5,12 @@ import { BackendError } from '../../../spi/backend-error.js';
  * Imports an optional driver on first use, once per process: Jest rejects a dynamic import between tests.
  *
  * @param load contains a literal `import()`, which bundlers can resolve
- * @param alternative a sentence with another remedy for a missing package
  */
-export function lazyDriver<T>(
-  entryPoint: string,
-  name: string,
-  load: () => Promise<T>,
-  alternative?: string,
-): Lazy<T> {
+export function lazyDriver<T>(entryPoint: string, name: string, load: () => Promise<T>): Lazy<T> {
   return new Lazy(() =>
     load().catch((cause: unknown) => {
       const problem = isMissingPackage(name, cause)
-        ? `needs the package ${name}: install it with \`npm install ${name}\`.${alternative ? ` ${alternative}` : ''}`
+        ? `needs the package ${name}: install it with \`npm install ${name}\`.`
         : `could not load the package ${name}: ${String(cause)}`;
       throw new BackendError(`nestjs-interlock/${entryPoint} ${problem}`, 'denied', { cause });
     }),
@@ -24,6 +18,6 @@ export function lazyDriver<T>(
 }
 
 /** Whether an import failed because the package itself is not installed. */
-export function isMissingPackage(name: string, cause: unknown): boolean {
+function isMissingPackage(name: string, cause: unknown): boolean {
   return new RegExp(`(?:find|resolve) (?:package |module )?['"]${name}['"/]`).test(String(cause));
 }
