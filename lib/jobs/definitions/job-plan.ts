@@ -12,11 +12,11 @@ export interface PlanSchedule {
   readonly timeZone?: string;
   /** The declaring instance's time zone, if `timeZone` is not set. */
   readonly systemZone?: string;
-  /** When it came into force. Older releases do not write this. */
+  /** When it came into force. A plan of 0.1b lacks it. */
   readonly sinceMs?: number;
   /** Whether its ticks are claimed with a lock, and all instances follow it. */
   readonly isOncePerTick?: true;
-  /** Since when its instances account for every tick, whatever their decorator. Older releases do not write this. */
+  /** Since when its instances account for every tick, whatever their decorator. A plan of 0.1 lacks it. */
   readonly auditedSinceMs?: number;
   /** Whether it belongs to a stored job, whose interval counts from `sinceMs`. */
   readonly isStored?: true;
@@ -25,7 +25,7 @@ export interface PlanSchedule {
 export interface RetryPolicy {
   readonly times: number;
   readonly backoffMs: number;
-  /** Set if the delay grows. Releases up to 0.3 preserve it, but always wait for `backoffMs`. */
+  /** Set if the delay grows. */
   readonly maxBackoffMs?: number;
 }
 
@@ -49,7 +49,7 @@ export interface JobPlan extends PlanSchedule {
   readonly rescheduledBy?: string;
   /** Whether it was added with `register`. */
   readonly isRegistered?: true;
-  /** Those of the instance that started last. Not written for stored jobs, or by older releases. */
+  /** Those of the instance that started last. Absent from a stored job, and from a plan of 0.2 or earlier. */
   readonly rules?: JobRules;
 }
 
@@ -113,7 +113,7 @@ export function previousOf({
   return [...previous, schedule].slice(-MAX_PREVIOUS);
 }
 
-/** A plan of an older release has no `systemZone`, and matches any. */
+/** A stored plan without a `systemZone` matches any. */
 export function isSameSchedule(a: PlanSchedule, b: PlanSchedule): boolean {
   const isSameSystem = (a.systemZone ?? b.systemZone) === (b.systemZone ?? a.systemZone);
   return a.pattern === b.pattern && a.timeZone === b.timeZone && isSameSystem;

@@ -167,7 +167,7 @@ export class JobLogClient {
     return cached.state;
   }
 
-  /** Deletes a job's history by compacting its logs to an empty base, which every release follows. */
+  /** Deletes a job's history by compacting its logs to an empty base, which every reader follows. */
   async clear(job: string): Promise<void> {
     await this.readOutput(job);
     for (const cached of [this.outputOf(job), this.jobLogOf(job)]) {
@@ -191,8 +191,9 @@ export class JobLogClient {
     }
   }
 
-  async markLog(log: string, type: 'used' | 'unused'): Promise<void> {
-    const append = { ...appendOf(logIn(this.jobs, log, JobState), { type }), reducer: reducerOf(JobState) };
+  async markUnused(log: string): Promise<void> {
+    const job = logIn(this.jobs, log, JobState);
+    const append = { ...appendOf(job, { type: 'unused' }), reducer: reducerOf(JobState) };
     await this.exchange('record which jobs are in use', append, []);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Carries a catch-up over a pause. A `resume` entry discards all due runs, in older releases too, so the pending
- * catch-up runs are requested again after it.
+ * Carries a catch-up over a pause. A `resume` entry discards all due runs, and stored logs fix that rule, so the
+ * pending catch-up runs are requested again after it.
  */
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import type { JobHandle } from './job-handle.js';

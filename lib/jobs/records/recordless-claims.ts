@@ -6,7 +6,7 @@ const BACKENDS: ReadonlySet<string> = new Set(['zookeeper', 'etcd']);
 
 /**
  * Marks the claims of instances that record their runs, because a claim can outlast its instance's heartbeats. The
- * owner ID becomes `identity~r~nonce-counter`, from which every release reads the same identity.
+ * owner ID becomes `identity~r~nonce-counter`, from which `identityOf` still reads the same identity.
  */
 const MARKER = '~r';
 

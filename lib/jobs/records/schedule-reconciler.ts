@@ -114,7 +114,7 @@ export class ScheduleReconciler {
       const { timeZone: _zone, systemZone: _system, ...rest } = job.plan;
       return { ...rest, ...schedule, rescheduledBy: by, sinceMs: rescheduledMs };
     }
-    // the plan of an older release is written again, to mark the start of its audit
+    // a plan of 0.1 has no `auditedSinceMs`, so it is written again to mark the start of its audit
     if (stored && isSamePlan(stored, job.plan))
       return hasTicks(stored) && !isAudited(stored) ? job.plan : undefined;
     // like an override, its reset applies from the time of the call, on whichever instance sees it first

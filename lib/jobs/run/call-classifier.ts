@@ -38,13 +38,8 @@ export class CallClassifier {
 
   /** For `@LeaderOnly`, `@Locked` and `@Sharded`. */
   ofGuard(call: ScheduledCall): Handler | Tick | Direct | Inner | Untracked {
-    if (isRequest(call.site, call.property)) return { kind: 'handler', call, job: this.registry.jobOf(call) };
-    return this.ofScheduled(call);
-  }
-
-  /** The same, for a call that is not treated as a request. */
-  ofScheduled(call: ScheduledCall): Tick | Direct | Inner | Untracked {
     const job = this.registry.jobOf(call);
+    if (isRequest(call.site, call.property)) return { kind: 'handler', call, job };
     const scope = job && scopeOf(job.name);
     const ownsTick = call.schedule.kind === 'cron' && scope?.order.cause === 'cron';
     if (scope) return { kind: 'inner', call, scope, ownsTick };

@@ -17,7 +17,7 @@ export function inputOf({ handler, data = '' }: StoredDefinition): string {
 /**
  * Returns the latest run if it has done, or is doing, what the job asks for.
  *
- * @param isNewInput decides about a run of 0.2, which stores no input
+ * @param isNewInput decides about a run that 0.2 has stored, which has no input
  */
 export function fulfillingRun(
   { data: { runs } }: JobState,
@@ -36,7 +36,7 @@ export function fulfillingRun(
 
 /**
  * Returns the time to store for the tick. It also names the run, so it moves by a millisecond for each earlier run at
- * that time. Any other way to tell them apart would make 0.2 discard the run as a duplicate.
+ * that time. With the same id, the history would discard the run as a duplicate.
  */
 export function unusedTickMs(job: string, { data: { runs, orders } }: JobState, atMs: number): number {
   const used = new Set([...runs, ...orders].map(({ id }) => firstAttemptId(id)));
@@ -51,7 +51,7 @@ export function isReplacedRun(
   run: StoredRun,
   marked: readonly string[],
 ): boolean {
-  // 0.2 marks no runs when it replaces a job
+  // a row that 0.2 has replaced has no marks, so the times decide
   const atMs = plan && oneOffTimeOf(plan);
   const isEarlier = atMs !== undefined && run.tickMs !== atMs && run.beganMs < (plan?.sinceMs ?? 0);
   return isEarlier || marked.includes(run.id);

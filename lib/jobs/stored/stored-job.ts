@@ -212,8 +212,8 @@ export class StoredJob {
   }
 
   /**
-   * Drops the pending retries of replaced runs. `apply` does so after every change. An instance of 0.2 does not, so call
-   * it before starting a run too.
+   * Drops the pending retries of replaced runs. `apply` does so after every change. A row that 0.2 has written may
+   * still have some, so call it before starting a run too.
    */
   dropReplacedRetries(nowMs: number): void {
     this.dropOrders(replacedRetries(this.history, this.fields.replacedRuns ?? []), nowMs);
@@ -359,7 +359,7 @@ export class StoredJob {
   }
 }
 
-/** A one-off job waits for an earlier run instead of being skipped. It is stored so, for the instances of 0.2. */
+/** A one-off job waits for an earlier run instead of being skipped. Its row keeps the option as `declaredOverlap`. */
 function withStoredOverlap(definition: RowDefinition): RowDefinition {
   const isChanged = definition.overlap === 'skip' && isOneOff(definition.schedule);
   return isChanged ? { ...definition, overlap: 'queue', declaredOverlap: 'skip' } : definition;

@@ -4,7 +4,6 @@ import { settledWithin } from '../../common/time/timeouts.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import type { HandlerMethod, JobContext } from '../job-handler.decorator.js';
 import { hasNextAttempt } from '../records/dropped-retries.js';
-import { HEARTBEAT_MS } from '../records/membership.js';
 import { storedEndingOf, type RunAlert, type RunEnding, type RunSink } from '../records/run-journal.js';
 import type { StoredRun } from '../records/state/job-data.js';
 import { reasonOf } from '../records/state/run-reasons.js';
@@ -98,8 +97,7 @@ export class StoredRuns {
   /** Aborts the run by the local clock, before other instances can take it for crashed. */
   private watchLease(run: LocalRun): void {
     const { context, membership } = this.host;
-    // a heartbeat shortens the lease if an older release has joined
-    const leftMs = Math.min(membership.leaseLeftMs, HEARTBEAT_MS);
+    const leftMs = membership.leaseLeftMs;
     if (leftMs > 0)
       run.leaseTimer = context.clock.setTimer(() => this.watchLease(run), Math.ceil(leftMs), true);
     else

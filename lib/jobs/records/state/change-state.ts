@@ -15,7 +15,7 @@ interface ChangeData {
   readonly hasStoredJobs?: true;
 }
 
-/** Lets a heartbeat read one log instead of one per job. It is only a hint, because older releases do not write it. */
+/** Lets a heartbeat read one log instead of one per job. It is only a hint, because its write can fail on its own. */
 export class ChangeState {
   private data: ChangeData;
 

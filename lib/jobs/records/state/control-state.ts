@@ -21,7 +21,7 @@ interface ControlData {
   readonly removedMs: number;
 }
 
-/** Runtime changes to a job. They have their own log, because an older release would drop them when it compacts. */
+/** Runtime changes to a job. They are stored in a log of their own, `~~control:JOB`. */
 export class ControlState {
   data: ControlData;
 

@@ -13,7 +13,7 @@ export interface StoredRun extends RunRequest, MissedRange {
   /** Undefined until its end, or the death of its instance, is recorded. */
   readonly outcome?: Exclude<JobOutcome, 'running'>;
   readonly error?: string;
-  /** Read it with `reasonOf`, because older releases store none. */
+  /** Read it with `reasonOf`, because a run of 0.2 or earlier has none. */
   readonly reason?: JobReason;
   /** Whether it was reported as timed out before it ended. */
   readonly isOverrun?: true;
@@ -24,7 +24,7 @@ export interface StoredRun extends RunRequest, MissedRange {
   readonly foundBy?: string;
   /** The successful run that made up for this one. */
   readonly resolvedBy?: string;
-  /** The pending run that has taken its place. Releases up to 0.4 lose this when they compact the log. */
+  /** The pending run that has taken its place. A snapshot of 0.4 or earlier lacks it. */
   readonly supersededBy?: string;
   readonly shards?: StoredShards;
   readonly result?: unknown;

@@ -34,11 +34,11 @@ export type JobEntry =
       readonly replica: string;
       readonly outcome: JobOutcome;
       readonly error?: string;
-      /** The code of `error`. Releases up to 0.2 ignore it, here and in other entries. */
+      /** The code of `error`. The entries of 0.2 and earlier have none. */
       readonly reason?: JobReason;
       /** As in `late`. */
       readonly missedSinceMs?: number;
-      /** What the handler returned. Older releases ignore it. */
+      /** What the handler returned. */
       readonly result?: unknown;
       /** The delay until the next attempt. */
       readonly retryInMs?: number;
@@ -58,11 +58,11 @@ export type JobEntry =
       readonly result?: unknown;
       readonly beganMs: number;
       readonly endedMs: number;
-      /** As in `begin`. Older releases ignore it. */
+      /** As in `begin`. */
       readonly shards?: StoredShards;
       readonly retryInMs?: number;
     }
-  /** The run has been reported as timed out, and is still in progress. Releases up to 0.2 ignore this. */
+  /** The run has been reported as timed out, and is still in progress. */
   | { readonly type: 'overrun'; readonly id: string }
   /** The run's instance stopped sending heartbeats. */
   | { readonly type: 'died'; readonly id: string; readonly by: string; readonly retryInMs?: number }
@@ -80,13 +80,13 @@ export type JobEntry =
       readonly latestMs: number;
       /** Whether `lost` is a lower bound. */
       readonly isPartial?: true;
-      /** Whether other ticks lie between the lost ones. Releases up to 0.4 ignore this. */
+      /** Whether other ticks lie between the lost ones. */
       readonly hasGaps?: true;
       /** The latest of the ticks that an instance without records has run. */
       readonly unrecordedMs?: number;
       readonly by: string;
     }
-  /** The leader starts no tick after `afterMs`, so its successor may. Releases up to 0.3 ignore this. */
+  /** The leader starts no tick after `afterMs`, so its successor may. */
   | { readonly type: 'handoff'; readonly afterMs: number }
   /** The unaudited range with this end has been checked. */
   | { readonly type: 'audited'; readonly untilMs: number; readonly by: string }

@@ -27,10 +27,10 @@ export const DOUBLE_CLICK_MS = 1_000;
  * A run is pending (in `orders`), running (in `runs`, without an outcome) or finished (with a `JobOutcome`). A late
  * start can replace `missed` and `skipped`, and a late end can replace `died`.
  *
- * Older releases apply and compact the same log, and must reach the same state. The rules that decide which runs and
- * orders exist, and how `accountedMs` moves, must therefore never change. A compaction by an older release keeps the
- * unknown fields of a plan, an order and the snapshot, but can lose any other addition. Such a loss must neither repeat
- * a run nor hide a missed one.
+ * A log that any release has stored must give the same state, and in a rolling deployment the previous release applies
+ * and compacts the same log. The rules that decide which runs and orders exist, and how `accountedMs` moves, must
+ * therefore never change. A compaction by the previous release keeps the unknown fields of a plan, an order and the
+ * snapshot, but can lose any other addition. Such a loss must neither repeat a run nor hide a missed one.
  */
 export class JobState {
   private readonly state: JobData;
@@ -456,7 +456,7 @@ function detailsOf({ error, reason, missedTicks, missedSinceMs, result }: RunDet
 
 /**
  * Whether the runs that were due during a pause still start after it. They do for a stored one-off job, which has no
- * later tick. Older releases need not share this rule, because a stored job's row is not replayed from a log.
+ * later tick. This rule may differ between releases, because a stored job's row is not replayed from a log.
  */
 export function keepsOverdueRuns(plan: JobPlan | undefined): boolean {
   return plan?.isStored === true && isOneOff(plan);

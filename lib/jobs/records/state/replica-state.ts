@@ -24,7 +24,7 @@ interface Replica {
   readonly seenMs: number;
   /** An index into `sets`, so that instances with the same jobs share one list. */
   readonly set: number;
-  /** The time of its first heartbeat. An older release drops this and `version`. */
+  /** The time of its first heartbeat. */
   readonly sinceMs?: number;
   readonly version?: string;
 }

@@ -1,4 +1,4 @@
-/** Builds and reads the ids of runs and instances. Older releases compute the same ones. */
+/** Builds and reads the ids of runs and instances. They are stored, so their form must not change. */
 import type { JobCause, RunRequest } from '../../definitions/run-request.js';
 import { dateOf } from './run-reasons.js';
 

@@ -56,7 +56,7 @@ export interface Explanation {
   readonly error: string;
 }
 
-/** Older releases compare some of these sentences, so they must not change. */
+/** `LEGACY_SENTENCES` recognizes the runs of 0.2 and earlier by some of these sentences, so those must not change. */
 export const NOT_DUE = explain('not-due', 'the tick is not part of the schedule in force');
 export const SUPERSEDED = explain('superseded', 'Superseded by the next tick.');
 export const SHARDS_HAVE_RUN = explain('already-run', 'its shards have already run for this tick');
@@ -98,7 +98,7 @@ interface ExplainedRun extends MissedRange {
   readonly reason?: JobReason | undefined;
 }
 
-/** The sentences of releases up to 0.2, which store no codes and drop them when they compact a log. */
+/** A run that 0.2 or an earlier release has stored or compacted has no code, so its sentence decides. */
 const LEGACY_SENTENCES: Readonly<Record<string, readonly (readonly [RegExp | string, JobReason])[]>> = {
   failed: [
     [INTERRUPTED.error, 'interrupted'],
@@ -136,8 +136,8 @@ export function explain(reason: JobReason, error: string): Explanation {
 }
 
 /**
- * Undefined for a run that is open or done. A `died` record stores no code, because an older release would keep it
- * when the run's end arrives after all.
+ * Undefined for a run that is open or done. A `died` record stores no code, because the code would stay in the record
+ * if the run's end arrived after all.
  */
 export function reasonOf({ outcome = '', error = '', reason }: ExplainedRun): JobReason | undefined {
   if (reason !== undefined) return reason;

@@ -17,7 +17,7 @@ export interface ShardProgress {
   readonly of: number;
   readonly done: string;
   readonly failed: boolean;
-  /** Those that have a record of any kind. Older releases neither write nor extend this. */
+  /** Those that have a record of any kind. A snapshot of 0.1 lacks this, or has only some of them. */
   readonly started?: string;
   readonly isTriggered?: true;
 }

@@ -17,7 +17,7 @@ export interface UnreportedFailure {
   readonly stored?: { readonly handler: string; readonly data?: string | undefined };
 }
 
-/** A JSON entry, format 1. Releases up to 0.3 do not read this log. */
+/** A JSON entry, format 1. */
 export type UnreportedEntry =
   | { readonly type: 'failure'; readonly failure: UnreportedFailure }
   /** The first instance to claim a failure reports it. */

@@ -27,7 +27,7 @@ export class DroppedRetryReporter {
   private delayMsOf({ job, stored }: UnreportedFailure, owners: readonly string[]): number {
     if (this.host.context.shutdown.closing.aborted) return Infinity;
     if (owners.includes(this.recorder.replica)) return -Infinity;
-    // the owners may all be of a release that does not read this log
+    // the owners may all be shutting down, so the others wait for them only for a while
     const rank = (owners.length > 0 ? 1 : 0) + (this.host.hasListener(job, stored?.handler) ? 0 : 2);
     return rank * REPLICA_TTL_MS;
   }

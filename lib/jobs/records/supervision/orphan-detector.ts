@@ -1,5 +1,4 @@
 import { retriedFailuresOf, type RetriedFailure } from '../dropped-retries.js';
-import { CURRENT_RELEASE } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { JobState } from '../state/job-state.js';
 import { runId } from '../state/run-id.js';
@@ -34,7 +33,7 @@ export class OrphanDetector {
     const known = this.orphans;
     this.orphans = new Map();
     this.retries.clear();
-    if (!membership.isNewest(CURRENT_RELEASE)) return false;
+    if (!membership.isNewestOfAll) return false;
     await logs.readAll();
     for (const state of logs.states) {
       this.noteRetries(state);
@@ -134,7 +133,7 @@ export class OrphanDetector {
     if (logs.replicas.withJob(plan.job, logs.nowMs).length > 0) return undefined;
     const tickMs = state.data.nextMs ?? schedules.timelineOf(plan)(state.cursorMs);
     if (tickMs === undefined || state.run(idOf(plan.job, tickMs))) return undefined;
-    // a job that was abandoned under an older release is no news
+    // A plan of 0.1 has no `auditedSinceMs`. Its job may have been abandoned long ago, so only new ticks are reported.
     return plan.auditedSinceMs !== undefined || tickMs >= (membership.joinedMs ?? 0) ? tickMs : undefined;
   }
 }

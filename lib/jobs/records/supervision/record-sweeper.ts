@@ -34,16 +34,16 @@ export class RecordSweeper {
     for (const [log, state] of pending.splice(0, LOGS_PER_HEARTBEAT)) {
       const action = this.actionOf(state);
       if (action === 'delete') await logs.deleteLog(log, (fresh) => this.actionOf(fresh) === 'delete');
-      else if (action) await logs.markLog(log, action);
+      else if (action === 'mark') await logs.markUnused(log);
     }
     this.pending = pending;
   }
 
-  private actionOf(state: JobState): 'used' | 'unused' | 'delete' | undefined {
+  private actionOf(state: JobState): 'mark' | 'delete' | undefined {
+    // an instance that has the job removes the mark itself
+    if (this.logs.hasInstance(state)) return undefined;
     const { unusedSinceMs } = state.data;
-    // an instance of an older release does not remove the mark itself
-    if (this.logs.hasInstance(state)) return unusedSinceMs === undefined ? undefined : 'used';
-    if (unusedSinceMs === undefined) return 'unused';
+    if (unusedSinceMs === undefined) return 'mark';
     return this.logs.nowMs - unusedSinceMs >= LOG_RETENTION_MS ? 'delete' : undefined;
   }
 }

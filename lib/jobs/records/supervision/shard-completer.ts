@@ -53,7 +53,7 @@ export class ShardCompleter {
     const due: number[] = [];
     for (const tick of open) {
       const own = tick.left & shards.owned();
-      // An older release may have run the tick without a record, or the job's timer was stopped at the time.
+      // An instance without records may have run the tick, or the job's timer was stopped at the time.
       const needsNoRun =
         !tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs));
       if (needsNoRun) continue;
@@ -117,7 +117,7 @@ export class ShardCompleter {
       if (tickMs < (paused?.atMs ?? Infinity) && isUnaccounted(tickMs)) ticks.set(tickMs, false);
     for (const part of parts)
       if (part.of === of && hasShardsLeft(part)) ticks.set(part.tickMs, part.isTriggered === true);
-    // An older release does not track the started shards, so they must be read from its runs. The history keeps only
+    // A snapshot of 0.1 does not list the started shards, so they must be read from its runs. The history keeps only
     // the latest runs, and a tick whose runs may have left it cannot be judged.
     const oldestMs =
       runs.length < RETAINED_RUNS ? -Infinity : (runs.at(-RETAINED_RUNS)?.beganMs ?? 0) + GRACE_MS;

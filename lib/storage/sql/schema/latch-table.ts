@@ -1,8 +1,8 @@
 import type { FeatureTable } from './feature-table.js';
 
 /**
- * The table with one row per latch, barrier, counter or ID generator (format 1). `state` is JSON, in which older
- * releases preserve unknown fields. The row may be deleted after `expires`, in Unix ms.
+ * The table with one row per latch, barrier, counter or ID generator (format 1). `state` is JSON, in which a writer
+ * preserves unknown fields. The row may be deleted after `expires`, in Unix ms.
  */
 export const LATCH_TABLE: FeatureTable = {
   part: 'cell_v1',

@@ -15,7 +15,8 @@ const TIME_DIGITS = 16;
 
 /**
  * Keeps the outbox in the table of the jobs, so that a read can check it in the same statement without another table.
- * Its rows are invisible to 0.2: no job has their name, handler or state, and a due time of 0 is never overdue.
+ * A read of the jobs never returns its rows: no job has their name, handler or state, and a due time of 0 is never
+ * overdue.
  *
  * - `handler`: the prefix, a colon and `~~1`, where 1 is the format
  * - `name`: the same, followed by the time of the insert and a random suffix
