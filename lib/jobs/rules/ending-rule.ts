@@ -7,8 +7,10 @@ import { describeShards } from '../definitions/shard-mask.js';
 import type { RunEnding } from '../records/run-journal.js';
 import { isTriggered } from '../records/state/run-id.js';
 import { explain, INTERRUPTED, type Explanation } from '../records/state/run-reasons.js';
-import { storedResultOf } from './result-rule.js';
 import { retryAfterCrash, retryAfterFailure } from './retry-rule.js';
+
+/** Every run in a job's history carries its result, so it must be small. */
+const MAX_RESULT_LENGTH = 1_000;
 
 /** The facts about a run at its end. */
 export interface EndedRun {
@@ -87,4 +89,19 @@ function failureOf(run: EndedRun, failure: Failure): RunEnding {
   return isTimedOut
     ? { ...ending, outcome: 'timed-out', reason: 'at-most' }
     : { ...ending, outcome: 'failed' };
+}
+
+/** Returns a JSON copy of a handler's result; undefined if it is too large, or not JSON. */
+function storedResultOf(result: unknown): unknown {
+  let values = 0;
+  try {
+    const json = JSON.stringify(result, (_key, value: unknown) => {
+      // ends the traversal of a large result early
+      if (++values > MAX_RESULT_LENGTH) throw new RangeError('The result is too large.');
+      return value;
+    }) as string | undefined;
+    return json !== undefined && json.length <= MAX_RESULT_LENGTH ? JSON.parse(json) : undefined;
+  } catch {
+    return undefined;
+  }
 }

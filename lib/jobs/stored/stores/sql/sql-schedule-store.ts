@@ -1,6 +1,7 @@
 import { Lazy } from '../../../../common/async/lazy.js';
 import type { SqlLink } from '../../../../spi/server-link.js';
 import { DIALECTS, type ByKind, type SqlDialect } from '../../../../storage/sql/dialect.js';
+import { notificationTo, notifierOf, type Notify } from '../../../../storage/sql/notifications.js';
 import { SCHEDULES, scheduleRoutine } from '../../../../storage/sql/schema/schedules.js';
 import { parameters, type Bind } from '../../../../storage/sql/statements.js';
 import type {
@@ -15,7 +16,6 @@ import type {
 } from '../../schedule-store.js';
 import { byDueTime, byName } from '../row-order.js';
 import { fromKey, KEY_END, toKey } from './ascii-key.js';
-import { PostgresNotifications } from './postgres-notifications.js';
 import { fieldsOf, indexScan, provideRoutine } from './schedule-sql.js';
 import { SqlScheduleOutbox } from './sql-schedule-outbox.js';
 
@@ -171,4 +171,23 @@ function parseRow(line: string): ScheduleRow {
 
 function optionalMs(field: string | undefined): number | undefined {
   return field === '-1' ? undefined : Number(field);
+}
+
+/** Wakes processes through the channel of their lock backend. An address is `channel|mark`. */
+class PostgresNotifications implements ScheduleNotifications {
+  private readonly send: Notify;
+
+  constructor(private readonly link: SqlLink) {
+    this.send = notifierOf(link);
+  }
+
+  listen(wake: () => void): { readonly address: string; close(): void } {
+    const subscription = this.link.listen({ receive: () => wake(), missed: () => wake() });
+    const { channel, mark } = subscription;
+    return { address: channel && `${channel}|${mark}`, close: () => subscription.close() };
+  }
+
+  notify(addresses: readonly string[]): Promise<void> {
+    return this.send(addresses.map((address) => notificationTo(address)));
+  }
 }
