@@ -12,9 +12,6 @@
 /** @type {Feature} Has the root exports that no other feature claims. */
 const LOCKS = { folder: 'locks', title: 'Locks', manual: 'guides/locks' };
 
-/** @type {Feature} */
-export const DEPRECATED = { folder: 'deprecated', title: 'Deprecated names', manual: 'operations/upgrading' };
-
 /** @type {(folder: string, title: string, manual: string, sources: RegExp) => Feature} */
 const ofRoot = (folder, title, manual, sources) => ({ folder, title, manual, sources });
 /** @type {(entry: string, title: string, manual: string) => Feature} */
@@ -67,7 +64,6 @@ export const FEATURES = [
   ofEntry('etcd', 'etcd', 'backends/etcd'),
   ofRoot('memory', 'Memory backend', 'guides/testing', /^backends\/memory\//),
   ofEntry('backend', 'Custom backends', 'backends/your-own'),
-  DEPRECATED,
 ];
 
 /** The methods of `LockService` through which a feature is used, by its folder. */

@@ -1,6 +1,6 @@
 /** The pages and sidebars that list the symbols of the API reference. */
 import { ReflectionKind } from 'typedoc';
-import { DEPRECATED, FEATURES, FIRST_STEPS, SERVICE_METHODS } from './features.mjs';
+import { FEATURES, FIRST_STEPS, SERVICE_METHODS } from './features.mjs';
 import { importPathOf } from './symbols.mjs';
 
 /** @typedef {import('./symbols.mjs').ApiSymbol} ApiSymbol */
@@ -42,7 +42,7 @@ function methodLinksOf({ folder }) {
  */
 function summaryOf({ declaration }) {
   const comment = declaration.comment ?? declaration.signatures?.[0]?.comment;
-  const parts = comment?.summary.length ? comment.summary : (comment?.getTag('@deprecated')?.content ?? []);
+  const parts = comment?.summary ?? [];
   const text = parts.map(({ kind, text }) => (kind === 'inline-tag' ? `\`${text}\`` : text)).join('');
   const [sentence = ''] = text.replace(/\s+/g, ' ').match(/(`[^`]*`|.)*?(\.(?= )|$)/) ?? [];
   return sentence.replaceAll('|', '\\|');
@@ -87,10 +87,6 @@ export function featurePage(feature, symbols) {
   });
   const manual = `[manual](/docs/${feature.manual}.md)`;
   const heading = `# ${feature.title}\n`;
-  if (feature === DEPRECATED) {
-    const introduction = `These names still work. The ${manual} has the steps for each release.\n`;
-    return [heading, introduction, ...tables, ...deprecatedAliases(symbols)].join('\n');
-  }
   const source = `\`${importPathOf(feature.entry ?? 'index')}\``;
   const introduction = `Import these from ${source}. The ${manual} has examples.\n`;
   const methods = methodLinksOf(feature);
@@ -99,26 +95,11 @@ export function featurePage(feature, symbols) {
 }
 
 /**
- * A section for each old name of a symbol, and for each name in an entry point that it has moved from.
- * @param {ApiSymbol[]} symbols
- */
-function deprecatedAliases(symbols) {
-  const sections = new Map();
-  for (const symbol of symbols)
-    for (const { name, entry } of symbol.aliases.filter(({ isDeprecated }) => isDeprecated)) {
-      const advice = `Instead of \`${name}\` from \`${importPathOf(entry)}\`, import ${linkTo(symbol)} from \`${importPathOf(symbol.entry)}\`.\n`;
-      sections.set(name, `${sections.get(name) ?? `## ${name}\n`}\n${advice}`);
-    }
-  return [...sections.values()].toSorted((a, b) => a.localeCompare(b));
-}
-
-/**
  * The heading and import line that replace TypeDoc's heading.
  * @param {ApiSymbol} symbol
  */
 export function symbolHeader({ name, label, isType, entry, aliases, feature }) {
   const others = aliases
-    .filter(({ isDeprecated }) => !isDeprecated)
     .map((one) => `\`${importPathOf(one.entry)}\`${one.name === name ? '' : ` as \`${one.name}\``}`);
   return [
     `# ${label}\n`,

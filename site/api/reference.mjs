@@ -7,7 +7,7 @@ import { entries } from '../../scripts/build/entries.mjs';
 import { root } from '../../scripts/run.mjs';
 import { API_SIDEBARS, PAGES } from '../folders.mjs';
 import { writePage } from '../pages.mjs';
-import { DEPRECATED, FEATURES } from './features.mjs';
+import { FEATURES } from './features.mjs';
 import { featurePage, overview, sidebars, symbolHeader } from './listings.mjs';
 import { symbolsOf } from './symbols.mjs';
 
@@ -67,9 +67,8 @@ export async function writeApiReference() {
   await writePage(API_SIDEBARS, JSON.stringify(sidebars(symbols)));
 
   const hasWarnings = app.logger.hasErrors() || app.logger.hasWarnings();
-  const oldNames = symbols.flatMap(({ aliases }) => aliases.filter(({ isDeprecated }) => isDeprecated));
   return {
-    names: [...symbols, ...oldNames.map(({ name }) => ({ name, page: `api/${DEPRECATED.folder}/` }))],
+    names: symbols,
     problems: [
       ...symbols.flatMap(undocumentedIn).map((name) => `${name} has no TSDoc summary`),
       ...(hasWarnings ? ['TypeDoc reported the problems printed above'] : []),
@@ -84,8 +83,6 @@ export async function writeApiReference() {
  */
 async function writeSymbolPages(app, project, symbols) {
   const byDeclaration = new Map(symbols.map((symbol) => [symbol.declaration, symbol]));
-  // TypeDoc names a declaration after its first export, which may be a deprecated one.
-  for (const { declaration, name } of symbols) declaration.name = name;
   class FeatureRouter extends MemberRouter {
     getIdealBaseName(reflection) {
       return byDeclaration.get(reflection)?.page.replace('api/', '') ?? `unused/${reflection.id}`;
@@ -121,7 +118,7 @@ function undocumentedIn({ declaration }) {
   const isClass = declaration.kindOf(ReflectionKind.Class);
   const methods = isClass ? declaration.getChildrenByKind(ReflectionKind.Method) : [];
   const isDescribed = (/** @type {import('typedoc').Reflection} */ { comment }) =>
-    Boolean(comment?.summary.length || comment?.getTag('@deprecated'));
+    Boolean(comment?.summary.length);
   return [declaration, ...methods]
     .filter((one) => !isDescribed(one) && !one.signatures?.every(isDescribed))
     .map((one) => one.getFriendlyFullName());

@@ -1,16 +1,12 @@
 /** Decides the name, feature and page of each declaration, which several entry points may export under several names. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { ReflectionKind } from 'typedoc';
 import { entries } from '../../scripts/build/entries.mjs';
-import { root } from '../../scripts/run.mjs';
-import { DEPRECATED, featureOf } from './features.mjs';
+import { featureOf } from './features.mjs';
 
 /**
  * @typedef {object} Export
  * @property {string} name
  * @property {string} entry
- * @property {boolean} isDeprecated
  *
  * @typedef {object} ApiSymbol
  * @property {import('typedoc').DeclarationReflection} declaration
@@ -31,17 +27,16 @@ export const importPathOf = (entry) => (entry === 'index' ? 'nestjs-interlock' :
  * @returns {ApiSymbol[]}
  */
 export function symbolsOf(project) {
-  const symbols = [...exportsByDeclaration(project)].map(([declaration, exports]) => {
-    const main = exports.find(({ isDeprecated }) => !isDeprecated) ?? exports[0];
+  const symbols = [...exportsByDeclaration(project)].map(([declaration, [main, ...aliases]]) => {
     const source = project.getSymbolIdFromReflection(declaration)?.packagePath.replace(/^lib\//, '') ?? '';
-    const feature = main.isDeprecated ? DEPRECATED : featureOf(main.entry, `${source}#${main.name}`);
+    const feature = featureOf(main.entry, `${source}#${main.name}`);
     return {
       declaration,
       name: main.name,
       label: labelOf(declaration, main.name),
       isType: declaration.kindOf([ReflectionKind.Interface, ReflectionKind.TypeAlias]),
       entry: main.entry,
-      aliases: exports.filter((one) => one !== main),
+      aliases,
       feature,
       page: `api/${feature.folder}/${main.name}`,
     };
@@ -64,24 +59,12 @@ function exportsByDeclaration(project) {
   for (const [entry, source] of Object.entries(entries)) {
     const module = project.children?.find(({ name }) => name === source.replace(/\/index$/, ''));
     if (!module) throw new Error(`TypeDoc did not read the entry point ${source}.`);
-    const deprecated = deprecatedSpecifiersIn(source);
     for (const child of module.children ?? []) {
       const declaration = child.isReference() ? child.getTargetReflectionDeep() : child;
-      const isDeprecated = deprecated.has(child.name) || declaration.isDeprecated();
-      found.set(declaration, [...(found.get(declaration) ?? []), { name: child.name, entry, isDeprecated }]);
+      found.set(declaration, [...(found.get(declaration) ?? []), { name: child.name, entry }]);
     }
   }
   return found;
-}
-
-/**
- * TypeDoc ignores a comment inside `export { … }`.
- * @param {string} source
- */
-function deprecatedSpecifiersIn(source) {
-  const text = readFileSync(join(root, 'lib', `${source}.ts`), 'utf8');
-  const specifiers = text.matchAll(/\/\*\* @deprecated .*\*\/\s+(?:type )?(?:\w+ as )?(\w+),/g);
-  return new Set([...specifiers].map(([, name]) => name));
 }
 
 /** @param {import('typedoc').DeclarationReflection} declaration @param {string} name */

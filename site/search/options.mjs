@@ -17,7 +17,7 @@ const ENTITIES = { '&lt;': '<', '&gt;': '>', '&quot;': '"', '&amp;': '&' };
 function boostDocument(id, term) {
   // "redis" or "migration" is more often a topic than the function of that name.
   if (/^=[a-z]+$/.test(term)) return 0.003;
-  if (term.startsWith('=')) return id.startsWith('/api/deprecated/') ? 0.5 : 1;
+  if (term.startsWith('=')) return 1;
   if (/^\/docs\/(guides\/|getting-started)/.test(id)) return 1;
   if (/^\/(#|docs\/(backends|operations)\/)/.test(id)) return 0.4;
   if (/^\/docs\/(reference|rare-cases)\//.test(id)) return 0.28;
@@ -87,7 +87,7 @@ function extractField(section, field) {
   if (field !== 'exact') return section[field];
   const { id, title, titles, text } = section;
   if (id.startsWith('/api/')) {
-    const isSymbol = id.includes('/#') ? id.startsWith('/api/deprecated/') : titles.length === 0;
+    const isSymbol = !id.includes('/#') && titles.length === 0;
     return isSymbol ? title.replace(/^@?(\w+).*/, '=$1') : undefined;
   }
   if (!id.startsWith(`/${MESSAGES_PAGE}`)) return undefined;
