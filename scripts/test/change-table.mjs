@@ -37,7 +37,7 @@ const source = (paths, ...tests) => ({
 export const TABLE = [
   // a feature or backend selects its own folder, and the files that are named after it
   ...mirrored('.')
-    .filter((name) => name !== 'backends' && name !== 'compat')
+    .filter((name) => name !== 'backends')
     .map((name) => source(`${name}/**`, `{${name}/**/*,**/*${name}*}`)),
   ...mirrored('backends').map((name) =>
     source(`backends/${name}/**`, `backends/{*,${name}/**/*}`, `**/*${name}*`, 'conformance/{keys,links}'),
@@ -64,7 +64,6 @@ export const TABLE = [
   source('{core,storage,testing}/**', 'conformance/*'),
   source('core/**', '{backends,faults,jobs,leadership}/**/*'),
   source('storage/**', '{jobs,leadership,sharding,queues,signals,latches}/**/*'),
-  { ...source('compat/**', 'module/copies.e2e'), scripts: ['compat'] },
   { paths: 'lib/{common,spi}/**', tests: ['**/*'] },
 
   // the models that run it

@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { NEWEST } from '../../test/compat/releases/index.mjs';
+import { NEWEST } from '../../test/compat/releases.mjs';
 import { ensure } from '../servers/prerequisites.mjs';
 import { root, run, script } from '../run.mjs';
 import { findCompiler, findProgram } from '../servers/programs.mjs';

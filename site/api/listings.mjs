@@ -99,8 +99,9 @@ export function featurePage(feature, symbols) {
  * @param {ApiSymbol} symbol
  */
 export function symbolHeader({ name, label, isType, entry, aliases, feature }) {
-  const others = aliases
-    .map((one) => `\`${importPathOf(one.entry)}\`${one.name === name ? '' : ` as \`${one.name}\``}`);
+  const others = aliases.map(
+    (one) => `\`${importPathOf(one.entry)}\`${one.name === name ? '' : ` as \`${one.name}\``}`,
+  );
   return [
     `# ${label}\n`,
     `\`import ${isType ? 'type ' : ''}{ ${name} } from '${importPathOf(entry)}'\`\n`,

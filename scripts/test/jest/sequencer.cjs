@@ -2,12 +2,6 @@ const { relative } = require('node:path');
 const { default: Sequencer } = require('@jest/test-sequencer');
 
 /**
- * Without timings from an earlier run, Jest starts the largest files first. The compatibility files are small and slow.
- * @param {import('@jest/test-result').Test} test
- */
-const rankOf = ({ context }) => (context.config.displayName?.name === 'data' ? 0 : 1);
-
-/**
  * Runs exactly the entries of INTERLOCK_FILES, in that order, if it is set: lines of a project's name and a file. Jest's
  * own arguments cannot select different files for each project, so each would need a run of its own.
  */
@@ -18,7 +12,7 @@ module.exports = class extends Sequencer {
    */
   async sort(tests) {
     const entries = process.env['INTERLOCK_FILES']?.split('\n');
-    if (!entries) return (await super.sort(tests)).toSorted((one, other) => rankOf(one) - rankOf(other));
+    if (!entries) return super.sort(tests);
     // A test may start Jest itself.
     delete process.env['INTERLOCK_FILES'];
     const byEntry = new Map(

@@ -4,18 +4,23 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { JobService, OncePerTick } from 'nestjs-interlock';
-import { BarrierService, CounterService, LatchModule, LatchService } from 'nestjs-interlock/latches';
+import {
+  BarrierService,
+  CounterService,
+  LatchModule,
+  LatchService,
+  type BarrierOptions,
+} from 'nestjs-interlock/latches';
 import {
   QueueModule,
   QueueService,
   type Message,
   type PushOptions,
-  type QueueTransaction,
   type TakeOptions,
 } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { hasMessaging } from './messaging.js';
-import { kind, lockModule, serve, url } from './runtime.js';
+import { connect, kind, lockModule, serve } from './runtime.js';
 
 /** Rare enough that the jobs run only when triggered. */
 const LEAP_DAY = '0 3 29 2 *';
@@ -30,6 +35,12 @@ class Reports {
   @OncePerTick()
   failing(): void {
     throw new Error('out of paper');
+  }
+
+  @Cron(LEAP_DAY)
+  @OncePerTick({ retry: { times: 1, backoff: '1h' } })
+  retrying(): void {
+    throw new Error('out of ink');
   }
 }
 
@@ -49,14 +60,6 @@ const latches = app.get(LatchService);
 const barriers = app.get(BarrierService);
 const counters = app.get(CounterService);
 const jobs = app.get(JobService);
-
-/** Opens a connection of the application's own to the SQL database. */
-async function connect(): Promise<QueueTransaction & { end(): Promise<void> }> {
-  if (kind === 'mysql') return (await import('mysql2/promise')).createConnection(url);
-  const client = new (await import('pg')).Client(url);
-  await client.connect();
-  return client;
-}
 
 function messagingCommands() {
   const queues = app.get(QueueService);
@@ -109,13 +112,15 @@ const commands = {
   countDown: latches.countDown.bind(latches),
   inspectLatch: latches.inspect.bind(latches),
   waitForLatch: (name: string) => latches.wait(name, { timeout: '20s' }),
-  waitAtBarrier: (name: string) => barriers.wait(name, { parties: 2, timeout: '20s' }),
+  waitAtBarrier: (name: string, options?: Partial<BarrierOptions>) =>
+    barriers.wait(name, { parties: 2, timeout: '20s', ...options }),
   add: counters.add.bind(counters),
   getCounter: counters.get.bind(counters),
   reserveIds: counters.reserve.bind(counters),
   listJobs: jobs.list.bind(jobs),
   runs: jobs.runs.bind(jobs),
   trigger: jobs.trigger.bind(jobs),
+  cancel: jobs.cancel.bind(jobs),
   pauseJob: jobs.pause.bind(jobs),
   resumeJob: jobs.resume.bind(jobs),
 };

@@ -30,6 +30,7 @@ await app.init();
 const commands = {
   ticks: async () => ticks,
   list: () => jobs.list(),
+  runs: () => jobs.runs('Prices.poll'),
   /** Shuts down while a leader-only call outlasts a tick. */
   close: async () => {
     void leaders.wrap(() => sleep(1_500))();

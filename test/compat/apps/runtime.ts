@@ -2,9 +2,10 @@
  * Startup and remote control of the compatibility applications. They use public names only, so the same code runs on
  * every release.
  *
- *     node <application>.js <backend> <url> <namespace>
+ *     node <application>.js <backend> <url> <namespace> [no-create]
  */
 import { LockModule, type LockBackend } from 'nestjs-interlock';
+import type { QueueTransaction } from 'nestjs-interlock/queues';
 
 export type BackendKind = 'redis' | 'redlock' | 'postgres' | 'mysql' | 'mongodb' | 'zookeeper' | 'etcd';
 
@@ -23,16 +24,17 @@ export interface Response {
   readonly error?: string;
 }
 
-const [kind, url, name] = process.argv.slice(2) as [BackendKind, string, string];
-export { kind, url };
+const [kind, url, name, mode] = process.argv.slice(2) as [BackendKind, string, string, string?];
+const create = mode !== 'no-create';
+export { kind };
 
 /** Imported on demand, because earlier releases lack some of these entry points. */
 const BACKENDS = {
   redis: async () => (await import('nestjs-interlock/redis')).redis(url),
   redlock: async () =>
     (await import('nestjs-interlock/redis')).redlock({ nodes: url.split(','), durable: true }),
-  postgres: async () => (await import('nestjs-interlock/postgres')).postgres(url, { name }),
-  mysql: async () => (await import('nestjs-interlock/mysql')).mysql(url, { name }),
+  postgres: async () => (await import('nestjs-interlock/postgres')).postgres(url, { name, create }),
+  mysql: async () => (await import('nestjs-interlock/mysql')).mysql(url, { name, create }),
   mongodb: async () => (await import('nestjs-interlock/mongodb')).mongodb(url),
   zookeeper: async () => (await import('nestjs-interlock/zookeeper')).zookeeper(url),
   etcd: async () => (await import('nestjs-interlock/etcd')).etcd(url),
@@ -50,6 +52,14 @@ export const lockOptions = {
 } as const;
 
 export const lockModule = LockModule.forRoot(lockOptions);
+
+/** Opens a connection of the application's own to the SQL database. */
+export async function connect(): Promise<QueueTransaction & { end(): Promise<void> }> {
+  if (kind === 'mysql') return (await import('mysql2/promise')).createConnection(url);
+  const client = new (await import('pg')).Client(url);
+  await client.connect();
+  return client;
+}
 
 /** Runs commands for the parent process, and exits with it. */
 export function serve(commands: Commands): void {
