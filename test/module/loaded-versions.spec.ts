@@ -8,7 +8,7 @@ const VERSIONS = Symbol.for('nestjs-interlock.versions');
 /** Loads another copy of the package, on the same Nest. */
 async function loadCopy(version: string): Promise<Package & typeof import('nestjs-interlock/queues')> {
   const shared = await Promise.all(
-    ['@nestjs/common', '@nestjs/core'].map(async (name) => [name, await import(name)] as const),
+    ['@nestjs/common', '@nestjs/core'].map(async (name) => [name, (await import(name)) as object] as const),
   );
   jest.resetModules();
   for (const [name, exports] of shared) jest.unstable_mockModule(name, () => exports);

@@ -14,7 +14,9 @@ import { MongodbServer } from '../support/servers/mongodb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
-const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
+const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as {
+  dependencies: { ioredis: string };
+};
 
 const PROBE_LIMIT_MS = 60_000;
 /** The current and upcoming major versions of Node.js, installed from npm. */

@@ -14,18 +14,11 @@ import {
   type PostgresPoolClient,
 } from './postgres-client.js';
 
-/** The values that pg connects with, after applying the URL, the environment and its defaults. */
-export interface ConnectionParameters extends DriverOptions {
-  readonly host: string;
-  readonly port: number;
-  readonly database?: string;
-}
-
-/** Runs pg's own parser, without connecting. */
-export async function resolveParameters(options: DriverOptions): Promise<ConnectionParameters> {
+/** Returns the values that pg would connect with, after applying the URL, the environment and its defaults. */
+export async function resolveParameters(options: DriverOptions): Promise<DriverOptions> {
   const { Client } = await loadPg();
   const client: object = new Client({ ...options, stream: undefined });
-  const { connectionParameters } = client as { connectionParameters: ConnectionParameters };
+  const { connectionParameters } = client as { connectionParameters: DriverOptions };
   // The password is not enumerable.
   return { ...connectionParameters, password: connectionParameters['password'] };
 }

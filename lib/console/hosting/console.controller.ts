@@ -9,12 +9,12 @@ import {
   SetMetadata,
   UseGuards,
   VERSION_NEUTRAL,
+  type CanActivate,
   type Type,
 } from '@nestjs/common';
 import { LockConfigurationError } from '../../common/errors/errors.js';
 import type { PlatformRequest, ConsoleHost } from './console-host.js';
 import type { RouteOptions } from '../console-options.js';
-import { mandatoryGuards } from './mandatory-guards.js';
 import type { PlatformResponse } from './platform-response.js';
 import { handlerPaths, wildcardOf, type RouteParams } from './route-syntax.js';
 
@@ -59,4 +59,24 @@ function checked(decorator: MethodDecorator): MethodDecorator {
       throw new LockConfigurationError('decorators contains a decorator factory; pass Public(), not Public.');
     Object.assign(descriptor, result);
   };
+}
+
+function undecoratedHandler(): void {}
+
+const hideMetadata: CanActivate = {
+  canActivate: (context) => Reflect.set(context, 'getHandler', () => undecoratedHandler),
+};
+
+/** Nest passes one context to all guards of a request. If that ever changes, this denies access. */
+const restoreMetadata: CanActivate = {
+  canActivate: (context) =>
+    context.getHandler() === undecoratedHandler && Reflect.deleteProperty(context, 'getHandler'),
+};
+
+/**
+ * Runs the guards without the handler's metadata, and then with it. A decorator can therefore add a requirement,
+ * like `@Roles()`, but not remove one, like a `@Public()` that was meant for a global guard.
+ */
+function mandatoryGuards(guards: RouteOptions['guards']): RouteOptions['guards'] {
+  return [hideMetadata, ...guards, restoreMetadata, ...guards];
 }

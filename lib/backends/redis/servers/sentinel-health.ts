@@ -1,7 +1,6 @@
 import type { NodeHealth } from '../../../spi/lock-backend.js';
 import { probeHealth, healthOf, downStatus, type HealthCheck } from './node-health.js';
 import { knownOptions, type RedisNode, type ServerAddress } from '../client/redis-client.js';
-import { addressesIn } from '../client/sentinel-reply.js';
 import { directConnection, sentinelConnection, sentinelsOf } from './sentinels.js';
 
 /** Checks the health of the Sentinels and their replicas. Never rejects. */
@@ -47,4 +46,28 @@ async function probeReplica(
   const connection = directConnection(client, address, {});
   const health = await probeHealth(connection, `${address.host}:${address.port}`, check);
   return health.state === 'down' ? { ...health, role: 'replica' } : health;
+}
+
+/**
+ * Reads `SENTINEL REPLICAS` or `SENTINEL SENTINELS`: a list of flat lists of names and values (RESP2), or of maps that
+ * the client flattened or not.
+ */
+function addressesIn(reply: unknown): ServerAddress[] {
+  if (!Array.isArray(reply)) return [];
+  return reply.flatMap((entry: unknown) => {
+    const fields = fieldsOf(entry);
+    const host = fields.get('ip');
+    return host ? [{ host, port: Number(fields.get('port')) }] : [];
+  });
+}
+
+function fieldsOf(entry: unknown): ReadonlyMap<string, string> {
+  if (Array.isArray(entry)) {
+    const pairs = entry.flatMap((name: unknown, at) =>
+      at % 2 === 0 ? [[String(name), String(entry[at + 1])] as const] : [],
+    );
+    return new Map(pairs);
+  }
+  const object = typeof entry === 'object' && entry !== null ? entry : {};
+  return new Map(Object.entries(object).map(([name, value]) => [name, String(value)]));
 }

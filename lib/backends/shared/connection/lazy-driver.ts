@@ -9,15 +9,13 @@ import { BackendError } from '../../../spi/backend-error.js';
 export function lazyDriver<T>(entryPoint: string, name: string, load: () => Promise<T>): Lazy<T> {
   return new Lazy(() =>
     load().catch((cause: unknown) => {
-      const problem = isMissingPackage(name, cause)
+      const isMissing = new RegExp(`(?:find|resolve) (?:package |module )?['"]${name}['"/]`).test(
+        String(cause),
+      );
+      const problem = isMissing
         ? `needs the package ${name}: install it with \`npm install ${name}\`.`
         : `could not load the package ${name}: ${String(cause)}`;
       throw new BackendError(`nestjs-interlock/${entryPoint} ${problem}`, 'denied', { cause });
     }),
   );
-}
-
-/** Whether an import failed because the package itself is not installed. */
-function isMissingPackage(name: string, cause: unknown): boolean {
-  return new RegExp(`(?:find|resolve) (?:package |module )?['"]${name}['"/]`).test(String(cause));
 }
