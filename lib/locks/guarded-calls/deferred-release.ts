@@ -14,6 +14,7 @@ import { startIfRunning } from './started-observable.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { refuseGenerator } from '../../nest/methods/guarded-method.js';
 import type { Invocation } from '../../nest/methods/invoke.js';
+import { handledIfLogged } from '../../nest/methods/observable-results.js';
 import { warnOfReturnedFunction } from '../../nest/methods/returned-function.js';
 import { endSafely } from '../../nest/methods/teardown-errors.js';
 import { isStreamedBy } from '../../nest/handlers/streamed-route.js';
@@ -23,7 +24,7 @@ const OFFER_MS = 1_000;
 
 interface GuardedCode extends Pick<Invocation, 'decorator' | 'site'> {
   /** Called if the code has returned an Observable that needs a subscriber. Throws unless that is certain to come. */
-  readonly checkObservable: () => void;
+  readonly checkObservable?: () => void;
 }
 
 /**
@@ -38,7 +39,7 @@ export function runWithDeferredRelease(
   { decorator, site, checkObservable }: GuardedCode,
   scheduled?: ScheduledCall,
 ): Promise<unknown> {
-  return new Promise((resolve, reject) => {
+  const outcome = new Promise((resolve, reject) => {
     const body = async (lease: Lease): Promise<unknown> => {
       const result = await call.body(lease);
       const route = call.route ?? call.request;
@@ -46,7 +47,7 @@ export function runWithDeferredRelease(
       // With `holdUntil: 'request'`, the caller can still run the function under the lock.
       if (typeof result === 'function' && call.options.holdUntil !== 'request')
         warnOfReturnedFunction(decorator, site, result);
-      if (needsSubscriber(result)) checkObservable();
+      if (needsSubscriber(result)) checkObservable?.();
       const running = { context, lease, call };
       if (isObservable(result)) return holdForSubscriber(result, running);
       if (lease instanceof HeldLease) lease.observer?.onResult({ value: result });
@@ -61,8 +62,9 @@ export function runWithDeferredRelease(
       });
     const guarded = { ...call, body };
     const ended: Promise<unknown> = scheduled ? calls.runScheduled(guarded, scheduled) : calls.run(guarded);
-    ended.then(resolve, reject);
+    ended.then(resolve, (error: Error) => reject(handledIfLogged(outcome, error)));
   });
+  return outcome;
 }
 
 interface Offer {

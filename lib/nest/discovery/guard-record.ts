@@ -84,14 +84,7 @@ export function hasTimeLimit(instance: object, method: string | symbol): boolean
   return guardsOf(instance).some(({ atMostMs, property }) => atMostMs !== undefined && property === method);
 }
 
-const guardedMethods = new WeakMap<object, ReadonlySet<string | symbol>>();
-
-/** The methods of a class that have a decorator of this package. The result is cached, so call it only after startup. */
-export function guardedMethodsOf(prototype: object): ReadonlySet<string | symbol> {
-  let properties = guardedMethods.get(prototype);
-  if (!properties) {
-    properties = new Set(guardsOf(prototype).map(({ property }) => property));
-    guardedMethods.set(prototype, properties);
-  }
-  return properties;
+/** Whether a class or one of its ancestors has a decorator of this package, even on an overridden method. */
+export function hasGuards(prototype: object): boolean {
+  return Reflect.hasMetadata(RECORDS, prototype);
 }

@@ -46,6 +46,13 @@ export function currentHandlerCall(site: string, property: string | symbol): Han
     : undefined;
 }
 
+/** Whether the method is the running handler. If foreign wrappers hide its name, any method of its class may be. */
+export function isRunningHandler(self: object, property: string | symbol): boolean {
+  const call = storage.getStore();
+  if (!call || call.prototype !== Object.getPrototypeOf(self)) return false;
+  return call.property === property || !(call.property in self);
+}
+
 /** Like {@link currentHandlerCall}, for a caller that knows only the label. */
 export function handlerCallAt(site: string): HandlerCall | undefined {
   const call = storage.getStore();

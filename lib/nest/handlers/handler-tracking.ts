@@ -50,8 +50,8 @@ function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserve
   const success = new Promise<void>((resolve) => {
     succeed = resolve;
   });
-  for (const observer of observers) observer.onHandler(success);
-  const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
+  const reporters = observers.map((observer) => observer.onHandler(success));
+  const fail = (): void => reporters.forEach((reportFailure) => reportFailure());
   return thenInSameTick(result, (value) => {
     if (!needsSubscriber(value)) succeed();
     return isObservable(value) ? reportEnd(value, succeed, fail) : value;

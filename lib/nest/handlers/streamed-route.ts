@@ -1,5 +1,5 @@
 /** Tells a result that Nest streams to an HTTP client from the same value anywhere else, which is an ordinary result. */
-import { guardedMethodsOf } from '../discovery/guard-record.js';
+import { guardsOf } from '../discovery/guard-record.js';
 import { inheritedLabels } from '../discovery/method-label.js';
 import { isHttpRoute, sendsResultAsBody } from '../internals/handler-metadata.js';
 import { methodOf } from '../internals/schedule.js';
@@ -14,7 +14,7 @@ export const unobservedRoutes = new Set<string>();
 
 export function addUnobservedRoutes(prototype: object): void {
   if (!STREAMS_RESULTS) return;
-  for (const property of guardedMethodsOf(prototype)) {
+  for (const { property } of guardsOf(prototype)) {
     const method = methodOf(prototype, property) as object;
     if (isHttpRoute(method) && sendsResultAsBody(method, prototype.constructor, property))
       for (const site of inheritedLabels(prototype, property)) unobservedRoutes.add(site);

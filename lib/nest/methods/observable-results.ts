@@ -6,14 +6,17 @@ import { from, isObservable, mergeMap, Observable, of } from 'rxjs';
 import { sharedSlot } from '../../common/async/async-storage.js';
 import { LockConfigurationError } from '../../common/errors/errors.js';
 import { inheritedLabels } from '../discovery/method-label.js';
-import { areHandlersObserved, currentHandlerCall } from '../handlers/handler-call.js';
+import { areHandlersObserved, isRunningHandler } from '../handlers/handler-call.js';
+import { isFieldResolver } from '../internals/graphql.js';
 import { isHandlerMethod } from '../internals/handler-metadata.js';
 import { methodOf } from '../internals/schedule.js';
+import { nestLogSink } from '../logging/log-sink.js';
 
 const RETURN_TYPE = 'design:returntype';
 
 /** The label of the method that this package calls as a handler, as it does for `@Consumes`. */
 const consumedMethod = sharedSlot<string>('consumed-method');
+const loggedErrors = new WeakSet<Error>();
 
 /** A decorated method. */
 export interface MethodDeclaration {
@@ -48,18 +51,31 @@ export function assertHandlerResult(method: MethodDeclaration, self: object): vo
   const remedy = Reflect.hasMetadata(RETURN_TYPE, target, property)
     ? 'Declare the return type Observable on a method that is not async, and import that class without `type`. Or await lastValueFrom() inside the method.'
     : 'Its compiler emits no decorator metadata, so a declared return type is not visible. Compile with emitDecoratorMetadata, which esbuild ignores, and declare the return type Observable. Or await lastValueFrom() inside the method.';
-  throw new LockConfigurationError(
+  const error = new LockConfigurationError(
     `${site} is guarded and returned an Observable without declaring that type. Nothing has subscribed to it. ${remedy}`,
   );
+  nestLogSink('LockService').error(error.message);
+  loggedErrors.add(error);
+  throw error;
+}
+
+/**
+ * Returns the error of a call. A caller that expects an Observable never awaits the call's Promise, so the rejection of
+ * {@link assertHandlerResult} would end the process. It is logged instead, and marked as handled here.
+ */
+export function handledIfLogged(call: Promise<unknown>, error: Error): Error {
+  if (loggedErrors.has(error)) call.catch(() => undefined);
+  return error;
 }
 
 function isCalledAsHandler({ property, site }: MethodDeclaration, self: object): boolean {
   const consumed = consumedMethod.getStore();
   const labels = [site, ...inheritedLabels(Object.getPrototypeOf(self) as object, property)];
   if (consumed !== undefined && labels.includes(consumed)) return true;
+  if (areHandlersObserved()) return isRunningHandler(self, property);
   // Without request tracking, a direct call of a handler looks like Nest's.
-  if (!areHandlersObserved()) return isHandlerMethod(methodOf(self, property));
-  return currentHandlerCall(site, property) !== undefined;
+  const method = methodOf(self, property);
+  return isHandlerMethod(method) || isFieldResolver(Object(method) as object);
 }
 
 /** Returns the result of a method that declares an Observable as one, although it may have been wrapped in a Promise. */

@@ -1,7 +1,18 @@
+import { setImmediate } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import { Controller, Post, UseInterceptors, type CallHandler, type NestInterceptor } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
-import { catchError, defer, lastValueFrom, of, retry, Subject, takeUntil, type Observable } from 'rxjs';
+import {
+  catchError,
+  defer,
+  lastValueFrom,
+  of,
+  retry,
+  Subject,
+  takeUntil,
+  timeout as timeoutOperator,
+  type Observable,
+} from 'rxjs';
 import {
   LockExceptionFilter,
   LockInterceptor,
@@ -103,6 +114,20 @@ test('the last attempt of a retried handler counts', async () => {
   );
   work = () => (runs === 1 ? Promise.reject(failure) : 'ordered');
   expect([(await click()).status, await outcome()]).toEqual([201, 'done']);
+});
+
+test('an abandoned attempt that fails after its retry has succeeded leaves the work done', async () => {
+  const { click, outcome } = await shop(
+    once,
+    around((handler) => handler.pipe(timeoutOperator({ first: 1, with: () => handler }))),
+  );
+  const abandoned = new Subject<never>();
+  work = () => (runs === 1 ? abandoned : of('ordered'));
+  const response = click();
+  await until(() => runs === 2);
+  await setImmediate();
+  abandoned.error(failure);
+  expect([(await response).status, await outcome()]).toEqual([201, 'done']);
 });
 
 test('a handler that an inner lock has skipped is not done', async () => {

@@ -1,6 +1,7 @@
 /** Guarded code that returns an Observable without declaring that type. */
+import { setImmediate } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
-import { Controller, Get, Injectable, UseGuards, type ModuleMetadata } from '@nestjs/common';
+import { Controller, Get, Injectable, mixin, UseGuards, type ModuleMetadata } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import {
@@ -26,6 +27,7 @@ import {
 } from 'nestjs-interlock';
 import { closeLater, serve } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
+import { until } from '../../support/gate.js';
 
 const log = recordLog();
 const hour = { within: '1h' } as const;
@@ -121,6 +123,57 @@ describe.each(Object.entries(GUARDS))('a method with %s', (_name, guards) => {
     expect([await (await fetch(url)).text(), runs]).toEqual(['done', [true]]);
   });
 
+  test('covers the result of a route whose class was renamed, as by mixin()', async () => {
+    const { runs, source } = coldWork();
+    const Subject = mixin(subject([Get(), ...guards()], () => source));
+    const { url } = await serve({ imports: [LockModule.forRoot()], controllers: [Subject] });
+    expect([await (await fetch(url)).text(), runs]).toEqual(['done', [true]]);
+  });
+
+  test('covers the result of a route that overrides it and calls super', async () => {
+    const { runs, source } = coldWork();
+    @Controller()
+    class Routes extends subject(guards(), () => source) {
+      @Get()
+      override run(): unknown {
+        return super.run();
+      }
+    }
+    const { url } = await serve({ imports: [LockModule.forRoot()], controllers: [Routes] });
+    expect([await (await fetch(url)).text(), runs]).toEqual(['done', [true]]);
+  });
+
+  test('covers the result of a handler that Nest knows only by an unnamed wrapper, as under tracing', async () => {
+    const { runs, source } = coldWork();
+    const Subject = subject(guards(), () => source);
+    const app = await start({ providers: [Subject] });
+    const instance = app.get(Subject);
+    const handler = app.get(ExternalContextCreator).create(instance, () => instance.run(), 'run');
+    expect([await handler(), runs]).toEqual(['done', [true]]);
+  });
+
+  test('rejects a call by another route of its class', async () => {
+    const { runs, source } = coldWork();
+    @Controller()
+    class Routes extends subject(guards(), () => source) {
+      @Get()
+      async other(): Promise<void> {
+        await this.run();
+      }
+    }
+    const { url } = await serve({ imports: [LockModule.forRoot()], controllers: [Routes] });
+    expect([(await fetch(url)).status, runs]).toEqual([500, []]);
+  });
+
+  test('logs the error for a caller that never awaits the Promise, and leaves no unhandled rejection', async () => {
+    const Subject = subject(guards(), () => of(1));
+    const app = await start({ providers: [Subject] });
+    void app.get(Subject).run();
+    await until(() => log.error.length > 0);
+    await setImmediate();
+    expect(log.error).toEqual([expect.stringContaining('returned an Observable without declaring')]);
+  });
+
   test("covers the result of another library's handler", async () => {
     const { runs, source } = coldWork();
     const Subject = subject(guards(), () => source);
@@ -176,7 +229,6 @@ type Run = (app: Awaited<ReturnType<typeof start>>, callback: () => unknown) => 
 describe.each<[string, Run]>([
   ['using', (app, callback) => app.get(LockService).using('k', callback)],
   ['wrap', (app, callback) => app.get(LockService).wrap(callback, 'k')()],
-  ['once', (app, callback) => app.get(LockService).once('k', hour, callback)],
   ['LeaderService.wrap', (app, callback) => app.get(LeaderService).wrap(callback)()],
 ])('%s', (_name, run) => {
   test('rejects an Observable without subscribing, and keeps no lock', async () => {
@@ -201,4 +253,11 @@ test("using passes an Observable on with holdUntil: 'request', which keeps the l
   const isLocked = defer(async () => (await locks.inspect('k')) !== null);
   const work = async () => lastValueFrom(await locks.using('k', { holdUntil: 'request' }, () => isLocked));
   expect(await locks.scope(work)).toBe(true);
+});
+
+test('once holds its key for the subscriber of an Observable, and then skips a duplicate', async () => {
+  const { runs, source } = coldWork();
+  const locks = (await start()).get(LockService);
+  expect(await lastValueFrom((await locks.once('k', hour, () => source))!)).toBe('done');
+  expect([await locks.once('k', hour, () => source), runs]).toEqual([undefined, [true]]);
 });
