@@ -6,9 +6,8 @@ import { MICROS } from '../../storage/sql/postgres/timestamps.js';
 import { WITH_LOCK_TIMEOUT } from '../../storage/sql/postgres/lock-timeout.js';
 import { anchor, latest } from '../../storage/sql/postgres/latest.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
-import type { PostgresNames } from './postgres-names.js';
+import { functionName, type PostgresNames } from './postgres-names.js';
 import { fastPathSql } from './fast-path-sql.js';
-import { batchSql } from './batch-sql.js';
 
 export interface Statement {
   /** The prepared statement name, unique per text. */
@@ -58,7 +57,7 @@ export function statementsOf(names: PostgresNames, limited: boolean): Statements
   return named(
     Object.fromEntries([
       ...calls,
-      ['batch', batchSql(names)],
+      ['batch', uncontendedBatch(names)],
       ['batch_call', `SELECT ${names.batch}($1, $2, $3, $4, $5, $6)`],
       ['batch_key', `SELECT ${names.batch_key}($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`],
       ['keys', keys(names)],
@@ -96,6 +95,13 @@ function named<Verb extends string>(texts: Readonly<Record<Verb, string>>): Reco
     return [verb, { name: `interlock_${verb}_${hash}`, text, isCall: isFunctionCall(text), purpose }];
   });
   return Object.fromEntries(statements) as Record<Verb, Statement>;
+}
+
+/** Returns a `KEY=FENCE` pair for each entry that was applied. A release has no token. */
+function uncontendedBatch(names: PostgresNames): string {
+  const channels = 'array_fill($5::text, ARRAY[cardinality($1::text[])])';
+  return `SELECT coalesce(string_agg(key || '=' || substr(reply, 3), ' '), '')
+  FROM unnest($1::text[], ${functionName(names, 'batch_uncontended')}($1, $2, $3, ${channels}, $4)) AS e (key, reply)`;
 }
 
 /** Reserves nothing if the row is locked; the caller then releases the lock. */

@@ -47,7 +47,6 @@ export function runWithDeferredRelease(
       // With `holdUntil: 'request'`, the caller can still run the function under the lock.
       if (typeof result === 'function' && call.options.holdUntil !== 'request')
         warnOfReturnedFunction(decorator, site, result);
-      if (needsSubscriber(result)) checkObservable?.();
       const running = { context, lease, call };
       if (isObservable(result)) return holdForSubscriber(result, running);
       if (lease instanceof HeldLease) lease.observer?.onResult({ value: result });
@@ -58,6 +57,7 @@ export function runWithDeferredRelease(
     };
     const holdForSubscriber = (result: Observable<unknown>, running: RunningCall): Promise<void> =>
       new Promise((release) => {
+        if (needsSubscriber(result)) checkObservable?.();
         resolve(startIfRunning(result, offerLock(result, running, { release, ended }), running, OFFER_MS));
       });
     const guarded = { ...call, body };

@@ -43,7 +43,7 @@ export class SqlBatches {
 
   constructor(private readonly host: BatchHost) {}
 
-  /** Applies the first entry of each key that is not known to be contended. Needs none of the current routines. */
+  /** Applies the first entry of each key that is not known to be contended. */
   async applyUncontended(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
     const { host } = this;
     const session = host.session();
