@@ -24,7 +24,7 @@ const SYNTAX: DriverSyntax = {
   foreignSchemes: /^(?:redis|valkey|postgres|mongodb|http|prisma|sqlserver)/,
   schemeless: /^\w+:\/[\w-]*(?:\?|$)/,
   urlOptions: ['uri', 'url', 'connectionString'],
-  mustMatchOptions: (name) => name !== 'uri',
+  redundantUrlOptions: ['url', 'connectionString'],
   placeInUrl(url) {
     const { host, port, path } = authorityOf(url);
     // mysql2 needs a host in a URL with a socket, but connects to the socket.

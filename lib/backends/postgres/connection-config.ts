@@ -1,5 +1,7 @@
 /** Merges the URL and options of `postgres()` into options for pg. */
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
+import { fieldOf } from '../../common/reflection.js';
+import { BackendError } from '../../spi/backend-error.js';
 import {
   isSet,
   resolveConnection,
@@ -8,7 +10,7 @@ import {
   type DriverSyntax,
 } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, WITHHELD } from '../shared/connection/connection-string.js';
-import { authorityOf, type Place } from '../shared/connection/place.js';
+import { authorityOf, differingPart, type Place } from '../shared/connection/place.js';
 import { PASSWORD_FUNCTION_FAILED } from '../shared/sql/login-error.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
 import { messageOf } from '../shared/sql/sql-error.js';
@@ -21,7 +23,6 @@ const SYNTAX: DriverSyntax = {
   foreignSchemes: /^(?:redis|valkey|mysql|mariadb|mongodb|http|prisma|sqlserver)/,
   schemeless: /^(?:\/|socket:|\w+:\/[\w-]*(?:\?|$))/,
   urlOptions: ['connectionString', 'url', 'uri'],
-  mustMatchOptions: (name, url) => name !== 'connectionString' && splitUrl(url).scheme === '',
   placeInUrl,
   placeOptions: { host: ['host'], port: ['port'], database: ['database'] },
   defaultPlace: { host: 'localhost', port: 5432 },
@@ -30,12 +31,17 @@ const SYNTAX: DriverSyntax = {
 /** The options that pg discards when it has a URL, even one that lacks them. */
 const URL_FIELDS: readonly string[] = ['host', 'port', 'database', 'user', 'password'];
 
+export interface PostgresConfig extends ConnectionConfig {
+  /** Whether the URL was given as a string or as `connectionString`, the forms that pg itself reads. */
+  readonly isConnectionString: boolean;
+}
+
 /**
  * Normalizes the arguments of `postgres()`.
  *
  * @throws LockConfigurationError if they leave the place of the locks in doubt
  */
-export function postgresConfig(target: unknown, more?: object): ConnectionConfig {
+export function postgresConfig(target: unknown, more?: object): PostgresConfig {
   const config = addressConfig(target, more);
   const parameters = parametersOf(config.url);
   const schema = parameters.get('schema') ?? parameters.get('currentSchema');
@@ -44,7 +50,8 @@ export function postgresConfig(target: unknown, more?: object): ConnectionConfig
     throw new LockConfigurationError(
       `The PostgreSQL URL names the schema ${config.diagnostics.withheldReason ? WITHHELD : show(schema)}, but the lock tables default to "public". Set \`schema\` (--schema on the command line) to the one where running instances hold their locks, or to any schema if there are none.`,
     );
-  return config;
+  const isConnectionString = typeof target === 'string' || Boolean(fieldOf(target, 'connectionString'));
+  return { ...config, isConnectionString };
 }
 
 /** Normalizes the address of a connection, which need not have the lock tables. */
@@ -89,9 +96,26 @@ function namingFailures(password: PasswordFunction): PasswordFunction {
   };
 }
 
-/** Returns the options for pg. */
-export function driverOptions({ url, options }: ConnectionConfig): Promise<DriverOptions> {
-  return mergeOptions(url, withoutLockSettings(options));
+/**
+ * Returns the options for pg. Given the same arguments, pg itself would connect by the URL alone or by the options alone,
+ * with the environment and its defaults. Instances of 0.13 may lock there, so that must be the same place.
+ */
+export async function driverOptions(config: PostgresConfig): Promise<DriverOptions> {
+  const { url, options, isConnectionString } = config;
+  const merged = await mergeOptions(url, withoutLockSettings(options));
+  const hasTwoPlaces =
+    isConnectionString || options['host'] || process.env['PGHOST'] || process.env['PGDATABASE'];
+  if (url === undefined || !hasTwoPlaces) return merged;
+  const [alone, source] = isConnectionString
+    ? [{ connectionString: url }, 'the URL alone']
+    : [options, 'the options and PG* variables alone'];
+  const [one, other] = await Promise.all([resolveParameters(merged), resolveParameters(alone)]);
+  const part = differingPart(one, other);
+  if (!part) return merged;
+  throw new BackendError(
+    `postgres() received two different values for the ${part}: ${show(one[part])}, and ${show(other[part])} by ${source}. Pass one URL string that names the place where running instances hold their locks, and no option for it.`,
+    'denied',
+  );
 }
 
 /** Combines a URL and options so that the options take precedence; pg gives it to the URL. */

@@ -137,7 +137,6 @@ describe('a URL option that release 0.13 ignores beside `host`', () => {
     ['mysql', { url: 'mysql://a:1/shop', database: 'shop' }, 'port: "1" in `url`, and "3306" in the other'],
     ['mysql', { connectionString: 'mysql://a?socketPath=/s' }, '"/s", "a" in `connectionString`, and "a"'],
     ['postgres', { url: 'postgres://undefined:5432/shop' }, 'host: "undefined" in `url`, and "a"'],
-    ['postgres', { url: 'postgres:/shop' }, 'database: "shop" in `url`, and none in the other'],
   ])('is refused if it would move the locks of %s(%j)', (name, options, values) => {
     expect(create(name, { host: 'a', ...options })).toThrow(values);
   });

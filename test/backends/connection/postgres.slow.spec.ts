@@ -1,4 +1,5 @@
 import { chown, readFile, stat, writeFile } from 'node:fs/promises';
+import type { LockBackend } from 'nestjs-interlock';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -109,12 +110,48 @@ describe('options beside a PostgreSQL URL', () => {
     );
   });
 
-  it('supply the port and the database that the URL leaves out', async () => {
-    const options = { port: String(server.port), database: 'other' };
-    expect(await locate('postgres://postgres@127.0.0.1', options)).toEqual([
-      'other "public"."interlock_lock"',
-      '',
-    ]);
+  describe('fail the startup if pg itself would connect to another place:', () => {
+    const host = '127.0.0.1';
+    const other = (): string => server.urlOf('postgres', 'other');
+    const login = () => ({ host, port: server.port, user: 'postgres' });
+
+    it.each<[string, () => LockBackend, string]>([
+      [
+        'a database that the URL leaves out',
+        () => postgres(`postgres://postgres@${host}:${server.port}`, { database: 'other' }),
+        'database: "other", and "postgres" by the URL alone',
+      ],
+      [
+        'a port that the URL leaves out',
+        () => postgres({ connectionString: `postgres://postgres@${host}/other`, port: server.port }),
+        'by the URL alone',
+      ],
+      [
+        'a database that only `url` names',
+        () => postgres({ url: other(), ...login() }),
+        'database: "other", and "postgres" by the options',
+      ],
+    ])('%s', async (_name, create, values) => {
+      expect(await startError(create())).toMatch(new RegExp(`^denied: .*two different values.*${values}`));
+    });
+
+    it('a database that only the environment names', async () => {
+      const variables = { PGHOST: host, PGPORT: String(server.port), PGDATABASE: 'postgres' };
+      const { env } = process;
+      process.env = { ...env, ...variables };
+      try {
+        for (const backend of [postgres({ url: other() }), postgres(new URL(other()))])
+          expect(await startError(backend)).toContain('"other", and "postgres" by the options and PG*');
+        expect(await locate(other(), {})).toEqual(['other "public"."interlock_lock"', '']);
+      } finally {
+        process.env = env;
+      }
+    });
+
+    it('but not if they agree, or if only `url` names a server', async () => {
+      expect(await useLock(postgres({ url: other(), ...login(), database: 'other' }))).toBe('');
+      expect(await useLock(postgres({ url: other() }))).toBe('');
+    });
   });
 
   it.each([undefined, '', ' ', 'other'])(

@@ -31,12 +31,16 @@ describe('locks on a Redis cluster', () => {
 
   const connect = (): Promise<Client> => fixture.start(redis({ cluster: topology.nodes }));
 
-  it('logs in at every node with the password option instead of the one in the URL', async () => {
+  it.each([
+    ['the password option instead of the one in the URL', 'stale', { password: 'right' }],
+    ["the URL's user if that option is undefined", 'stale', { username: undefined, password: 'right' }],
+    ["the URL's password if that option is undefined", 'right', { username: 'ann', password: undefined }],
+  ])('logs in at every node with %s', async (_name, password, redisOptions) => {
     for (const server of topology.servers)
       await server.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
     const hosts = topology.servers.map(({ address }) => address).join(',');
     const { backend } = await fixture.start(
-      redis(`redis+cluster://ann:stale@${hosts}`, { password: 'right' }),
+      redis(`redis+cluster://ann:${password}@${hosts}`, { redisOptions }),
     );
     expect((await backend.nodes()).map(({ state }) => state)).toEqual(Array(6).fill('up'));
   });

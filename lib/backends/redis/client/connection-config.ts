@@ -29,7 +29,7 @@ const SYNTAX: DriverSyntax = {
   // A socket path, a port, or [credentials@]host[:port].
   schemeless: /^(?:\/|(?:[^/]*@)?(?:[\w.-]+|\[[\da-f:.]+\]|(?=:\d))(?::\d+)?(?:[/?]|$))/i,
   urlOptions: ['url', 'uri', 'connectionString'],
-  mustMatchOptions: (name) => name === 'connectionString',
+  redundantUrlOptions: ['connectionString'],
   placeInUrl,
   placeOptions: {
     host: ['sentinels', 'path', 'host'],

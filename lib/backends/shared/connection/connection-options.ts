@@ -27,10 +27,10 @@ export interface DriverSyntax extends AddressSyntax<DriverFactory>, PlaceSyntax 
   /** The options that may hold the URL, by precedence. */
   readonly urlOptions: readonly string[];
   /**
-   * True for a URL option that release 0.13 ignores beside `host` or a socket path. Its instances lock where the other
+   * The URL options that release 0.13 ignores beside `host` or a socket path. Its instances lock where the other
    * options point, so such a URL must not add a port or database to them.
    */
-  readonly mustMatchOptions: (name: string, url: string) => boolean;
+  readonly redundantUrlOptions?: readonly string[];
 }
 
 /** The normalized arguments of a backend factory. */
@@ -106,7 +106,7 @@ function takeUrls(
     if (!address || (isBlank(address) && (hasEndpoint || urls.length > 0))) continue;
     if (typeof address === 'string' || isUrlObject(address)) {
       const url = checkUrl(syntax, address, diagnostics);
-      const areOptionsComplete = hasEndpoint && syntax.mustMatchOptions(name, url);
+      const areOptionsComplete = hasEndpoint && syntax.redundantUrlOptions?.includes(name) === true;
       urls.push({ source: `\`${name}\``, url, areOptionsComplete });
     } else diagnostics.reject(`the URL is ${show(address)}, not a string`);
   }

@@ -65,6 +65,10 @@ export function assertOnePlace(
   }
 }
 
+export function differingPart(one: Place, other: Place): Part | undefined {
+  return PARTS.find((part) => valuesOf(part, one[part])[0] !== valuesOf(part, other[part])[0]);
+}
+
 /** @param one a value and its source, such as `"shop" in the URL` */
 export function refuseConflict(factory: string, part: Part, one: string, other: string): never {
   throw new LockConfigurationError(
