@@ -17,7 +17,7 @@ const wordsIn = (page: string): number => textOf(page).match(/\S+/g)?.length ?? 
 // When the manual shrinks, lower these sizes.
 test.each([
   { part: 'the pages to read', among: [FRONT_PAGE, ...pagesToRead], words: 21_900 },
-  { part: 'the whole manual', among: allPages, words: 75_600 },
+  { part: 'the whole manual', among: allPages, words: 73_100 },
 ])('the size of $part is within 3% of $words words', ({ among, words }) => {
   const size = among.reduce((sum, page) => sum + wordsIn(page), 0);
 

@@ -124,7 +124,7 @@ function refusalOf({ lease, call }: RunningCall): Error {
   return (
     loss ??
     new LockError(
-      `The Observable of ${call.site} did not run for this subscriber, because ${quote(lease.key)} is held only for one that comes within a second. Declare the return type Observable, so that each subscription acquires the lock.`,
+      `The Observable of ${call.site} did not run for this subscriber, because ${quote(lease.key)} is held only for one that comes within a second. Await lastValueFrom() under the lock, or let a method declare the return type Observable, so that each subscription acquires it.`,
       { key: lease.key },
     )
   );

@@ -3,12 +3,9 @@ import { Injectable, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
   BehaviorSubject,
-  concatWith,
   firstValueFrom,
   from,
   lastValueFrom,
-  map,
-  merge,
   Observable,
   of,
   range,
@@ -97,24 +94,12 @@ test('forwards an Observable returned by an async onBusy', async () => {
   expect(await firstValueFrom(feed.answers().pipe(toArray()))).toEqual(['busy', 'still busy']);
 });
 
-test('the result of a method compiled without metadata works as an Observable', async () => {
+test('a method compiled without metadata rejects, although its source declares an Observable', async () => {
   const { app, service: untyped, locks } = await start(Untyped);
   await until(() => app.get(LeaderService).isLeader());
-  expect(await lastValueFrom(untyped.numbers().pipe(toArray()))).toEqual([1, 2]);
-  const all = merge(untyped.numbers(), of(0)).pipe(concatWith(untyped.led()), toArray());
-  expect(await firstValueFrom(all)).toEqual([0, 1, 2, 3]);
-  await expect(lastValueFrom(untyped.failing())).rejects.toThrow('planned');
-  await until(() => locks.gauges.held === 1);
-});
-
-test('each subscription to a method compiled without metadata acquires the lock', async () => {
-  const { service: untyped, locks } = await start(Untyped);
-  const held = (): number => locks.census.filter(({ pattern }) => pattern === 'untyped').length;
-  const numbers = untyped.numbers().pipe(map(() => held()));
-  expect(await lastValueFrom(numbers)).toBe(1);
-  expect(await lastValueFrom(numbers)).toBe(1);
-  expect(untyped.calls).toBe(2);
-  await until(() => held() === 0);
+  await expect(untyped.numbers()).rejects.toThrow('emits no decorator metadata');
+  await expect(untyped.led()).rejects.toThrow('emits no decorator metadata');
+  expect([untyped.calls, await locks.inspect('untyped')]).toEqual([1, null]);
 });
 
 test('the result of a method compiled without metadata works as a Promise', async () => {

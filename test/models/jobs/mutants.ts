@@ -347,8 +347,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/records/membership.ts',
-        find: 'this.isLongLeaseRespected ?',
-        replace: 'false ?',
+        find: 'outlastingLeaseMs(DEFAULT_TTL_MS,',
+        replace: 'outlastingLeaseMs(REPLICA_TTL_MS,',
       },
     ],
   },
