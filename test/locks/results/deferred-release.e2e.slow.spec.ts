@@ -152,7 +152,7 @@ describe("a handler's undeclared Observable", () => {
     const shop = app.get(Shop);
     const stream = await handle(shop, 'watch');
     expect(await lastValueFrom(stream)).toBe('sold');
-    await expect(lastValueFrom(stream)).rejects.toThrow(/Shop.watch did not run .* Declare the return type/);
+    await expect(lastValueFrom(stream)).rejects.toThrow(/Shop.watch did not run .* declare the return type/);
     expect(shop.calls).toEqual(['k']);
   });
 
