@@ -1,7 +1,7 @@
 /** Selects the backend, migration and diagnostics for a server URL. */
 import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
-import { isAboutMovedRoutines } from '../spi/moved-routines.js';
+import { isAboutMovedRoutines } from '../spi/backend-error.js';
 import { show } from '../common/errors/errors.js';
 import { UsageError, type StorageOptions } from './command-line.js';
 

@@ -1,4 +1,3 @@
-import type { ResolvedSettings } from '../core/input/settings.js';
 import type { Clock } from '../common/time/clock.js';
 import type { LogSink } from '../nest/logging/log-sink.js';
 import type { Shutdown } from '../runtime/shutdown.js';
@@ -10,7 +9,8 @@ export interface ServiceParts {
   readonly featureClock?: Clock;
   /** Default: Nest's logger. */
   readonly logSink?: LogSink;
-  readonly shutdown?: (settings: ResolvedSettings) => Shutdown;
+  /** Lets a test advance its manual clock during each step, so that the shutdown timeouts expire. */
+  readonly runShutdownStep?: Shutdown['runStep'];
   /** Returns the runner of once-per-key calls, given that of `@Locked`. */
   readonly onceCalls?: (lockedCalls: GuardedCallRunner) => GuardedCallRunner;
 }

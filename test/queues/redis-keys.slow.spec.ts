@@ -109,6 +109,11 @@ describe('the keys of dead letters', () => {
     expect(await daysLeft()).toEqual([15, 15, 15, 15]);
   });
 
+  it('outlast the delay of a message that is pushed to the dead-letter queue', async () => {
+    await Object.assign(new Peer('q:dead'), { store }).push('2', { delayMs: 20 * DAY_MS });
+    expect(await daysLeft()).toEqual([35, 35, 35, 35]);
+  });
+
   it('outlast the retention of a message that is pushed to the dead-letter queue', async () => {
     await age();
     await Object.assign(new Peer('q:dead'), { store }).push('2');

@@ -19,7 +19,7 @@ await import('reflect-metadata');
 const { LockService, memory } = await import('../../lib/index.js');
 const { redis } = await import('../../lib/backends/redis/index.js');
 const { ManualClock } = await import('../../lib/testing/manual-clock.js');
-const { realTimeClock } = await import('../../lib/testing/real-time-clock.js');
+const { realTimeClock } = await import('../../lib/testing/pass-through.js');
 
 for (const backend of [redis(String(process.argv[2])), memory()]) {
   const locks = new LockService(backend);

@@ -1,8 +1,8 @@
 /** Acquires and releases many uncontended keys together, for `LockBackend.tryBatch`. */
 import type { Clock } from '../../common/time/clock.js';
 import { afterPartialWrite } from '../../storage/documents/partial-write.js';
-import { BackendError } from '../../spi/backend-error.js';
-import { failedResult } from '../../spi/contended-batch.js';
+import { isDenied } from '../../spi/backend-error.js';
+import { claimOf, failedResult } from '../../spi/contended-batch.js';
 import type { BatchEntry, BatchResult, Claim } from '../../spi/lock-backend.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { DUPLICATE_KEY, type WriteReply } from './connection/mongodb-error.js';
@@ -159,10 +159,6 @@ export class LockBatches {
   }
 }
 
-export function claimOf(entry: BatchEntry): Claim {
-  return entry.type === 'claim' ? entry.claim : entry.grant.claim;
-}
-
 function holderOf(locks: Map<string, StoredLock>, { key, owner }: Claim): StoredHolder | undefined {
   return locks.get(key)?.holders.find((holder) => holder.owner === owner);
 }
@@ -175,7 +171,7 @@ async function appliedOf(...parts: (readonly [readonly Claim[], Promise<Applied>
   const settled = parts.map(([claims, part]) =>
     part.catch((error: unknown): Applied => {
       // The command had no effect, so its claims count as skipped. They are sent again singly, which reports the error.
-      if (error instanceof BackendError && error.certainty === 'denied') return [];
+      if (isDenied(error)) return [];
       return claims.map((claim) => [claim, failedResult(error)]);
     }),
   );

@@ -20,8 +20,9 @@ import { abandoned } from '../shared/denied-claim.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
 import { DUPLICATE_KEY, failureOf } from './connection/mongodb-error.js';
 import * as fastUpdates from './fast-updates.js';
-import { claimOf, LockBatches, type EntryResult } from './lock-batches.js';
+import { LockBatches, type EntryResult } from './lock-batches.js';
 import { blockedPosition, leaseOf, snapshotOf, type LockDocument } from './lock-document.js';
+import { claimOf } from '../../spi/contended-batch.js';
 import * as updates from './lock-updates.js';
 
 /** The number of claims per renewal or heartbeat command. */

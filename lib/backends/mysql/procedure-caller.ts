@@ -1,6 +1,6 @@
 /** Calls the lock procedures. */
 import { BackendError } from '../../spi/backend-error.js';
-import type { BackendContext } from '../../spi/lock-backend.js';
+import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import type { SqlRoutine, SqlValue } from '../shared/sql/sql-request.js';
@@ -8,6 +8,7 @@ import { procedureReply } from './mysql-client.js';
 import { cannotCall } from './mysql-error.js';
 import { namedIn, procedureName, type MysqlNames } from './mysql-names.js';
 import type { MysqlStatement } from './mysql-request.js';
+import type { CurrentHolder } from '../shared/polling/wakeup-source.js';
 
 /** Locks work without these, one request at a time. */
 type BatchProcedure = 'batch' | 'batch_key' | 'batch_uncontended';
@@ -82,4 +83,19 @@ function zipArrays(given: readonly SqlValue[]): unknown[] {
   if (!first) return [...given];
   const rows = first.map((_, nth) => lists.map((list) => list[nth]));
   return [Buffer.from(JSON.stringify(rows)), ...given.slice(lists.length)];
+}
+
+/** Parses the reply of `turn`: a digit per claim, which the fencing token of a handoff may follow in parentheses. */
+export function readPoll(
+  reply: string,
+  claims: readonly Claim[],
+): { positions: string; handoffs: CurrentHolder[] } {
+  let positions = '';
+  const handoffs: CurrentHolder[] = [];
+  for (const [, digits = '', fence] of reply.matchAll(/(\d+)(?:\((\d+)\))?/g)) {
+    positions += digits;
+    const claim = claims[positions.length - 1];
+    if (claim && fence) handoffs.push({ key: claim.key, owner: claim.owner, fence: BigInt(fence) });
+  }
+  return { positions, handoffs };
 }

@@ -1,7 +1,5 @@
 /** Merges the URL and options of `postgres()` into options for pg. */
-import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import { fieldOf } from '../../common/reflection.js';
-import { BackendError } from '../../spi/backend-error.js';
 import {
   isSet,
   resolveConnection,
@@ -9,12 +7,11 @@ import {
   type DriverOptions,
   type DriverSyntax,
 } from '../shared/connection/connection-options.js';
-import { parametersOf, splitUrl, WITHHELD } from '../shared/connection/connection-string.js';
-import { authorityOf, differingPart, type Place } from '../shared/connection/place.js';
+import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import { authorityOf, type Place } from '../shared/connection/place.js';
 import { PASSWORD_FUNCTION_FAILED } from '../shared/sql/login-error.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { resolveParameters } from './driver-internals.js';
 
 const SYNTAX: DriverSyntax = {
@@ -36,26 +33,8 @@ export interface PostgresConfig extends ConnectionConfig {
   readonly isConnectionString: boolean;
 }
 
-/**
- * Normalizes the arguments of `postgres()`.
- *
- * @throws LockConfigurationError if they leave the place of the locks in doubt
- */
+/** Normalizes the arguments of `postgres()`. */
 export function postgresConfig(target: unknown, more?: object): PostgresConfig {
-  const config = addressConfig(target, more);
-  const parameters = parametersOf(config.url);
-  const schema = parameters.get('schema') ?? parameters.get('currentSchema');
-  // The parameter is meant for an ORM, and `fenceGuard()` and `migration()` cannot see it.
-  if (schema && schema !== 'public' && config.options['schema'] === undefined)
-    throw new LockConfigurationError(
-      `The PostgreSQL URL names the schema ${config.diagnostics.withheldReason ? WITHHELD : show(schema)}, but the lock tables default to "public". Set \`schema\` (--schema on the command line) to the one where running instances hold their locks, or to any schema if there are none.`,
-    );
-  const isConnectionString = typeof target === 'string' || Boolean(fieldOf(target, 'connectionString'));
-  return { ...config, isConnectionString };
-}
-
-/** Normalizes the address of a connection, which need not have the lock tables. */
-export function addressConfig(target: unknown, more?: object): ConnectionConfig {
   const { url, options, diagnostics } = withValidPoolSize(resolveConnection(SYNTAX, target, more), 'max');
   const { scheme, hosts } = splitUrl(url ?? '');
   const hasHost = (scheme && hosts) || /^(?:\/|socket:)/.test(url ?? '') || parametersOf(url).get('host');
@@ -66,8 +45,10 @@ export function addressConfig(target: unknown, more?: object): ConnectionConfig 
     diagnostics.warn('`ssl: false` overrides the TLS setting in the PostgreSQL URL. Remove one of the two.');
   if (typeof options['password'] === 'function')
     options['password'] = namingFailures(options['password'] as PasswordFunction);
+  const isConnectionString = typeof target === 'string' || Boolean(fieldOf(target, 'connectionString'));
   // pg takes JDBC's ssl=false for a request to use TLS.
-  return { url: url?.replace(/([?&]ssl=)false\b/, (_, name) => `${name}0`), options, diagnostics };
+  const forPg = url?.replace(/([?&]ssl=)false\b/, (_, name) => `${name}0`);
+  return { url: forPg, options, diagnostics, isConnectionString };
 }
 
 /** Follows pg, which also reads `/socket/folder database` and `socket:/folder?db=database`. */
@@ -96,30 +77,8 @@ function namingFailures(password: PasswordFunction): PasswordFunction {
   };
 }
 
-/**
- * Returns the options for pg. Given the same arguments, pg itself would connect by the URL alone or by the options alone,
- * with the environment and its defaults. Instances of 0.13 may lock there, so that must be the same place.
- */
-export async function driverOptions(config: PostgresConfig): Promise<DriverOptions> {
-  const { url, options, isConnectionString } = config;
-  const merged = await mergeOptions(url, withoutLockSettings(options));
-  const hasTwoPlaces =
-    isConnectionString || options['host'] || process.env['PGHOST'] || process.env['PGDATABASE'];
-  if (url === undefined || !hasTwoPlaces) return merged;
-  const [alone, source] = isConnectionString
-    ? [{ connectionString: url }, 'the URL alone']
-    : [options, 'the options and PG* variables alone'];
-  const [one, other] = await Promise.all([resolveParameters(merged), resolveParameters(alone)]);
-  const part = differingPart(one, other);
-  if (!part) return merged;
-  throw new BackendError(
-    `postgres() received two different values for the ${part}: ${show(one[part])}, and ${show(other[part])} by ${source}. Pass one URL string that names the place where running instances hold their locks, and no option for it.`,
-    'denied',
-  );
-}
-
 /** Combines a URL and options so that the options take precedence; pg gives it to the URL. */
-async function mergeOptions(url: string | undefined, options: DriverOptions): Promise<DriverOptions> {
+export async function mergeOptions(url: string | undefined, options: DriverOptions): Promise<DriverOptions> {
   if (url === undefined) return options;
   const parsed = await resolveParameters({ connectionString: url });
   const query = parametersOf(url);

@@ -2,7 +2,8 @@
 import { systemClock } from '../../common/time/clock.js';
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
-import { driverOptions, postgresConfig } from './connection-config.js';
+import { postgresConfig } from './connection-config.js';
+import { locateLocks } from './lock-location.js';
 import { addressOf, withClient } from './connections.js';
 import { differenceOf } from './migration.js';
 import { originOf } from './moved-functions.js';
@@ -87,16 +88,16 @@ async function changesOf(client: PostgresClient, names: PostgresNames): Promise<
   return JSON.parse(changes) as readonly TableChange[];
 }
 
-/** Connects as the backend would. */
+/** Connects as the backend would, and passes `work` the names that the backend would use. */
 function withDatabase<T>(
   url: string,
   given: TableLocation,
   work: (client: PostgresClient, names: PostgresNames) => Promise<T>,
 ): Promise<T> {
   const config = postgresConfig(url, given);
-  const names = postgresNames(given.schema, given.name);
+  const requested = postgresNames(given.schema, given.name);
   return config.diagnostics.connect({ report: () => undefined }, async () => {
-    const options = await driverOptions(config);
+    const { options, names } = await locateLocks(config, requested, systemClock, () => undefined);
     return withClient(options, systemClock, (client) => work(client, names)).catch((error: unknown) => {
       throw cannotStart(`PostgreSQL at ${addressOf(options)}`, error, refusalOf(error), 'postgres');
     });

@@ -3,7 +3,7 @@ import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { addressConfig, listenOptions } from './connection-config.js';
+import { listenOptions, postgresConfig } from './connection-config.js';
 import { PostgresConnections, type PoolSource } from './connections.js';
 import type { PostgresClient } from './postgres-client.js';
 
@@ -21,7 +21,7 @@ export async function directTarget(
   context: BackendContext,
 ): Promise<ListenTarget | undefined> {
   if (listen === undefined) return undefined;
-  const { url = '', diagnostics } = addressConfig(listen);
+  const { url = '', diagnostics } = postgresConfig(listen);
   try {
     const options = await diagnostics.connect(context, () =>
       listenOptions(url, source.url, 'pool' in source ? {} : source.options),

@@ -1,6 +1,5 @@
 /** Verifies a PostgreSQL server's version, settings, schema and privileges at startup. */
-import { BackendError } from '../../spi/backend-error.js';
-import { ROUTINES_MOVED } from '../../spi/moved-routines.js';
+import { BackendError, ROUTINES_MOVED } from '../../spi/backend-error.js';
 import { migrationCommand } from '../../storage/sql/schema/migration-command.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { messageOf } from '../shared/sql/sql-error.js';

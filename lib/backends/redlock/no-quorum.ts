@@ -1,4 +1,4 @@
-import { BackendError } from '../../spi/backend-error.js';
+import { BackendError, isDenied } from '../../spi/backend-error.js';
 import type { QuorumRequest } from './quorum-request.js';
 
 /**
@@ -31,9 +31,4 @@ export function noQuorum<T>(
     code: 'BACKEND_NO_QUORUM',
     isFinal: quorum.voters.length - final.length < quorum.majority || undefined,
   });
-}
-
-/** True if a node has certainly not executed the request that failed with this error. */
-export function isDenied(error: unknown): boolean {
-  return error instanceof BackendError && error.certainty === 'denied';
 }

@@ -75,7 +75,7 @@ function queueCommand(
   run: (queues: QueueService, call: CommandCall, io: CommandIo) => Promise<number>,
 ): Command {
   return async (call, io) => {
-    const { openQueues } = await import('../open-queues.js');
+    const { openQueues } = await import('../open-features.js');
     const { queues, close } = openQueues(await backendAt(call.url, call.storage), settingsOf(call), io);
     try {
       return await run(queues, call, io);
@@ -119,7 +119,7 @@ async function withJobs(
   call: CommandCall,
   work: (jobs: JobRecords, stored: StoredJobs) => Promise<number>,
 ): Promise<number> {
-  const { openJobs } = await import('../open-jobs.js');
+  const { openJobs } = await import('../open-features.js');
   const { records, stored, close } = openJobs(await backendAt(call.url, call.storage), settingsOf(call));
   try {
     return await work(records, stored);

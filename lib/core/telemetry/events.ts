@@ -1,9 +1,8 @@
 /** The events of a lock service, and their delivery to subscribers, the log and the diagnostics channel. */
 import { channel } from 'node:diagnostics_channel';
 import { Subject, type Observable } from 'rxjs';
-import type { Certainty } from '../../spi/backend-error.js';
+import { type Certainty, isAboutMovedRoutines } from '../../spi/backend-error.js';
 import type { LockMode } from '../../spi/lock-backend.js';
-import { isAboutMovedRoutines } from '../../spi/moved-routines.js';
 import type { LossReason } from '../../common/errors/errors.js';
 import { safeStream } from '../../common/async/safe-stream.js';
 import { detached } from '../context/scope-storage.js';

@@ -98,7 +98,7 @@ export class OnceAttempt implements WorkObserver {
     if (this.method.sites.includes(site)) this.onIncomplete();
   }
 
-  onHandler(result: Promise<unknown>): () => void {
+  onHandler(result: Promise<unknown>): void {
     const handler = { hasSucceeded: false };
     this.handler = handler;
     this.failure = undefined;
@@ -109,7 +109,6 @@ export class OnceAttempt implements WorkObserver {
       () => (handler.hasSucceeded = true),
       () => undefined,
     );
-    return () => this.handler === handler && this.onIncomplete();
   }
 
   /**

@@ -4,12 +4,11 @@ import { recordGuard } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { guardedMethod } from '../../nest/methods/guarded-method.js';
 import { invoke } from '../../nest/methods/invoke.js';
-import { declaresObservable } from '../../nest/methods/observable-results.js';
 import { wrapMethod } from '../../nest/methods/method-wrapper.js';
 import { currentHandlerCall } from '../../nest/handlers/handler-call.js';
 import { HandlerResponse } from '../../nest/handlers/handler-response.js';
 import { injectLockService } from '../../nest/tokens/service-property.js';
-import { callGuarded, type DeclaredMethod } from '../call-guarded.js';
+import { callGuarded, declareMethod, type DeclaredMethod } from '../call-guarded.js';
 import type { GuardedCall } from '../guarded-calls/guarded-call.js';
 import { describeKey, type KeyedDecorator } from '../locked.decorator.js';
 import { keyOfClass, methodKeys, type KeySource } from '../method-key.js';
@@ -53,15 +52,8 @@ export function OncePerKey(key: KeySource, options: OncePerKeyOptions): MethodDe
     const { lock, locks } = policy;
     const keyFactory = methodKeys(key, method, target, property, site);
     const findRuntime = runtimeFinder(locks, site);
-    const declared: DeclaredMethod = {
-      decorator: DECORATOR,
-      site,
-      target,
-      property,
-      lazy: 'hold',
-      isObservable: declaresObservable(target, property),
-      runtimeOf: (self) => onceRuntimeOf(findRuntime(self), policy),
-    };
+    const runtimeOf: DeclaredMethod['runtimeOf'] = (self) => onceRuntimeOf(findRuntime(self), policy);
+    const declared = declareMethod({ decorator: DECORATOR, site, target, property, runtimeOf });
     const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
     injectLockService(target, locks);

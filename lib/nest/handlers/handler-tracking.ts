@@ -7,6 +7,9 @@ import { FollowedSource } from '../methods/followed-source.js';
 import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 import { thenInSameTick } from './then-in-same-tick.js';
 
+/** The results whose subscriber has left. A late error of one must not undo the success of the retry that followed. */
+const abandoned = new WeakSet<object>();
+
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
  * interceptor sees only the next interceptor's Observable, which a timeout can end while the handler is still running.
@@ -41,7 +44,7 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
 /** Lets the innermost lock interceptor of the handler follow its Observable. Call in the handler's async context. */
 export function followedByInterceptor(method: unknown, source: Observable<unknown>): Observable<unknown> {
   const scope = enclosingScopes().find(({ handler }) => handler?.method === method);
-  return scope?.handler?.follow?.(source) ?? source;
+  return scope?.handler?.follow?.(source).pipe(finalize(() => abandoned.add(source))) ?? source;
 }
 
 /** A handler has succeeded when it has returned, and an Observable that needs a subscriber has run to its end. */
@@ -50,8 +53,8 @@ function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserve
   const success = new Promise<void>((resolve) => {
     succeed = resolve;
   });
-  const reporters = observers.map((observer) => observer.onHandler(success));
-  const fail = (): void => reporters.forEach((reportFailure) => reportFailure());
+  for (const observer of observers) observer.onHandler(success);
+  const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
   return thenInSameTick(result, (value) => {
     if (!needsSubscriber(value)) succeed();
     return isObservable(value) ? reportEnd(value, succeed, fail) : value;
@@ -63,7 +66,7 @@ function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserve
  * leaves on a value, as `firstValueFrom` does, has taken it as the result.
  */
 function reportEnd(source: Observable<unknown>, succeed: () => void, fail: () => void): Observable<unknown> {
-  return new Observable((subscriber) => {
+  const reported: Observable<unknown> = new Observable((subscriber) => {
     const followed = new FollowedSource(source);
     let hasResult = false;
     const judge = (): void => {
@@ -84,11 +87,12 @@ function reportEnd(source: Observable<unknown>, succeed: () => void, fail: () =>
         new TeardownSafeSubscriber({
           next: (value) => deliver(() => subscriber.next(value)),
           error: (error: unknown) => {
-            fail();
+            if (!abandoned.has(reported)) fail();
             subscriber.error(error);
           },
           complete: () => deliver(() => subscriber.complete()),
         }),
       );
   });
+  return reported;
 }

@@ -8,6 +8,8 @@ import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { respondAfterRelease } from './delayed-response.js';
 import { endSafely, TeardownSafeSubscriber } from '../methods/teardown-errors.js';
+import { adoptManualTransactions } from '../../core/boundaries/manual-transaction.js';
+import { fieldOf, fieldsOf } from '../../common/reflection.js';
 
 type Handler = () => Promise<unknown>;
 
@@ -185,4 +187,21 @@ export class ScopedRequest {
       );
     return scope;
   }
+}
+
+/**
+ * Makes the manual transactions that middleware and guards have stored on an HTTP request part of its scope. Call inside
+ * that scope.
+ *
+ * @param args those of the route handler
+ */
+export function adoptCarriedTransactions([request, response]: readonly unknown[]): void {
+  adoptManualTransactions(() => {
+    // On `@nestjs/platform-node`, `locals` is a getter.
+    const locals: unknown = Reflect.get(Object(response) as object, 'locals');
+    // On Fastify, middleware sets its fields on the raw request.
+    const values = [request, fieldOf(request, 'raw'), locals].flatMap(fieldsOf);
+    // The client of a TypeORM query runner is its manager.
+    return new Set([...values, ...values.map((value) => fieldOf(value, 'manager'))]);
+  });
 }

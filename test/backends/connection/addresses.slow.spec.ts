@@ -63,8 +63,7 @@ describe('a pasted address', () => {
   it.each(
     DRIVERS.flatMap((name): Row<[object]>[] => [
       [name, `${name}://DB.invalid:7001/1`, { host: 'db.INVALID', port: '7001' }],
-      // postgres.slow.spec.ts has the refusal of this form.
-      ...(name === 'postgres' ? [] : [[name, `${name}://db.invalid/1`, { port: 7001 }] as Row<[object]>]),
+      [name, `${name}://db.invalid/1`, { port: 7001 }],
       [name, `${name}://${HOST}/1`, { host: '', port: undefined, url: '' }],
       [name, { connectionString: `${name}://${HOST}`, host: 'db.invalid', port: 7001 }, {}],
     ]),

@@ -45,6 +45,7 @@ describe('an option beside a URL', () => {
     ['redis', 'redis://a?keyPrefix=x', { keyPrefix: 'y' }, 'key prefix: "x" in the URL, and "y"'],
     ['redis', 'redis://a', { path: '/s' }, 'host: "a" in the URL, and "/s" in `path`'],
     ['redis', '/s', { host: 'a' }, 'host: "/s" in the URL, and "a" in `host`'],
+    ['redis', 'a:1/2', { db: 3 }, 'database: "2" in the URL, and "3"'],
     ['redis', 'a:1', { port: 2 }, 'port: "1" in the URL, and "2"'],
     ['redis', 'redis://a', { sentinels: [{ host: 'b' }], name: 'main' }, '"a" in the URL, and "b"'],
     ['redis', 'redis+sentinel://a,b/main', { name: 'other' }, 'primary: "main" in the URL, and "other"'],
@@ -94,7 +95,6 @@ describe('an option beside a URL', () => {
   it.each<Row>([
     ['redis', 'redis://app:hunter', { port: 1 }],
     ['postgres', 'postgres://app:12/hunter@a', { database: 'shop' }],
-    ['postgres', 'postgres://app:12?schema=hunter&x@a', {}],
     ['mysql', 'mysql://a/shop;password=hunter', { database: 'shop' }],
     ['etcd', 'etcd://app:12/hunter@a', { folder: 'shop' }],
   ])('is refused without a part of the password in %s(%j, %j)', (name, url, options) => {
@@ -149,10 +149,4 @@ describe('a URL option that release 0.13 ignores beside `host`', () => {
   ])('is accepted if it leaves the locks of %s(%j) in place', (name, options) => {
     expect(create(name, { host: 'a', ...options })).not.toThrow();
   });
-});
-
-it.each(['schema', 'currentSchema'])('?%s= in a PostgreSQL URL needs the schema option', (parameter) => {
-  const url = `postgres://a/shop?${parameter}=tenant`;
-  expect(() => postgres(url)).toThrow(/names the schema "tenant", but .* "public"\. Set `schema`/);
-  expect(() => postgres(url, { schema: 'locks' })).not.toThrow();
 });

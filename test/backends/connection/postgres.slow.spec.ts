@@ -110,47 +110,51 @@ describe('options beside a PostgreSQL URL', () => {
     );
   });
 
-  describe('fail the startup if pg itself would connect to another place:', () => {
+  describe('that pg itself would read as another database', () => {
     const host = '127.0.0.1';
     const other = (): string => server.urlOf('postgres', 'other');
     const login = () => ({ host, port: server.port, user: 'postgres' });
+    const bare = (): string => `postgres://postgres@${host}:${server.port}`;
+    const FORMS: [string, (name: string) => LockBackend][] = [
+      ['added', (name) => postgres(bare(), { database: 'other', name })],
+      ['beside_host', (name) => postgres({ url: other(), ...login(), name })],
+      ['beside_env', (name) => postgres(new URL(other()), { name })],
+    ];
+    const { env } = process;
+    beforeAll(
+      () => void (process.env = { ...env, PGHOST: host, PGPORT: `${server.port}`, PGUSER: 'postgres' }),
+    );
+    afterAll(() => void (process.env = env));
 
-    it.each<[string, () => LockBackend, string]>([
-      [
-        'a database that the URL leaves out',
-        () => postgres(`postgres://postgres@${host}:${server.port}`, { database: 'other' }),
-        'database: "other", and "postgres" by the URL alone',
-      ],
-      [
-        'a port that the URL leaves out',
-        () => postgres({ connectionString: `postgres://postgres@${host}/other`, port: server.port }),
-        'by the URL alone',
-      ],
-      [
-        'a database that only `url` names',
-        () => postgres({ url: other(), ...login() }),
-        'database: "other", and "postgres" by the options',
-      ],
-    ])('%s', async (_name, create, values) => {
-      expect(await startError(create())).toMatch(new RegExp(`^denied: .*two different values.*${values}`));
+    it.each(FORMS)('apply, and fail the startup only once that has lock tables: %s', async (name, create) => {
+      for (let start = 0; start < 2; start++) expect(await useLock(create(name))).toBe('');
+      await useLock(postgres(server.url, { name }));
+      expect(await startError(create(name))).toMatch(
+        /^denied: .*database "other", but pg itself would read "postgres", which has lock tables/,
+      );
     });
 
-    it('a database that only the environment names', async () => {
-      const variables = { PGHOST: host, PGPORT: String(server.port), PGDATABASE: 'postgres' };
-      const { env } = process;
-      process.env = { ...env, ...variables };
-      try {
-        for (const backend of [postgres({ url: other() }), postgres(new URL(other()))])
-          expect(await startError(backend)).toContain('"other", and "postgres" by the options and PG*');
-        expect(await locate(other(), {})).toEqual(['other "public"."interlock_lock"', '']);
-      } finally {
-        process.env = env;
-      }
+    it('apply despite those tables if 0.13 has recorded that choice', async () => {
+      const name = 'chosen';
+      await useLock(postgres(server.url, { name }));
+      await useLock(postgres(other(), { name }));
+      const pool = new Pool({ connectionString: other() });
+      await pool.query("COMMENT ON TABLE chosen_lock IS '[interlock overrides 0123456789abcdef]'");
+      await pool.end();
+      expect(await locate(bare(), { database: 'other', name })).toEqual(['other "public"."chosen_lock"', '']);
     });
 
-    it('but not if they agree, or if only `url` names a server', async () => {
-      expect(await useLock(postgres({ url: other(), ...login(), database: 'other' }))).toBe('');
-      expect(await useLock(postgres({ url: other() }))).toBe('');
+    it('apply if that is only another address of the same database', async () => {
+      const options = { host: 'localhost', name: 'aliased' };
+      const url = `postgres:///other?port=${server.port}&user=postgres`;
+      for (let start = 0; start < 2; start++)
+        expect(await locate(url, options)).toEqual(['other "public"."aliased_lock"', '']);
+    });
+
+    it('may be credentials alone', async () => {
+      await server.query('CREATE DATABASE ann');
+      const options = { user: 'ann', password: 'right', name: 'by_user' };
+      expect(await locate(bare(), options)).toEqual(['ann "public"."by_user_lock"', '']);
     });
   });
 
@@ -175,22 +179,19 @@ describe('options beside a PostgreSQL URL', () => {
 });
 
 describe('?schema= in a PostgreSQL URL', () => {
-  it.each(['tenant', 'public'])(
-    'leaves the choice to the option schema: %j, also in `listen`',
-    async (schema) => {
-      const url = `${server.url}?schema=tenant`;
-      expect(await locate(url, { schema, listen: url })).toEqual([
-        `postgres "${schema}"."interlock_lock"`,
+  it('is used if "public" cannot be, and stays in use', async () => {
+    for (const user of ['app', 'postgres'])
+      expect(await locate(`${server.urlOf(user)}?schema=tenant`, { name: 'own' })).toEqual([
+        'postgres "tenant"."own_lock"',
         '',
       ]);
-    },
-  );
+  });
 
-  it('needs no option if it names "public"', async () => {
-    expect(await locate(`${server.url}?schema=public`, {})).toEqual([
-      'postgres "public"."interlock_lock"',
-      '',
-    ]);
+  it('does not move the locks out of "public", and warns until `schema` is set', async () => {
+    const url = `${server.url}?schema=tenant`;
+    const location = 'postgres "public"."interlock_lock"';
+    expect(await locate(url, { schema: 'public' })).toEqual([location, '']);
+    expect(await locate(url, {})).toEqual([location, expect.stringContaining('names the schema "tenant"')]);
   });
 });
 

@@ -5,6 +5,7 @@ import { APP_FILTER } from '@nestjs/core';
 import {
   catchError,
   defer,
+  forkJoin,
   lastValueFrom,
   of,
   retry,
@@ -128,6 +129,19 @@ test('an abandoned attempt that fails after its retry has succeeded leaves the w
   await setImmediate();
   abandoned.error(failure);
   expect([(await response).status, await outcome()]).toEqual([201, 'done']);
+});
+
+test('the failure of one of two parallel calls of the handler frees the key', async () => {
+  const { click, outcome } = await shop(
+    once,
+    around((handler) => forkJoin([handler.pipe(catchError(() => of('ignored'))), handler])),
+  );
+  const failing = new Subject<never>();
+  work = () => (runs === 1 ? failing : of('ordered'));
+  const response = click();
+  await until(() => runs === 2 && failing.observed);
+  failing.error(failure);
+  expect([(await response).status, await outcome()]).toEqual([201, 'free']);
 });
 
 test('a handler that an inner lock has skipped is not done', async () => {

@@ -96,7 +96,7 @@ function placeInUrl(url: string): Place {
   const { host, port, path } = authorityOf(url);
   const query = parametersOf(url);
   const isSentinel = topologyOf(url) === 'sentinel';
-  const hasSocket = path !== '' && !/^(?:(?:redis|valkey)[\w+]*:)?\/\//.test(url);
+  const hasSocket = path !== '' && !/^(?:(?:redis|valkey)[\w+]*:)?\/\//.test(withScheme(url));
   const database = (!hasSocket && !isSentinel && path.replace(/\/$/, '')) || query.get('db');
   return {
     host: [hasSocket ? `/${path}` : query.get('path'), ...host, query.get('host')],
@@ -171,7 +171,8 @@ function dropBlankDatabase(url: string, options: DriverOptions, diagnostics: Con
  *
  * @throws LockConfigurationError if the database number is invalid
  */
-function normalizeUrl(url: string, inCluster = false): string {
+function normalizeUrl(given: string, inCluster = false): string {
+  const url = withScheme(given);
   const [, secure, database = ''] = /^(?:redis|valkey)(s?):\/\/[^/?#]*\/?([^?#]*)/i.exec(url) ?? [];
   if (secure === undefined) return url;
   // With an @ this is the rest of a password, which the URL check reports.
@@ -183,6 +184,11 @@ function normalizeUrl(url: string, inCluster = false): string {
   if (inCluster && Number(database.replace('/', '')))
     throw new LockConfigurationError(`redis(): ${ONE_DATABASE}`);
   return url.replace(/^\w+/, `redis${secure.toLowerCase()}`);
+}
+
+/** ioredis would take the database of `host:6379/2` for a socket path. */
+function withScheme(url: string): string {
+  return /^[^/]*[^/:]\/\d+(?:\?|$)/.test(url) ? `redis://${url}` : url;
 }
 
 function normalizeOptions(given?: object): RedisOptions {

@@ -41,8 +41,9 @@ import { scripts } from './scripts.generated.js';
 
 const compose = (...parts: (keyof typeof scripts)[]): string => parts.map((part) => scripts[part]).join('\n');
 const pushScript = compose('pushOne', 'state', 'idempotency', 'repair', 'push');
-/** A dead-letter queue has a TTL even while it holds messages, so a push restarts it through `reclaim`. */
-const pushDeadScript = compose('state', 'idempotency', 'retention', 'reclaim', 'repair', 'push');
+/** A dead-letter queue has a TTL even while it holds messages, so a push restarts it afterwards. */
+const pushDeadScript = `${compose('state', 'idempotency', 'retention', 'repair')}
+local reply = (function() ${scripts.push}\nend)(); scheduleExpiry(); return reply`;
 const receiveScript = compose(
   'drain',
   'state',

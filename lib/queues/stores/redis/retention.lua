@@ -33,7 +33,9 @@ local function scheduleExpiry()
   local ttlMs = IDLE_MS
   if call('EXISTS', dead .. ':messages') == 1 then
     local keepMs = tonumber(call('HGET', dead, 'keep') or '')
-    ttlMs = keepMs and keepMs + ABANDONED_MS
+    -- The retention of a delayed message starts when it is due.
+    local dueMs = tonumber(call('ZRANGE', dead .. ':delayed', '-1', '-1', 'WITHSCORES')[2] or '0')
+    ttlMs = keepMs and keepMs + ABANDONED_MS + math.max(0, math.ceil(dueMs - nowUs / 1000))
     for _, suffix in ipairs({ ':messages', ':states', ':ready', ':delayed', ':flying' }) do
       setTtl(dead .. suffix, ttlMs)
     end

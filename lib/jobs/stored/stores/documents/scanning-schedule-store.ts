@@ -1,6 +1,6 @@
 import type { Clock } from '../../../../common/time/clock.js';
 import { afterPartialWrite } from '../../../../storage/documents/partial-write.js';
-import { BackendError } from '../../../../spi/backend-error.js';
+import { BackendError, isDenied } from '../../../../spi/backend-error.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
 import type {
   DueRows,
@@ -56,7 +56,7 @@ export class ScanningScheduleStore implements ScheduleStore {
     const errors = outcomes.flatMap((outcome): unknown[] =>
       outcome.status === 'rejected' ? [outcome.reason] : [],
     );
-    const mayHaveChanged = results.includes(true) || !errors.every(isDenial);
+    const mayHaveChanged = results.includes(true) || !errors.every(isDenied);
     // A conflict shows that the scan is outdated too.
     this.lastScan = undefined;
     if (mayHaveChanged) await this.replaceMarker();
@@ -157,8 +157,4 @@ export class ScanningScheduleStore implements ScheduleStore {
 
 function rowsOf(stored: StoredRows): ScheduleRow[] {
   return [...stored.values()].map(({ value }) => value);
-}
-
-function isDenial(error: unknown): boolean {
-  return error instanceof BackendError && error.certainty === 'denied';
 }
