@@ -1,4 +1,5 @@
 /** Settles the database and schema of the lock tables, where the arguments of `postgres()` have a second reading. */
+import { createHash } from 'node:crypto';
 import { show } from '../../common/errors/errors.js';
 import type { Clock } from '../../common/time/clock.js';
 import { within } from '../../common/time/timeouts.js';
@@ -20,8 +21,7 @@ interface Probe {
   /** Whether a lock table exists that this user may write to. */
   readonly hasTables?: boolean;
   readonly mayCreate?: boolean;
-  /** Whether 0.13 has recorded in the table's comment that it uses this database, despite another reading. */
-  readonly isChosen?: boolean;
+  readonly comment?: string | null;
   /** Equal for two addresses of one database, such as those of a pooler and its server. */
   readonly id?: string;
 }
@@ -29,7 +29,7 @@ interface Probe {
 const PROBE = `SELECT json_build_object(
     'hasTables', has_schema_privilege(n.oid, 'USAGE') AND coalesce(has_table_privilege(c.oid, 'UPDATE'), false),
     'mayCreate', c.oid IS NULL AND has_schema_privilege(n.oid, 'CREATE'),
-    'isChosen', obj_description(c.oid, 'pg_class') LIKE '%[interlock overrides %',
+    'comment', obj_description(c.oid, 'pg_class'),
     'id', current_database() || extract(epoch FROM pg_postmaster_start_time()))::text
   FROM pg_namespace AS n LEFT JOIN pg_class AS c ON c.relnamespace = n.oid AND c.relname = $2 WHERE n.nspname = $1`;
 
@@ -49,15 +49,16 @@ export async function locateLocks(
   warn: (message: string) => void,
 ): Promise<{ readonly options: DriverOptions; readonly names: PostgresNames }> {
   const options = await mergeOptions(config.url, withoutLockSettings(config.options));
-  await assertOneDatabase(config, options, (at) => probe(at, names, clock));
+  const look = (at: DriverOptions, schema = names.schema): Promise<Probe> =>
+    probe(at, schema, names.name, clock);
+  await assertOneDatabase(config, options, look);
   const schema = parametersOf(config.url).get('schema') ?? parametersOf(config.url).get('currentSchema');
   if (!schema || schema === 'public' || config.options['schema'] !== undefined) return { options, names };
-  const usual = await probe(options, names, clock);
+  const usual = await look(options);
   if (usual.refusal) throw usual.refusal;
   // `fenceGuard()` and `migration()` cannot see the URL, and default to "public". That schema is therefore kept if it
   // has the tables, or if they can be created there and the URL's schema has none.
-  const keepsDefault =
-    usual.hasTables || (usual.mayCreate && !(await probe(options, { ...names, schema }, clock)).hasTables);
+  const keepsDefault = usual.hasTables || (usual.mayCreate && !(await look(options, schema)).hasTables);
   if (!keepsDefault) return { options, names: postgresNames(schema, names.name) };
   warn(
     `The URL names the schema ${show(schema)}, but the lock tables are in "public". Set the schema option to "public" to confirm that; to use another schema, stop all instances before you set it.`,
@@ -70,23 +71,28 @@ export async function locateLocks(
  * its defaults. If that database has lock tables, the instances of 0.13 lock there, and their data is there too.
  */
 async function assertOneDatabase(
-  { url, options: given, isConnectionString }: PostgresConfig,
+  { url, options: all, isConnectionString }: PostgresConfig,
   options: DriverOptions,
   look: (options: DriverOptions) => Promise<Probe>,
 ): Promise<void> {
+  const given = withoutLockSettings(all);
   const hasServer = isConnectionString || given['host'] || process.env['PGHOST'] || process.env['PGDATABASE'];
   if (url === undefined || !hasServer) return;
-  const alone = { ...withoutLockSettings(given), ...(isConnectionString && { connectionString: url }) };
+  const alone = { ...given, ...(isConnectionString && { connectionString: url }) };
   const [ours, theirs] = await Promise.all([resolveParameters(options), resolveParameters(alone)]);
-  const part = differingPart(ours, theirs);
+  const part = differingPart(ours, theirs) ?? (ours['user'] !== theirs['user'] && 'user');
   if (!part) return;
   const own = await look(options);
-  if (own.isChosen) return;
+  if (part === 'user' && (own.refusal || own.hasTables || own.mayCreate)) return;
+  // If 0.13 has preferred our database to that one, the comment of the lock table says so.
+  const place = `${show(theirs['database'])} at ${String(theirs['host'])}:${String(theirs['port'])}`;
+  const hash = createHash('sha256').update(place).digest('hex').slice(0, 16);
+  if (own.comment?.includes(`[interlock overrides ${hash}]`)) return;
   // On the same server, the other database is also tried with our login.
   const database = part === 'database' && theirs['database'];
-  for (const other of database ? [alone, await mergeOptions(url, { ...options, database })] : [alone]) {
+  for (const other of database ? [alone, await mergeOptions(url, { ...given, database })] : [alone]) {
     const { hasTables, id } = await look(other);
-    if (hasTables && id !== own.id)
+    if (hasTables && (id !== own.id || !own.hasTables))
       throw new BackendError(
         `The arguments of postgres() name the ${part} ${show(ours[part])}, but pg itself would read ${show(theirs[part])}, which has lock tables. Pass one URL string that names the place where running instances hold their locks, and no option for it.`,
         'denied',
@@ -95,7 +101,7 @@ async function assertOneDatabase(
 }
 
 /** @throws BackendError for a failure that may be temporary, and so says nothing about the tables */
-async function probe(options: DriverOptions, { schema, name }: PostgresNames, clock: Clock): Promise<Probe> {
+async function probe(options: DriverOptions, schema: string, name: string, clock: Clock): Promise<Probe> {
   try {
     const query = { text: PROBE, values: [schema, `${name}_lock`], rowMode: 'array' as const };
     const { rows } = await withClient(options, clock, (client) =>

@@ -54,7 +54,7 @@ export function observeCall(
       if (scope && call.handler) {
         const follow = (source: Observable<unknown>): Observable<unknown> =>
           outlastInnerTimeout(source, { context, lease, call });
-        scope.handler = { method: call.handler, started: false, running, follow };
+        scope.handler = { method: call.handler, calls: 0, running, follow };
       }
       try {
         // Nest subscribes outside the handler's async context, in which a further decorator finds the request.

@@ -7,8 +7,8 @@ import { FollowedSource } from '../methods/followed-source.js';
 import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 import { thenInSameTick } from './then-in-same-tick.js';
 
-/** The results whose subscriber has left. A late error of one must not undo the success of the retry that followed. */
-const abandoned = new WeakSet<object>();
+/** Tells of an abandoned result whether the handler was called again. Its error then no longer counts. */
+const isRetried = new WeakMap<object, () => boolean>();
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An
@@ -17,7 +17,7 @@ const abandoned = new WeakSet<object>();
 export function trackHandler(method: unknown, run: () => Promise<unknown>): Promise<unknown> {
   const scopes = enclosingScopes().filter(({ handler }) => handler?.method === method);
   if (scopes.length === 0) return run();
-  const ended = scopes.find(({ open, handler }) => !open && !handler?.started);
+  const ended = scopes.find(({ open, handler }) => !open && !handler?.calls);
   if (ended && !scopes[0]?.open) {
     const { key } = ended.lease;
     throw new LockError(
@@ -33,7 +33,7 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
       handler.returnedObservable = isObservable(value);
       handler.result = value;
     };
-    handler.started = true;
+    handler.calls++;
     handler.running.add(result);
     result.then(done, done);
   }
@@ -43,8 +43,9 @@ export function trackHandler(method: unknown, run: () => Promise<unknown>): Prom
 
 /** Lets the innermost lock interceptor of the handler follow its Observable. Call in the handler's async context. */
 export function followedByInterceptor(method: unknown, source: Observable<unknown>): Observable<unknown> {
-  const scope = enclosingScopes().find(({ handler }) => handler?.method === method);
-  return scope?.handler?.follow?.(source).pipe(finalize(() => abandoned.add(source))) ?? source;
+  const { handler } = enclosingScopes().find((scope) => scope.handler?.method === method) ?? {};
+  const onLeft = (calls = 0): unknown => isRetried.set(source, () => handler?.calls !== calls);
+  return handler?.follow?.(source).pipe(finalize(() => onLeft(handler.calls))) ?? source;
 }
 
 /** A handler has succeeded when it has returned, and an Observable that needs a subscriber has run to its end. */
@@ -87,7 +88,7 @@ function reportEnd(source: Observable<unknown>, succeed: () => void, fail: () =>
         new TeardownSafeSubscriber({
           next: (value) => deliver(() => subscriber.next(value)),
           error: (error: unknown) => {
-            if (!abandoned.has(reported)) fail();
+            if (!isRetried.get(reported)?.()) fail();
             subscriber.error(error);
           },
           complete: () => deliver(() => subscriber.complete()),

@@ -1,8 +1,9 @@
+import { createHash } from 'node:crypto';
 import { chown, readFile, stat, writeFile } from 'node:fs/promises';
 import type { LockBackend } from 'nestjs-interlock';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Pool } from 'pg';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { provideTable } from '../../../lib/storage/sql/schema/feature-table.js';
@@ -134,14 +135,28 @@ describe('options beside a PostgreSQL URL', () => {
       );
     });
 
-    it('apply despite those tables if 0.13 has recorded that choice', async () => {
+    it('apply despite those tables only if 0.13 has recorded that very choice', async () => {
       const name = 'chosen';
       await useLock(postgres(server.url, { name }));
       await useLock(postgres(other(), { name }));
-      const pool = new Pool({ connectionString: other() });
-      await pool.query("COMMENT ON TABLE chosen_lock IS '[interlock overrides 0123456789abcdef]'");
-      await pool.end();
+      const preferTo = async (database: string): Promise<void> => {
+        const hash = createHash('sha256').update(`"${database}" at ${host}:${server.port}`).digest('hex');
+        const pool = new Pool({ connectionString: other() });
+        await pool.query(`COMMENT ON TABLE chosen_lock IS '[interlock overrides ${hash.slice(0, 16)}]'`);
+        await pool.end();
+      };
+      await preferTo('neighbour');
+      expect(await startError(postgres(bare(), { database: 'other', name }))).toContain('has lock tables');
+      await preferTo('postgres');
       expect(await locate(bare(), { database: 'other', name })).toEqual(['other "public"."chosen_lock"', '']);
+    });
+
+    it("fail the startup if only the URL's login can see those tables", async () => {
+      await useLock(postgres(server.url, { name: 'hidden' }));
+      jest.replaceProperty(process, 'env', { ...process.env, PGUSER: 'barred', PGDATABASE: 'postgres' });
+      const error = await startError(postgres({ url: other(), name: 'hidden' }));
+      jest.restoreAllMocks();
+      expect(error).toContain('has lock tables');
     });
 
     it('apply if that is only another address of the same database', async () => {
@@ -185,6 +200,12 @@ describe('?schema= in a PostgreSQL URL', () => {
         'postgres "tenant"."own_lock"',
         '',
       ]);
+  });
+
+  it('is not used if the URL\'s login has tables in "public" that the user option cannot use', async () => {
+    await useLock(postgres(server.url, { name: 'two_logins' }));
+    const backend = postgres(`${server.url}?schema=tenant`, { user: 'app', name: 'two_logins' });
+    expect(await startError(backend)).toMatch(/^denied: .*user "app", but pg itself would read "postgres"/);
   });
 
   it('does not move the locks out of "public", and warns until `schema` is set', async () => {

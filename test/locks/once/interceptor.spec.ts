@@ -131,18 +131,30 @@ test('an abandoned attempt that fails after its retry has succeeded leaves the w
   expect([(await response).status, await outcome()]).toEqual([201, 'done']);
 });
 
-test('the failure of one of two parallel calls of the handler frees the key', async () => {
-  const { click, outcome } = await shop(
-    once,
-    around((handler) => forkJoin([handler.pipe(catchError(() => of('ignored'))), handler])),
-  );
-  const failing = new Subject<never>();
-  work = () => (runs === 1 ? failing : of('ordered'));
-  const response = click();
-  await until(() => runs === 2 && failing.observed);
-  failing.error(failure);
-  expect([(await response).status, await outcome()]).toEqual([201, 'free']);
-});
+test.each([60_000, 1])(
+  'a failure of one of two parallel calls frees the key, with a timeout of %i ms',
+  async (first) => {
+    let isIgnored = false;
+    const { click, outcome } = await shop(
+      once,
+      around((handler) =>
+        forkJoin([
+          handler.pipe(
+            timeoutOperator({ first }),
+            catchError(() => ((isIgnored = true), of('ignored'))),
+          ),
+          handler,
+        ]),
+      ),
+    );
+    const failing = new Subject<never>();
+    work = () => (runs === 1 ? failing : of('ordered'));
+    const response = click();
+    await until(() => runs === 2 && failing.observed && (first > 1 || isIgnored));
+    failing.error(failure);
+    expect([(await response).status, await outcome()]).toEqual([201, 'free']);
+  },
+);
 
 test('a handler that an inner lock has skipped is not done', async () => {
   const { click, outcome, locks } = await shop(once, LockInterceptor.on('busy', { wait: 0, onBusy: 'skip' }));

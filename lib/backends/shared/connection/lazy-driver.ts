@@ -9,10 +9,8 @@ import { BackendError } from '../../../spi/backend-error.js';
 export function lazyDriver<T>(entryPoint: string, name: string, load: () => Promise<T>): Lazy<T> {
   return new Lazy(() =>
     load().catch((cause: unknown) => {
-      const isMissing = new RegExp(`(?:find|resolve) (?:package |module )?['"]${name}['"/]`).test(
-        String(cause),
-      );
-      const problem = isMissing
+      const notFound = new RegExp(`(?:find|resolve) (?:package |module )?['"]${name}['"/]`);
+      const problem = notFound.test(String(cause))
         ? `needs the package ${name}: install it with \`npm install ${name}\`.`
         : `could not load the package ${name}: ${String(cause)}`;
       throw new BackendError(`nestjs-interlock/${entryPoint} ${problem}`, 'denied', { cause });

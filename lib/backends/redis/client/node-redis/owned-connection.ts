@@ -43,11 +43,8 @@ export class OwnedConnection extends NodeRedisConnection {
   constructor(original: Original, settings: DuplicateOptions) {
     const options = duplicateOptions(original.options, settings);
     super(knownOptionsOf(options));
-    this.target = {
-      ...original,
-      options,
-      primary: settings.host === undefined ? original.primary : undefined,
-    };
+    const primary = settings.host === undefined ? original.primary : undefined;
+    this.target = { ...original, options, primary };
     this.retryStrategy = settings.retryStrategy;
   }
 
