@@ -1,5 +1,5 @@
 /** Intercepts the dispatch of @nestjs/event-emitter and @nestjs/cqrs, which call listeners in the emitter's context. */
-import { dispatchAwaitable, dispatchDetached, dispatchTracked } from '../core/context/event-dispatch.js';
+import { dispatchAwaitable, dispatchDetached } from '../core/context/event-dispatch.js';
 import { confine, contextCheckpoint } from '../core/context/scope-storage.js';
 import { targetOf } from '../nest/internals/instrumented-providers.js';
 import { hasMethods } from '../common/reflection.js';
@@ -11,34 +11,29 @@ interface Observer {
   readonly next: (event: unknown) => void;
 }
 
-/** The emitters of applications with a lock service, and whether any of their services is strict. */
-const strictness = new WeakMap<object, boolean>();
+/** The emitters of applications with a lock service. */
+const emitters = new WeakSet<object>();
 /** For each emitter that is dispatching, restores the context in which its listeners start. */
 const checkpoints = new WeakMap<object, (() => void) | undefined>();
 
 /** Does nothing unless the provider is an `EventEmitter2` or an `EventBus`. */
-export function trackEventsOf(prototype: object | undefined, instance: unknown, isStrict: boolean): void {
+export function trackEventsOf(prototype: object | undefined, instance: unknown): void {
   if (typeof instance !== 'object' || instance === null) return;
   if (hasMethods(prototype, 'emit', 'emitAsync', 'onAny')) {
-    if (!strictness.has(instance)) separateListeners(instance);
-    register(instance, isStrict);
-    PATCHES.eventEmitter.wrap(prototype, 'emit', intercept(dispatchTracked));
-    // An emitter that awaits its listeners does not overlap them, so sharing its lock deserves no warning.
-    PATCHES.eventEmitter.wrap(prototype, 'emitAsync', intercept(confine, dispatchAwaitable));
+    if (!emitters.has(instance)) separateListeners(instance);
+    emitters.add(instance);
+    PATCHES.eventEmitter.wrap(prototype, 'emit', intercept(dispatchDetached));
+    PATCHES.eventEmitter.wrap(prototype, 'emitAsync', intercept(dispatchAwaitable));
   } else if (hasMethods(prototype, 'publish', 'publishAll', 'registerSagas')) {
     // Handlers and sagas subscribe to this subject, whichever publisher feeds it.
     const subject = (instance as { subject$?: object }).subject$;
     if (!subject || typeof Reflect.get(subject, 'next') !== 'function') return;
-    if (!strictness.has(subject))
+    if (!emitters.has(subject))
       PATCHES.eventBus.override<Dispatch>(subject, 'next', (next) =>
-        intercept(dispatchTracked)(separateObservers(subject, next)),
+        intercept(dispatchDetached)(separateObservers(subject, next)),
       );
-    register(subject, isStrict);
+    emitters.add(subject);
   }
-}
-
-function register(emitter: object, isStrict: boolean): void {
-  strictness.set(emitter, isStrict || strictness.get(emitter) === true);
 }
 
 /**
@@ -71,16 +66,12 @@ function separateObservers(subject: object, next: Dispatch): Dispatch {
   };
 }
 
-function intercept(
-  withoutStrict: Around,
-  withStrict: Around = dispatchDetached,
-): (original: Dispatch) => Dispatch {
+function intercept(around: Around): (original: Dispatch) => Dispatch {
   return (original) =>
     function (...args) {
       const emitter = targetOf(this);
-      const isStrict = strictness.get(emitter);
-      if (isStrict === undefined) return original.apply(this, args);
-      return (isStrict ? withStrict : withoutStrict)(() => {
+      if (!emitters.has(emitter)) return original.apply(this, args);
+      return around(() => {
         const outer = checkpoints.get(emitter);
         checkpoints.set(emitter, contextCheckpoint());
         try {

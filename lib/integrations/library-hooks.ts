@@ -7,7 +7,6 @@ import { TransactionTracker } from './transactions/transaction-tracker.js';
 import { trackHandlersOf, trackWorkersIn } from './worker-libraries.js';
 
 interface LibrarySettings {
-  readonly isStrict: boolean;
   readonly tracksTransactions: boolean;
 }
 
@@ -17,7 +16,7 @@ export class LibraryHooks {
 
   constructor(
     private readonly providers: NestProviders,
-    private readonly settings: LibrarySettings,
+    settings: LibrarySettings,
   ) {
     if (isInstrumented(providers.modules)) lookBehindWrappers();
     this.transactions = settings.tracksTransactions ? new TransactionTracker() : undefined;
@@ -48,7 +47,7 @@ export class LibraryHooks {
     const candidates = this.candidates();
     for (const { prototype, instance } of candidates) {
       trackHandlersOf(prototype);
-      trackEventsOf(prototype, instance, this.settings.isStrict);
+      trackEventsOf(prototype, instance);
     }
     this.transactions?.search(candidates);
   }

@@ -30,8 +30,6 @@ export interface SupervisorHost {
   readonly clock: Clock;
   readonly log: Pick<LogSink, 'warn' | 'error'>;
   readonly problems: Pick<HealthProblems, 'report' | 'clear'>;
-  /** Whether a method that has failed is called again. */
-  readonly isStrict: boolean;
   emitFailure(failure: HandlerFailure): void;
 }
 
@@ -53,7 +51,7 @@ export class ElectedSupervisor {
 
   /** Resolves when the method has succeeded or will not be called again in this term. Never rejects. */
   async run(term: Term): Promise<void> {
-    const { clock, isStrict } = this.host;
+    const { clock } = this.host;
     let failingSinceMs = clock.now();
     for (let failures = 1; ; failures++) {
       const startMs = clock.now();
@@ -63,11 +61,6 @@ export class ElectedSupervisor {
       if (lastedMs >= STABLE_MS) {
         failures = 1;
         failingSinceMs = clock.now();
-      }
-      if (!isStrict) {
-        const next = 'It is not called again in this term; set strict: true to retry it, or call resign().';
-        this.report(term, failure.thrown, lastedMs, next);
-        return void term.ended.then(() => this.recover());
       }
       // another method that has failed at the same moment may have ended the term
       if (failures === MAX_FAILURES && (!term.isActive || this.resign(clock.now() - failingSinceMs))) {

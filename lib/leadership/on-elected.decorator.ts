@@ -5,7 +5,7 @@ import { electionListener, type ElectionListenerOptions } from './election-liste
  * Calls a provider method with the `Leadership` each time this instance is elected. The method may run for the
  * whole term and should stop when the signal aborts.
  *
- * An error during the term is logged and degrades health. With `strict`, the method is then called again with
+ * An error during the term is logged and degrades health. The method is then called again with
  * backoff, and the instance resigns after five consecutive failures, at most once an hour.
  *
  * >```ts

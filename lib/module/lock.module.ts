@@ -84,7 +84,7 @@ export class LockModule {
    * @throws LockConfigurationError immediately if an option is invalid
    *
    * @example
-   * LockModule.forRoot({ strict: true, backend: redis('redis://localhost:6379') })
+   * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
    */
   static forRoot(options: LockModuleOptions & LockModuleExtras = {}): DynamicModule {
     checkObject(options);

@@ -15,7 +15,7 @@ export interface LockModuleOptions extends LockSettings {
   /** Whether to record the runs of guarded jobs, if the backend supports it. Default true. */
   readonly records?: boolean;
   /**
-   * Whether each request is a boundary for `holdUntil: 'request'`. Default true; with `strict`, only the requests of
+   * Whether each request is a boundary for `holdUntil: 'request'`. By default, only the requests of
    * classes that declare that option or inject `LockService`, directly or through their dependencies.
    */
   readonly requestScope?: boolean;

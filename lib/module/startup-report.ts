@@ -40,9 +40,9 @@ export class StartupReport implements OnModuleInit {
   }
 
   private lineOf(context: RuntimeContext): string {
-    const { prefix, identity, strict } = context.server.settings;
+    const { prefix, identity } = context.server.settings;
     const libraries = announceLibraries(this.libraries.transactionLibraries).join(', ') || 'none';
-    return `Locks use ${context.traits.name}${locationOf(context)}; prefix "${prefix}"; identity "${identity}"; strict: ${strict}; tracked transaction libraries: ${libraries}.`;
+    return `Locks use ${context.traits.name}${locationOf(context)}; prefix "${prefix}"; identity "${identity}"; tracked transaction libraries: ${libraries}.`;
   }
 }
 

@@ -14,7 +14,7 @@ import { WaitList, type Poll } from './wait-list.js';
 
 /** The collaborators that all passes of one lock service share. */
 export interface PassContext {
-  readonly settings: Pick<ResolvedSettings, 'clock' | 'strict'>;
+  readonly settings: Pick<ResolvedSettings, 'clock'>;
   readonly acquirer: Acquirer;
   readonly warnings: SharingWarnings;
 }
@@ -152,8 +152,7 @@ export class AcquirePass implements SharingPass {
     if (hold.mode === 'shared') return 'allow';
     // Calls that share a lock through a request or transaction are independent critical sections, so they take turns.
     if (!parent || caller.hasBoundaryInside(parent, key)) return 'wait';
-    // The remaining cases are nested calls. Only `strict` keeps them within a semaphore's limit.
-    if (hold.mode === 'permits' && !this.context.settings.strict) return 'allow';
+    // The remaining cases are nested calls.
     if (options.reentrant === 'serial') return 'wait';
     // A call that asks for a read lock or permits does not expect to run alone.
     if (options.mode !== 'exclusive') return 'allow';

@@ -68,18 +68,12 @@ export async function limitListenerWait(
  * Adds a likely cause to a failure, for its error message: a holder that may itself be waiting for the caller, or else
  * the keys that the caller held while it waited. Call in the caller's async context.
  */
-export function explainFailure(
-  service: object,
-  failure: AcquireFailure,
-  caller: Caller,
-  isStrict: boolean,
-): AcquireFailure {
+export function explainFailure(service: object, failure: AcquireFailure, caller: Caller): AcquireFailure {
   const { name, verdict } = failure;
   const { transactions = [], suspended = [] } = caller.context ?? {};
   const haveKey = (holders: readonly Transaction[]): boolean =>
     keysOf(service, boundariesOf(holders)).includes(name);
-  // Only `strict` makes a listener wait for its emitter's locks instead of sharing them.
-  if (isStrict && keysOfEmitters(service, caller, emittersOf(caller)).has(name))
+  if (keysOfEmitters(service, caller, emittersOf(caller)).has(name))
     return { ...failure, blockedBy: 'emitter' };
   // A suspended transaction, such as the one around a `REQUIRES_NEW`, keeps its locks while it awaits the caller.
   if (haveKey([...suspended, ...transactions.filter(({ isActive }) => !isActive)]))

@@ -32,15 +32,11 @@ export class Caller {
   /** The boundaries in the async context whose locks the caller may share. */
   private readonly enclosing: readonly AnyBoundary[];
 
-  /**
-   * @param isStrict whether transactions retain leases
-   * @param inferred the helpers' transactions at the start of the acquisition, if it has started earlier
-   */
+  /** @param inferred the helpers' transactions at the start of the acquisition, if it has started earlier */
   constructor(
     private readonly service: object,
     readonly options: ResolvedLockOptions,
     readonly call: LockCall,
-    isStrict: boolean,
     inferred?: InferredTransactions,
   ) {
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];
@@ -49,13 +45,13 @@ export class Caller {
     const requests = enclosingRequestScopes();
     this.scopes = enclosingScopes().filter((scope) => scope.service === service);
     this.transactions = active.filter((one) => !inherited.includes(one));
-    this.inferred = inferred ?? new InferredTransactions(requests, this.context, isStrict);
+    this.inferred = inferred ?? new InferredTransactions(requests, this.context);
     this.request = options.holdUntil === 'request' ? findRequestScope() : undefined;
 
-    // With `strict`, a transaction has one boundary for each group of callers. Its own code shares the locks of `all`
+    // A transaction has one boundary for each group of callers. Its own code shares the locks of `all`
     // groups, and its leases go to `direct`. Code that has only inherited the transaction uses `detached` for both.
-    const own = isStrict ? this.transactions.map((one) => TransactionBoundaries.of(one)) : [];
-    const detached = isStrict ? inherited.map((one) => TransactionBoundaries.of(one).detached) : [];
+    const own = this.transactions.map((one) => TransactionBoundaries.of(one));
+    const detached = inherited.map((one) => TransactionBoundaries.of(one).detached);
     const commit = commitStorage.getStore();
     this.enclosing = [
       ...requests,

@@ -19,19 +19,14 @@ import type { AnyBoundary } from './transaction-boundaries.js';
  */
 export class InferredTransactions {
   /** For a caller whose request had no transaction when the call began. */
-  static readonly none = new InferredTransactions([], undefined, false);
+  static readonly none = new InferredTransactions([], undefined);
 
   /** The transactions that began in the caller's own request, job or handler. */
   readonly candidates: readonly ManualTransaction[];
   /** For a listener or other detached work, the transactions of the request that started the work. */
   readonly inherited: readonly ManualTransaction[];
 
-  /** @param isStrict whether transactions retain leases */
-  constructor(
-    requests: readonly RequestScope[],
-    context: CallerContext | undefined,
-    private readonly isStrict: boolean,
-  ) {
+  constructor(requests: readonly RequestScope[], context: CallerContext | undefined) {
     this.candidates = manualTransactionsIn(requests).filter((one) => one.mayCoverCaller());
     this.inherited = manualTransactionsIn(context?.detachedFrom ?? []).filter(
       (one) => !one.isDecidedByContext(),
@@ -43,9 +38,8 @@ export class InferredTransactions {
     return open(this.candidates).filter((one) => !this.hasRival(one));
   }
 
-  /** The boundaries whose locks the caller may share. Empty without `strict`, because transactions then retain nothing. */
+  /** The boundaries whose locks the caller may share. */
   get boundaries(): AnyBoundary[] {
-    if (!this.isStrict) return [];
     const { unambiguous } = this;
     const provenHelpers = [...unambiguous, ...open(this.inherited)].filter(({ hasEscaped }) => hasEscaped);
     return [
@@ -60,7 +54,6 @@ export class InferredTransactions {
 
   /** All boundaries that `boundaries` can come to include, as other candidates end and statements run. */
   get possibleBoundaries(): AnyBoundary[] {
-    if (!this.isStrict) return [];
     return [
       ...open(this.candidates).flatMap((one) => one.boundaries.indirect),
       ...open(this.inherited).map((one) => one.boundaries.detached),

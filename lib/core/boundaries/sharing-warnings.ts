@@ -14,7 +14,7 @@ export class SharingWarnings {
     const site = siteOf(call);
     this.usage.once(
       `overlap ${site}`,
-      `Two reentrant calls are inside the exclusive lock ${quote(name)} at the same time (${site}). Set reentrant: 'serial' on them or on LockModule to run them one at a time. That is the default with strict: true.`,
+      `Two reentrant calls are inside the exclusive lock ${quote(name)} at the same time (${site}). Remove reentrant: true from them or from LockModule to run them one at a time.`,
     );
   }
 
@@ -22,32 +22,7 @@ export class SharingWarnings {
     const site = siteOf(call);
     this.usage.once(
       `unawaited ${site}`,
-      `A nested call for the lock ${quote(name)} outlived the call around it, so the two were not mutually exclusive (${site}). Await it, or start it with detached(); strict: true does that for event listeners.`,
-    );
-  }
-
-  /** Uses the same ID as `outlivedParent`, so a listener that causes both warnings logs only the first. */
-  listenerShares(name: string, call: LockCall): void {
-    const site = siteOf(call);
-    this.usage.once(
-      `unawaited ${site}`,
-      `An event listener shares the lock ${quote(name)} with its emitter, so both can run at the same time (${site}). Set strict: true on LockModule to make listeners wait.`,
-    );
-  }
-
-  listenerBoundary(name: string, call: LockCall): void {
-    const site = siteOf(call);
-    this.usage.once(
-      `boundary ${site}`,
-      `An event listener holds the lock ${quote(name)} until its emitter's request ends, which may be before the listener commits (${site}). Wrap the listener's work in locks.scope(async () => …), or set strict: true on LockModule and use a tracked transaction.`,
-    );
-  }
-
-  releasedEarly(name: string, call: LockCall): void {
-    const site = siteOf(call);
-    this.usage.once(
-      `transaction ${site}`,
-      `The lock ${quote(name)} was released before its transaction ended, so the next holder can read stale data (${site}). Set strict: true on LockModule to hold it until the commit, or holdUntil: 'return' if this is intended.`,
+      `A nested call for the lock ${quote(name)} outlived the call around it, so the two were not mutually exclusive (${site}). Await it, or start it with detached().`,
     );
   }
 
@@ -106,7 +81,7 @@ export class SharingWarnings {
   outlivedRequest(name: string, began: CallSite): void {
     this.usage.once(
       `open transaction ${String(began)}`,
-      `A transaction that used the lock ${quote(name)} is still open after its request, job or handler has ended. It began ${String(began)}. With strict: true, it keeps its locks until it ends or its connection closes. Commit or roll back on every path, for example in finally.`,
+      `A transaction that used the lock ${quote(name)} is still open after its request, job or handler has ended. It began ${String(began)}. It keeps its locks until it ends or its connection closes. Commit or roll back on every path, for example in finally.`,
     );
   }
 }

@@ -185,7 +185,7 @@ export function currentTransaction(): Transaction | undefined {
  */
 function transactionsOfCaller(accepts: (inferred: ManualTransaction) => boolean): Transaction[] {
   const context = callerContext();
-  const { unambiguous } = new InferredTransactions(enclosingRequestScopes(), context, false);
+  const { unambiguous } = new InferredTransactions(enclosingRequestScopes(), context);
   return [
     ...(context?.transactions.filter(({ isActive }) => isActive) ?? []),
     ...unambiguous.filter(accepts).map(({ transaction }) => transaction),

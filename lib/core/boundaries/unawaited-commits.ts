@@ -5,7 +5,7 @@ import { addBoundaryOwner } from './lock-owners.js';
 import { commitStorage, type CommitObserver, type PendingCommit } from './pending-commit.js';
 
 /**
- * Handles a lease that ends while a commit that was called under it is in flight. With `strict`, the commit keeps
+ * Handles a lease that ends while a commit that was called under it is in flight. The commit keeps
  * exclusive locks until its outcome is known. Any other release is logged. A commit that is awaited has no effect here.
  * A lease from `acquire()` is not covered: it has no async context, so nothing shows which commits were called under it.
  *
@@ -43,15 +43,9 @@ export class UnawaitedCommits implements CommitObserver {
   /** Call immediately before the lease ends. */
   private endBefore(lease: HeldLease, commit: PendingCommit): void {
     if (!commit.isOpen) return;
-    if (this.context.settings.strict) {
-      // A hook of the commit could not upgrade a read lock or permits, and would make the commit fail.
-      const isExclusive = [...lease.holdsByKey.values()].every(({ mode }) => mode === 'exclusive');
-      return isExclusive ? this.retain(lease, commit) : lease.onEnd(() => this.onLateCommit(lease));
-    }
-    lease.onEnd(() => {
-      const name = lease.releasedKey;
-      if (name !== undefined) this.context.warnings.releasedEarly(name, { site: siteOf(lease) });
-    });
+    // A hook of the commit could not upgrade a read lock or permits, and would make the commit fail.
+    const isExclusive = [...lease.holdsByKey.values()].every(({ mode }) => mode === 'exclusive');
+    return isExclusive ? this.retain(lease, commit) : lease.onEnd(() => this.onLateCommit(lease));
   }
 
   private retain(lease: HeldLease, commit: PendingCommit): void {

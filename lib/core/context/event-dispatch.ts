@@ -1,8 +1,8 @@
 /** Separates in-process event listeners from the locks of their emitter. */
 import { isPromise } from 'node:util/types';
 import { enclosingScopes } from './context.js';
-import { findRequestScope, enclosingRequestScopes } from '../boundaries/request-scope.js';
-import { confine, detached } from './scope-storage.js';
+import { enclosingRequestScopes } from '../boundaries/request-scope.js';
+import { detached } from './scope-storage.js';
 import { currentTransaction } from '../boundaries/transaction-tracking.js';
 import { callerContext, runWithEmitter, type Emitter } from '../boundaries/caller-context.js';
 
@@ -21,12 +21,6 @@ export function dispatchAwaitable(dispatch: () => unknown): unknown {
   if (!isPromise(result)) return result;
   const settled = result.finally(() => (emitter.state = 'settled'));
   return Object.assign(new ObservedPromise((resolve) => resolve(settled)), { emitter });
-}
-
-/** Calls listeners inside the emitter's locks and request, and records both for warnings. */
-export function dispatchTracked<T>(dispatch: () => T): T {
-  const emitter = { ...currentEmitter(), boundary: findRequestScope() };
-  return holdsLocks(emitter) || emitter.boundary ? runWithEmitter(emitter, dispatch) : confine(dispatch);
 }
 
 /** `await` calls `then` only on a subclass. */
