@@ -26,7 +26,7 @@ export interface AcquireFailure {
   /** The keys that the caller held while it waited. */
   readonly callerHolds?: readonly string[];
   /** A holder that may itself be waiting for the caller. */
-  readonly blockedBy?: 'emitter' | 'suspended-transaction' | 'manual-transaction';
+  readonly blockedBy?: 'inherited-transaction' | 'suspended-transaction' | 'manual-transaction';
   /** Whether a transaction of this process held or awaited the key, or was opened under it. */
   readonly involvesTransaction?: boolean;
 }
@@ -119,8 +119,8 @@ function poolAdvice({ involvesTransaction, blockedBy }: AcquireFailure): string 
 }
 
 function timeoutAdvice({ name, heldLocally, blockedBy, callerHolds = [] }: AcquireFailure): string {
-  if (blockedBy === 'emitter')
-    return 'The caller is an event listener or detached work, and its emitter holds the key. If the emitter awaits it, as with emitAsync(), each waits for the other: use emit(), or call the method directly.';
+  if (blockedBy === 'inherited-transaction')
+    return 'The caller is detached work, and the transaction in which it was started holds the key until it commits. If that transaction awaits the work, each waits for the other: do not detach it.';
   if (blockedBy === 'suspended-transaction')
     return 'A suspended transaction around the caller holds the key until it commits. Join that transaction, or make this call after it.';
   if (blockedBy === 'manual-transaction')

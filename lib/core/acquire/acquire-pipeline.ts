@@ -25,8 +25,9 @@ import type { Refused } from './verdict.js';
  * Validates every acquisition, and passes it to the acquirer. Most calls go there directly. The others first take these
  * steps, as far as they apply:
  *
- * 1. `applyLimits` ties the call to the time limit, leadership term or request around it.
- * 2. `shareOrAcquire` reuses the locks that the caller already holds. A call during startup first takes `awaitStart`.
+ * 1. `postpone` delays a nested call or a listener while the code that has started it still works under its key.
+ * 2. `applyLimits` ties the call to the time limit, leadership term or request around it.
+ * 3. `shareOrAcquire` reuses the locks that the caller already holds. A call during startup first takes `awaitStart`.
  */
 export class AcquirePipeline {
   tracer: LockTracer | undefined;
@@ -54,14 +55,14 @@ export class AcquirePipeline {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
     assertSupported(this.backend, options);
-    // `hasContext` says whether the call may be inside a lock, request, job or transaction. Other calls can skip
-    // `applyLimits` and `LeaseSharing`, so it must be true for every call that either of them could affect.
+    // `hasContext` says whether the call may be inside a lock, request, listener, job or transaction. Other calls skip
+    // the steps, so it must be true for every call that one of them could affect.
     const hasContext =
       hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
     const result =
       !hasContext && !this.tracer && this.isReady(options)
         ? this.acquirer.acquire(wanted, options, call)
-        : this.applyLimits(wanted, options, call);
+        : this.postpone(wanted, options, call);
     if (!call.lasting) this.onAcquire?.(keys, result);
     return result;
   }
@@ -75,6 +76,11 @@ export class AcquirePipeline {
       call.record?.source.captureCaller();
       return siteOf(call);
     });
+  }
+
+  private postpone(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
+    const start = (started: LockCall): Promise<AcquireResult> => this.applyLimits(wanted, options, started);
+    return this.sharing.postpone(wanted, options, call, start) ?? this.applyLimits(wanted, options, call);
   }
 
   /**

@@ -4,6 +4,7 @@ import type { AcquireFailure } from '../acquire/acquire-failure.js';
 import type { Acquirer, SharingPass } from '../acquire/acquirer.js';
 import type { Scope } from '../context/context.js';
 import type { HeldLock } from '../lease/held-lock.js';
+import type { HeldLease } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { Caller } from './caller.js';
@@ -18,6 +19,9 @@ export interface PassContext {
   readonly acquirer: Acquirer;
   readonly warnings: SharingWarnings;
 }
+
+/** The caller of each lease that has come from a pass. */
+const callers = new WeakMap<object, Caller>();
 
 interface ServerRecord {
   readonly byKey: Map<string, object[]>;
@@ -41,12 +45,13 @@ export class AcquirePass implements SharingPass {
   /** The keys for which the caller waited behind other owners in this process. */
   readonly awaited: NamedKey[] = [];
   /** The shared locks of which this pass has become an owner. */
-  readonly entered = new Set<LockOwners>();
+  private readonly entered = new Set<LockOwners>();
   /** For each entered lock, the caller's parent: the innermost call around the caller that holds the lock. */
   readonly parents = new Set<Scope>();
   /** Run when the pass ends. */
   readonly cleanups: (() => void)[] = [];
   isRestarted = false;
+  uncountedMs = 0;
   cancelWait: (() => void) | undefined;
   /** The calls that wait for this pass instead of asking the server too. */
   private followers: WaitList | undefined;
@@ -103,6 +108,12 @@ export class AcquirePass implements SharingPass {
     return undefined;
   }
 
+  /** The pass has reserved the caller's turn at each lock that it shares. Its lease takes over those turns. */
+  transferTo(lease: HeldLease): void {
+    callers.set(lease, this.caller);
+    for (const owners of this.entered) owners.transfer(this, lease);
+  }
+
   /**
    * Unregisters the pass and wakes its followers. A pass that failed or restarted also leaves the locks that it has
    * entered, so that other calls get their turn. After a success, the new lease has already replaced it as their owner.
@@ -130,7 +141,7 @@ export class AcquirePass implements SharingPass {
     const owners = LockOwners.of(hold);
     // The calls around the caller are recorded as owners only now that a second call wants their lock.
     owners.addCalls(outerCalls);
-    if (owners.excludes(parent, caller.boundaries)) {
+    if (owners.blocking(parent, caller.boundaries).length > 0) {
       if (policy === 'wait') return false;
       this.context.warnings.overlap(name, caller.call);
     }
@@ -152,7 +163,6 @@ export class AcquirePass implements SharingPass {
     if (hold.mode === 'shared') return 'allow';
     // Calls that share a lock through a request or transaction are independent critical sections, so they take turns.
     if (!parent || caller.hasBoundaryInside(parent, key)) return 'wait';
-    // The remaining cases are nested calls.
     if (options.reentrant === 'serial') return 'wait';
     // A call that asks for a read lock or permits does not expect to run alone.
     if (options.mode !== 'exclusive') return 'allow';
@@ -174,11 +184,38 @@ export class AcquirePass implements SharingPass {
       if (this.caller.sharedHold(named.key) !== hold) return 'leave';
       return this.tryEnter(named, hold) ? 'enter' : 'stay';
     };
-    if (!(await this.wait(owners.waiters, poll))) return this.failure(named);
+    const { clock } = this.context.settings;
+    const sinceMs = clock.now();
+    if (!(await this.wait(owners.waiters, poll, this.watchTurns(named.key, hold))))
+      return this.failure(named);
     const hasEntered = this.entered.has(owners);
+    const waitedMs = clock.now() - sinceMs;
+    if (hasEntered || waitedMs > this.options.waitMs) this.uncountedMs += waitedMs;
     // This code resumes a moment after the poll, and the last lease may have released the lock in between.
     if (hasEntered && hold.state !== 'released') return this.context.acquirer.held.share(hold, this.options);
     return this.share(named);
+  }
+
+  /**
+   * Returns the extension of a wait that has expired. It starts again if the turn has passed on since it began, or if the
+   * caller waits only for running siblings. Calls that a boundary keeps apart under an exclusive lock are no siblings.
+   */
+  private watchTurns(key: string, hold: HeldLock): () => number {
+    const { caller } = this;
+    const blockers = (): object[] =>
+      LockOwners.of(hold).blocking(caller.callsHolding(key)[0], caller.boundaries);
+    const isSibling = (owner: object): boolean =>
+      caller.isSiblingOf(owner instanceof AcquirePass ? owner.caller : callers.get(owner));
+    let before = blockers();
+    return () => {
+      const now = blockers();
+      const isNested =
+        caller.callsHolding(key).length + caller.emitters.length > 0 || caller.call.kept?.has(key);
+      const isBehindSiblings = (isNested || hold.mode === 'permits') && now.every(isSibling);
+      if (!isBehindSiblings && now.some((owner) => before.includes(owner))) return 0;
+      before = now;
+      return this.options.waitMs;
+    };
   }
 
   /**
@@ -225,7 +262,7 @@ export class AcquirePass implements SharingPass {
   }
 
   /** Waits for the rest of the caller's `wait`. Resolves with false on timeout or abort. */
-  private wait(list: WaitList, poll: Poll): Promise<boolean> {
+  private wait(list: WaitList, poll: Poll, extend?: () => number): Promise<boolean> {
     const { clock } = this.context.settings;
     const restart = new AbortController();
     this.cancelWait = () => restart.abort();
@@ -235,7 +272,8 @@ export class AcquirePass implements SharingPass {
       ...(this.options.signal ? [this.options.signal] : []),
     ]);
     this.cleanups.push(() => aborts.end());
-    return list.wait(poll, clock, remainingWaitMs(clock, this.startMs, this.options), aborts.signal);
+    const waitMs = remainingWaitMs(clock, this.startMs + this.uncountedMs, this.options);
+    return list.wait(poll, clock, waitMs, aborts.signal, extend);
   }
 
   /** Describes a wait in this process that timed out or was aborted. */

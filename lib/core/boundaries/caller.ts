@@ -1,18 +1,20 @@
 import { enclosingScopes, type Scope } from '../context/context.js';
+import { awaitingEmitters, type Emitter } from '../context/emitter.js';
 import type { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import { callerContext } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction } from './manual-transaction.js';
 import { commitStorage } from './pending-commit.js';
-import { findRequestScope, enclosingRequestScopes, type RequestScope } from './request-scope.js';
+import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 import type { LockCall } from '../input/lock-call.js';
 
 /**
  * The locked calls and boundaries around one acquisition. They are captured from the async context when the
- * acquisition starts, and each counts only while it is open.
+ * acquisition starts, and each counts only while it is open. A listener that its emitter awaits is a nested call, so
+ * those of the emitter are around it too.
  *
  * A "boundary" is a request or transaction that "retains" leases: it keeps their locks until it ends. A "manual"
  * transaction has separate begin and commit calls, and a "helper" is an application function that begins and returns one.
@@ -32,21 +34,36 @@ export class Caller {
   /** The boundaries in the async context whose locks the caller may share. */
   private readonly enclosing: readonly AnyBoundary[];
 
-  /** @param inferred the helpers' transactions at the start of the acquisition, if it has started earlier */
+  /**
+   * @param inferred the helpers' transactions at the start of the acquisition, if it has started earlier
+   * @param emitters those of which the call is a nested call
+   */
   constructor(
     private readonly service: object,
     readonly options: ResolvedLockOptions,
     readonly call: LockCall,
     inferred?: InferredTransactions,
+    readonly emitters: readonly Emitter[] = call.result?.isIgnored ? [] : awaitingEmitters(),
   ) {
+    const outermost = emitters.at(-1);
+    const origin = outermost ? outermost.context : this.context;
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];
-    // A listener, or work started with `detached()`, inherits the transactions of the code that started it.
-    const inherited = active.filter((one) => this.context?.inherited?.includes(one));
+    // Any other listener, or work started with `detached()`, inherits the transactions of the code that started it.
+    const inherited = active.filter((one) => origin?.inherited?.includes(one));
+    const scopes = enclosingScopes();
     const requests = enclosingRequestScopes();
-    this.scopes = enclosingScopes().filter((scope) => scope.service === service);
+    for (const emitter of emitters) {
+      scopes.push(...emitter.scopes);
+      requests.push(...emitter.requests);
+    }
+    this.scopes = scopes.filter((scope) => scope.service === service);
     this.transactions = active.filter((one) => !inherited.includes(one));
-    this.inferred = inferred ?? new InferredTransactions(requests, this.context);
-    this.request = options.holdUntil === 'request' ? findRequestScope() : undefined;
+    this.inferred = inferred ?? new InferredTransactions(requests, origin);
+    if (options.holdUntil === 'request') {
+      // A nested listener does not use its own scope, because its emitter may commit after it has ended.
+      for (const scope of outermost?.requests ?? requests) scope.activate();
+      this.request = requests.find(({ isOpen }) => isOpen);
+    }
 
     // A transaction has one boundary for each group of callers. Its own code shares the locks of `all`
     // groups, and its leases go to `direct`. Code that has only inherited the transaction uses `detached` for both.
@@ -97,13 +114,24 @@ export class Caller {
   }
 
   /**
-   * The lock on the key that the caller can share: that of a call around the caller, or else that of a boundary.
-   * Undefined if neither has the key, or if a nested call has declined to share with `reentrant: false`.
+   * The lock on the key that the caller can share: that of a call that is or was around it, or else that of a boundary.
+   * Undefined if none has the key, or if a nested call has declined to share with `reentrant: false`.
    */
   sharedHold(key: string): HeldLock | undefined {
     const [parent] = this.callsHolding(key);
     if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
+    const kept = this.call.kept?.get(key);
+    if (kept?.state === 'held') return kept;
     return this.boundaries.map((boundary) => boundary.holdsOf(this.service)?.get(key)).find(isUsable);
+  }
+
+  /**
+   * Whether the other call ends without this one. That is so if it releases its own lease, and if every locked call
+   * around this one is around it too, because it then waits for no lock that this one holds.
+   */
+  isSiblingOf(other: Caller | undefined): boolean {
+    if (!other || other.call.returnsLease) return false;
+    return this.scopes.every((scope) => !scope.open || other.scopes.includes(scope));
   }
 
   /**

@@ -37,16 +37,18 @@ export class LockOwners {
   }
 
   /**
-   * Whether a new call has to wait for an owner. A call never waits for its own boundaries. A nested call waits only for
+   * The owners for which a new call has to wait. A call never waits for its own boundaries. A nested call waits only for
    * the owners inside its parent, because the parent has already waited for all others.
    *
    * @param parent the innermost call around the new call that holds the lock
    * @param boundaries the boundaries around the new call
    */
-  excludes(parent: Scope | undefined, boundaries: readonly object[]): boolean {
+  blocking(parent: Scope | undefined, boundaries: readonly object[]): object[] {
+    const blocking: object[] = [];
     for (const [owner, outerLeases] of this.owners)
-      if (!boundaries.includes(owner) && (!parent || outerLeases.includes(parent.lease))) return true;
-    return false;
+      if (!boundaries.includes(owner) && (!parent || outerLeases.includes(parent.lease)))
+        blocking.push(owner);
+    return blocking;
   }
 
   /**

@@ -18,11 +18,19 @@ export class SharingWarnings {
     );
   }
 
+  unobservedListener(name: string, call: LockCall): void {
+    const site = siteOf(call);
+    this.usage.once(
+      `boundary ${site}`,
+      `A listener asks to hold the lock ${quote(name)} until its request ends, but the end of a listener that was added with on() cannot be observed, so the lock may be released before it commits (${site}). Use @OnEvent, or wrap the listener's work in locks.scope(async () => …).`,
+    );
+  }
+
   outlivedParent(name: string, call: LockCall): void {
     const site = siteOf(call);
     this.usage.once(
       `unawaited ${site}`,
-      `A nested call for the lock ${quote(name)} outlived the call around it, so the two were not mutually exclusive (${site}). Await it, or start it with detached().`,
+      `A nested call for the lock ${quote(name)} outlived the call around it, so the two were not mutually exclusive (${site}). Await the function that makes this call, or start that function with detached().`,
     );
   }
 

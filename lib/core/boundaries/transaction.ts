@@ -1,4 +1,5 @@
 import { currentScope, enclosingScopes, type Scope } from '../context/context.js';
+import { currentEmitters } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import { findRequestScope } from './request-scope.js';
 import { Boundary } from './boundary.js';
@@ -33,6 +34,8 @@ export class Transaction extends Boundary {
   /** The lock scope and the request scope in which the transaction began. */
   scope = currentScope();
   request = findRequestScope();
+  /** If a listener began the transaction, the locked calls of its emitters are around it too. */
+  private emitters = currentEmitters();
   /** The library's object for running statements, while the application may use it. */
   client: unknown;
   /**
@@ -78,7 +81,7 @@ export class Transaction extends Boundary {
   /** Whether a locked call began inside this transaction, instead of around it. Both must surround the running code. */
   contains(scope: Scope): boolean {
     for (let outer = this.scope; outer; outer = outer.outer) if (outer === scope) return false;
-    return true;
+    return !this.emitters.some(({ scopes }) => scopes.includes(scope));
   }
 
   /** Reports a statement of this transaction. Call in the statement's async context, which shows the locks around it. */
@@ -138,6 +141,7 @@ export class Transaction extends Boundary {
     openTransactions.delete(this);
     // Drops the references, because a timer or connection created during the transaction keeps this object alive.
     this.scope = this.request = this.client = this.mayHaveStaleSnapshot = this.onStatement = undefined;
+    this.emitters = [];
     this.savepoints.length = 0;
     const release = (): Promise<unknown> | undefined => {
       const pending = [notify(this.cleanups.splice(0), outcome), this.release()].filter((one) => !!one);

@@ -9,8 +9,18 @@ export class WaitList {
   /** Maps the poll of each waiter to the function that ends its wait. */
   private readonly waiters = new Map<Poll, () => void>();
 
-  /** Resolves with true once `poll` ends the wait during a `wake`, and with false on timeout or abort. */
-  wait(poll: Poll, clock: Clock, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  /**
+   * Resolves with true once `poll` ends the wait during a `wake`, and with false on timeout or abort.
+   *
+   * @param extend called at each timeout; returns for how much longer the waiter keeps its position
+   */
+  wait(
+    poll: Poll,
+    clock: Clock,
+    waitMs: number,
+    signal: AbortSignal | undefined,
+    extend?: () => number,
+  ): Promise<boolean> {
     if (waitMs <= 0 || signal?.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
       const settle = (isWoken: boolean): void => {
@@ -20,7 +30,12 @@ export class WaitList {
         resolve(isWoken);
       };
       const giveUp = (): void => settle(false);
-      const timer = waitMs === Infinity ? undefined : clock.setTimer(giveUp, waitMs);
+      const expire = (): void => {
+        const moreMs = extend?.() ?? 0;
+        if (moreMs > 0) timer = clock.setTimer(expire, moreMs);
+        else giveUp();
+      };
+      let timer = waitMs === Infinity ? undefined : clock.setTimer(expire, waitMs);
       if (signal) onceAborted(signal, giveUp);
       this.waiters.set(poll, () => settle(true));
     });

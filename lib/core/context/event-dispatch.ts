@@ -1,54 +1,48 @@
 /** Separates in-process event listeners from the locks of their emitter. */
 import { isPromise } from 'node:util/types';
-import { enclosingScopes } from './context.js';
+import { callerContext } from '../boundaries/caller-context.js';
+import { boundariesOf } from '../boundaries/emitter-locks.js';
 import { enclosingRequestScopes } from '../boundaries/request-scope.js';
+import { AwaitedResult } from './awaited-result.js';
+import { enclosingScopes } from './context.js';
+import { currentEmitters, runAsListener, type Emitter } from './emitter.js';
 import { detached } from './scope-storage.js';
-import { currentTransaction } from '../boundaries/transaction-tracking.js';
-import { callerContext, runWithEmitter, type Emitter } from '../boundaries/caller-context.js';
 
-/** Calls listeners outside the emitter's locks, so that they wait like any other caller. */
+/** Calls listeners outside the emitter's locks and request. */
 export function dispatchDetached<T>(dispatch: () => T): T {
-  const emitter = currentEmitter();
-  return holdsLocks(emitter) ? runWithEmitter(emitter, () => detached(dispatch)) : detached(dispatch);
+  return dispatchFrom(describeEmitter(undefined), dispatch);
 }
 
 /** Like {@link dispatchDetached}, for an `emitAsync`; also records whether its result is awaited. */
 export function dispatchAwaitable(dispatch: () => unknown): unknown {
-  const emitter = currentEmitter();
-  if (!holdsLocks(emitter) && !emitter.outer && !currentTransaction()) return detached(dispatch);
-  emitter.state = 'pending';
-  const result = runWithEmitter(emitter, () => detached(dispatch));
-  if (!isPromise(result)) return result;
-  const settled = result.finally(() => (emitter.state = 'settled'));
-  return Object.assign(new ObservedPromise((resolve) => resolve(settled)), { emitter });
+  const result = new AwaitedResult();
+  const emitter = describeEmitter(result);
+  const { scopes, requests, context } = emitter;
+  result.isWatched = scopes.length + requests.length + currentEmitters().length > 0 || context !== undefined;
+  const returned = dispatchFrom(emitter, dispatch);
+  const settle = (): void => (emitter.result = undefined);
+  if (result.isWatched && isPromise(returned)) return result.attach(returned.finally(settle));
+  settle();
+  return returned;
 }
 
-/** `await` calls `then` only on a subclass. */
-class ObservedPromise extends Promise<unknown> {
-  declare emitter: Emitter;
+function describeEmitter(result: AwaitedResult | undefined): Emitter {
+  const scopes = enclosingScopes().filter(({ open }) => open);
+  return { scopes, requests: enclosingRequestScopes(), context: callerContext(), result };
+}
 
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
+/** Listeners can emit further events without end, so the list omits the outer emitters that can block nothing. */
+function dispatchFrom<T>(emitter: Emitter, dispatch: () => T): T {
+  const emitters = [emitter];
+  let mayAwait = emitter.result !== undefined;
+  for (const outer of currentEmitters()) {
+    // An emitter is never omitted from between two that may await their listeners, which would link them.
+    if (mayAwait || holdsLocks(outer)) emitters.push(outer);
+    mayAwait &&= outer.result !== undefined;
   }
-
-  override then<A = unknown, B = never>(
-    onFulfilled?: ((value: unknown) => A | PromiseLike<A>) | null,
-    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    if (onFulfilled && this.emitter.state === 'pending') this.emitter.state = 'awaited';
-    return super.then(onFulfilled, onRejected);
-  }
+  return detached(() => runAsListener(emitters, dispatch));
 }
 
-function currentEmitter(): Emitter {
-  const outer = callerContext()?.emitter;
-  return {
-    scopes: enclosingScopes().filter(({ open }) => open),
-    requests: enclosingRequestScopes().filter((request) => request.holdsLocks),
-    outer: outer?.state === 'pending' || outer?.state === 'awaited' ? outer : undefined,
-  };
-}
-
-function holdsLocks({ scopes, requests }: Emitter): boolean {
-  return scopes.length > 0 || requests.length > 0;
+function holdsLocks(emitter: Emitter): boolean {
+  return emitter.scopes.some(({ open }) => open) || boundariesOf(emitter).some((one) => one.holdsLocks);
 }

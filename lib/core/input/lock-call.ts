@@ -1,5 +1,7 @@
 import type { KeyNamespace } from '../../common/input/key.js';
+import type { AwaitedResult } from '../context/awaited-result.js';
 import type { CallRecord } from '../holders/call-record.js';
+import type { HeldLock } from '../lease/held-lock.js';
 
 /** The facts about one call that are not options of the user. It is passed beside the options, which many calls share. */
 export interface LockCall {
@@ -7,6 +9,12 @@ export interface LockCall {
   readonly site?: string;
   /** Absent for locks that are not reported to other instances, such as leaderships. */
   readonly record?: CallRecord;
+  /** Set for a guarded call inside a lock or listener. Any other call counts as awaited. */
+  readonly result?: AwaitedResult | undefined;
+  /** By canonical key, the locks of the calls around it, which it may share even after those calls have ended. */
+  readonly kept?: ReadonlyMap<string, HeldLock>;
+  /** Whether the caller gets the lease, and so decides itself when to release it. */
+  readonly returnsLease?: boolean;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean;
   /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */

@@ -42,14 +42,21 @@ export class LockedCallRunner {
    */
   run(call: GuardedCall, signal?: AbortSignal): Promise<unknown> {
     return rejecting(() => {
-      const { site, outage, skips, once, hasOnBusy } = call;
+      const { site, outage, skips, once, hasOnBusy, result } = call;
       // The metrics start a skip counter at 0 for each of these methods. Decorated methods are added at startup, but an
       // interceptor learns which handler it guards only when that is called.
       if (skips || outage?.skips || once) this.context.skippableSites?.add(site);
       const options = this.steps.resolve(call.options);
       const atMostMs = call.atMostMs ?? runStorage.getStore()?.atMostMsOf?.(site);
       const record = call.record ?? new CallRecord(new LockSource(site, atMostMs));
-      const lockCall = { site, record, expectsBusy: skips, hasOnBusy, failsFast: outage !== undefined };
+      const lockCall = {
+        site,
+        record,
+        result,
+        expectsBusy: skips,
+        hasOnBusy,
+        failsFast: outage !== undefined,
+      };
       return this.acquireAndRun(call, signal ? { ...options, signal } : options, lockCall);
     });
   }

@@ -68,11 +68,7 @@ function controllerOf(path: string, dependency?: Type | string | typeof ModuleRe
 }
 
 /** Whether the requests of the controller, and of an unrelated one, have a scope. */
-async function scopesOf(
-  controller: Type,
-  metadata: ModuleMetadata = {},
-  options: LockModuleOptions = { strict: true },
-) {
+async function scopesOf(controller: Type, metadata: ModuleMetadata = {}, options: LockModuleOptions = {}) {
   const { get } = await serve({
     ...metadata,
     imports: [LockModule.forRoot(options), ...(metadata.imports ?? [])],
@@ -90,7 +86,7 @@ class Imperative {
   }
 }
 
-describe('with strict', () => {
+describe('by default', () => {
   @Injectable()
   class Plain {
     @Locked('k') async run(): Promise<void> {}
@@ -158,31 +154,11 @@ describe('with strict', () => {
     const providers = [{ provide: APP_INTERCEPTOR, useClass: Imperative, scope: Scope.REQUEST }];
     expect(await scopesOf(controllerOf('subject'), { providers })).toEqual([true, true]);
   });
-
-  test('a lock service from app.get() is refused with a remedy that works', async () => {
-    let locks: LockService;
-    @Controller()
-    class Api {
-      @Get() get(): Promise<string> {
-        return locks.using('k', HOLD, () => 'held').catch(String);
-      }
-    }
-    for (const [options, expected] of [
-      [{ strict: true }, 'set requestScope: true'],
-      [{ strict: true, requestScope: true }, 'held'],
-      [{}, 'held'],
-    ] as const) {
-      const { app, get } = await serve({ imports: [LockModule.forRoot(options)], controllers: [Api] });
-      locks = app.get(LockService);
-      expect((await get('/')).body).toContain(expected);
-    }
-  });
 });
 
 test.each([
-  [{}, true],
-  [{ strict: true, requestScope: true }, true],
-  [{ strict: true, requestScope: false }, false],
+  [{ requestScope: true }, true],
+  [{ requestScope: false }, false],
 ])('the options %j apply to every request', async (options, expected) => {
   const scopes = await scopesOf(controllerOf('subject', LockService), {}, options);
   expect(scopes).toEqual([expected, expected]);

@@ -3,7 +3,12 @@ import type { AsyncSlot } from '../../../common/async/async-storage.js';
 import { onSettled } from '../../../common/async/on-settled.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
-import { callerStorage, requestStorage, scopeStorage } from '../../../core/context/scope-storage.js';
+import {
+  callerStorage,
+  emitterStorage,
+  requestStorage,
+  scopeStorage,
+} from '../../../core/context/scope-storage.js';
 import { targetOf } from '../../../nest/internals/instrumented-providers.js';
 import { classOf, fieldOf, hasMethods } from '../../../common/reflection.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
@@ -93,7 +98,7 @@ function trackBegin(original: Method<Sequelize, Promise<Tx>>): Method<Sequelize,
 
 /** The Bluebird promises of version 5 lose the async context. Other libraries' contexts stay as Sequelize sets them. */
 function inCallerContext(work: Work<Tx>): Work<Tx> {
-  const storages: AsyncSlot<unknown>[] = [scopeStorage, requestStorage, callerStorage];
+  const storages: AsyncSlot<unknown>[] = [scopeStorage, requestStorage, emitterStorage, callerStorage];
   return storages.reduce<Work<Tx>>((inner, storage) => {
     const store = storage.getStore();
     return (tx) => (storage.getStore() === store ? inner(tx) : storage.run(store, inner, tx));

@@ -2,55 +2,11 @@ import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockTimeoutError } from '../../lib/common/errors/errors.js';
 import { dispatchDetached } from '../../lib/core/context/event-dispatch.js';
 import { detached } from '../../lib/core/context/scope-storage.js';
-import { trackTransaction } from '../../lib/core/context/transaction.js';
-import type { EventLog } from '../../lib/core/telemetry/events.js';
 import type { GuardOptions } from '../../lib/core/input/options.js';
 import { changed, count, setUp } from '../support/apps/rig.js';
+import { setUpTransactions } from '../support/apps/transaction-rig.js';
 
-const DATABASE = {};
-
-/** A rig with transactions whose commit takes 50 ms, and a record of the order of events. */
-function setUpTransactions(strict = true) {
-  const rig = setUp({ strict });
-  const log: string[] = [];
-  const warnings: string[] = [];
-  const warn = (message: string): void => void warnings.push(message);
-  const ignore = (): void => undefined;
-  const eventLog: EventLog = { warn, write: ignore, allWell: ignore, listenerThrew: ignore, close: ignore };
-  Reflect.set(Reflect.get(rig.locks, 'events') as object, 'log', eventLog);
-  const transaction = <T>(name: string, body: () => Promise<T>, connection = DATABASE): Promise<T> =>
-    trackTransaction(
-      {
-        connection,
-        transaction: async (work) => {
-          const result = await work(undefined);
-          await rig.sleep(50);
-          log.push(`commit ${name}`);
-          return result;
-        },
-      },
-      body,
-    );
-  const call = (
-    name: string,
-    options: GuardOptions = {},
-    body?: () => unknown,
-    keys = ['k'],
-  ): Promise<void> =>
-    rig.locks.using(keys, options, async () => {
-      log.push(`+${name}`);
-      await (body ? body() : rig.sleep(10));
-      log.push(`-${name}`);
-    });
-  const finish = async (...work: Promise<unknown>[]): Promise<string> => {
-    await rig.within(1_000, Promise.all(work));
-    expect(rig.locks.gauges.held).toBe(0);
-    return log.join(' ');
-  };
-  return { rig, warnings, transaction, call, finish };
-}
-
-describe('strict, in a transaction', () => {
+describe('in a transaction', () => {
   it('acquires a key once, and runs its calls one at a time until the commit', async () => {
     const { rig, transaction, call, finish } = setUpTransactions();
     const first = transaction('A', () => Promise.all([call('a'), call('b')]).then(() => call('c')));
@@ -247,24 +203,9 @@ describe('strict, in a transaction', () => {
   });
 });
 
-describe.each([true, false])('with strict: %s', (strict) => {
-  it('a nested call that outlives its parent warns once', async () => {
-    const { rig, warnings, call, finish } = setUpTransactions(strict);
-    await finish(call('p', {}, () => call('awaited')));
-    expect(warnings).toEqual([]);
-    for (let round = 0; round < 2; round++) {
-      let child: Promise<void> | undefined;
-      const parent = call('p', {}, () => {
-        child = call('c', {}, () => rig.sleep(100));
-        return rig.sleep(10);
-      });
-      await finish(parent.then(() => child));
-    }
-    expect(warnings).toEqual([expect.stringMatching(/outlived the call around it.*strict\.spec/)]);
-  });
-
-  it('a timeout names the pool if the caller or the holder is in a transaction', async () => {
-    const { rig, transaction, call, finish } = setUpTransactions(strict);
+describe('the advice of a timeout', () => {
+  it('names the pool if the caller or the holder is in a transaction', async () => {
+    const { rig, transaction, call, finish } = setUpTransactions();
     const timeout = async (holder: Promise<unknown>, waiter: () => Promise<unknown>): Promise<string> => {
       const error = await rig.failure(100, rig.sleep(5).then(waiter));
       await finish(holder);
@@ -295,30 +236,21 @@ describe('scope()', () => {
   });
 });
 
-describe('without strict', () => {
+describe('with reentrant: true', () => {
   it('runs the requests inside a lock one at a time, if they keep its key', async () => {
-    const { rig, call, finish } = setUpTransactions(false);
+    const { rig, call, finish } = setUpTransactions();
     const request = (name: string): Promise<void> =>
-      rig.locks.scope(() => call(name, { holdUntil: 'request' }));
+      rig.locks.scope(() => call(name, { holdUntil: 'request', reentrant: true }));
     const work = rig.locks.using('k', () => Promise.all([request('a'), request('b')]));
     expect(await finish(work)).toBe('+a -a +b -b');
   });
 
   it('runs nested calls together if no request inside the lock keeps its key', async () => {
-    const { rig, call, finish } = setUpTransactions(false);
-    const both = (): Promise<unknown> => Promise.all([call('a'), call('b')]);
+    const { rig, call, finish } = setUpTransactions();
+    const both = (): Promise<unknown> =>
+      Promise.all(['a', 'b'].map((name) => call(name, { reentrant: true })));
     const kept = { holdUntil: 'request' } as const;
     await finish(rig.locks.scope(() => rig.locks.using('k', kept, both)));
     expect(await finish(rig.locks.using('k', () => rig.locks.scope(both)))).toBe('+a +b -a -b +a +b -a -b');
-  });
-
-  it('warns only if the lock is released before its transaction ends', async () => {
-    const { rig, warnings, transaction, call, finish } = setUpTransactions(false);
-    await finish(rig.locks.using('k', () => transaction('A', () => call('a'))));
-    await finish(rig.locks.scope(() => transaction('A', () => call('a', { holdUntil: 'request' }))));
-    await finish(transaction('A', () => call('a', { holdUntil: 'return' })));
-    expect(warnings).toEqual([]);
-    await finish(transaction('A', () => rig.locks.scope(() => call('a', { holdUntil: 'request' }))));
-    expect(warnings).toEqual([expect.stringContaining('released before its transaction ended')]);
   });
 });

@@ -1,0 +1,37 @@
+/** Finds the locks that the emitter of an event holds. */
+import type { Emitter } from '../context/emitter.js';
+import type { HeldLease } from '../lease/lease.js';
+import type { Boundary } from './boundary.js';
+import { stillOpen } from './caller-context.js';
+import { manualTransactionsIn } from './manual-transaction.js';
+import { TransactionBoundaries } from './transaction-boundaries.js';
+
+/** A quick test that spares the listeners of most events any search. */
+export function mayHoldLocks({ scopes, requests, context }: Emitter): boolean {
+  return scopes.length > 0 || context !== undefined || requests.some(({ isLatent }) => !isLatent);
+}
+
+/** The emitter's requests and transactions, without the part of each transaction that its listeners share. */
+export function boundariesOf({ requests, context }: Emitter): Boundary[] {
+  const ofHelpers = manualTransactionsIn(requests).map(({ transaction }) => transaction);
+  const transactions = stillOpen([
+    ...(context?.transactions ?? []),
+    ...(context?.suspended ?? []),
+    ...ofHelpers,
+  ]);
+  return [
+    ...requests,
+    ...transactions.flatMap((one) => {
+      const { direct, confirmed, assumed } = TransactionBoundaries.of(one);
+      return [direct, confirmed, assumed];
+    }),
+  ];
+}
+
+/** The leases through which the emitter's running calls and its boundaries hold the key. */
+export function leasesOf(emitter: Emitter, service: object, key: string): HeldLease[] {
+  const retaining = boundariesOf(emitter).filter((boundary) => boundary.holdsOf(service)?.has(key));
+  return [...emitter.scopes.filter(({ open }) => open), ...retaining.flatMap((one) => one.retainedLeases)]
+    .filter((one) => one.service === service && one.lease.holdsByKey.has(key))
+    .map(({ lease }) => lease);
+}

@@ -1,0 +1,203 @@
+import { describe, expect, jest, test } from '@jest/globals';
+import { Injectable, Logger } from '@nestjs/common';
+import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
+import { detached, Locked, trackTransaction, type GuardOptions } from 'nestjs-interlock';
+import { sleep } from '../../../lib/common/time/timeouts.js';
+import { guardedApp } from '../../support/apps/guarded-app.js';
+
+const HOLD = { holdUntil: 'request' } as const;
+
+@Injectable()
+class Listeners {
+  /** Two listeners, each of which runs the work that the event carries for it. */
+  @OnEvent('run', { suppressErrors: false })
+  first(work: () => unknown): unknown {
+    return work();
+  }
+
+  @OnEvent('run', { suppressErrors: false })
+  second(_: unknown, work?: () => unknown): unknown {
+    return work?.();
+  }
+
+  @Locked('k')
+  async locked(work: () => unknown): Promise<unknown> {
+    return work();
+  }
+}
+
+async function start() {
+  const metadata = { imports: [EventEmitterModule.forRoot()], providers: [Listeners] };
+  const { app, locks, clock } = await guardedApp(metadata);
+  const log: string[] = [];
+  const pause = (ms: number): Promise<unknown> => sleep(clock, ms);
+  const call = (name: string, options: GuardOptions = {}, body = (): unknown => pause(10)) =>
+    locks.using('k', options, async () => {
+      log.push(`+${name}`);
+      await body();
+      log.push(`-${name}`);
+    });
+  const connection = {};
+  const transaction = (name: string, body: () => Promise<unknown>) =>
+    trackTransaction(
+      {
+        connection,
+        transaction: async (work) => {
+          const result = await work(undefined);
+          await pause(50);
+          log.push(`commit ${name}`);
+          return result;
+        },
+      },
+      body,
+    );
+  const finish = async (...work: Promise<unknown>[]): Promise<string> => {
+    await Promise.all([...work, clock.advance(120_000)]);
+    return log.join(' ');
+  };
+  const [events, listeners] = [app.get(EventEmitter2), app.get(Listeners)];
+  return { locks, events, listeners, log, pause, call, transaction, finish };
+}
+
+type Started = Awaited<ReturnType<typeof start>>;
+type Work = () => unknown;
+
+/** The ways in which code can hold the key while it emits an event. */
+const HOLDERS: [string, (started: Started, emit: Work) => Promise<unknown>][] = [
+  ['a locked call', ({ locks }, emit) => locks.using('k', emit)],
+  ['a request', ({ locks }, emit) => locks.scope(() => locks.using('k', HOLD, () => 1).then(emit))],
+  ['a transaction', (t, emit) => t.transaction('E', () => t.locks.using('k', () => 1).then(emit))],
+];
+
+describe.each(HOLDERS)('if %s holds the key', (_, hold) => {
+  const withoutCommit = (order: string): string => order.replace(/ ?commit E/, '');
+
+  test.each<[string, (started: Started, ...work: Work[]) => Promise<unknown>]>([
+    ['directly', ({ events }, ...work) => events.emitAsync('run', ...work)],
+    ['after catch', ({ events }, ...work) => events.emitAsync('run', ...work).catch(String)],
+    [
+      'through another listener',
+      ({ events }, ...work) => events.emitAsync('run', () => events.emitAsync('run', ...work)),
+    ],
+    [
+      'through a listener with another lock',
+      ({ events, locks }, ...work) =>
+        events.emitAsync('run', () => locks.using('other', () => events.emitAsync('run', ...work))),
+    ],
+  ])('the listeners of an emitAsync that is awaited %s run in turn, as nested calls', async (_how, emit) => {
+    const t = await start();
+    const listener = (name: string) => () => t.call(name, { wait: 1 });
+    const emitter = hold(t, async () => {
+      await emit(t, listener('a'), listener('b'));
+      t.log.push('emitted');
+    });
+    expect(withoutCommit(await t.finish(emitter))).toBe('+a -a +b -b emitted');
+  });
+
+  test.each<[string, (started: Started, work: Work) => unknown]>([
+    ['emit', ({ events }, work) => events.emit('run', work)],
+    [
+      'an emitAsync that is not awaited',
+      ({ events }, work) => void events.emitAsync('run', work).catch(String),
+    ],
+    ['an emit in a listener', ({ events }, work) => events.emit('run', () => events.emit('run', work))],
+    [
+      'an awaited emitAsync in a listener of emit',
+      ({ events }, work) => events.emit('run', async () => void (await events.emitAsync('run', work))),
+    ],
+    [
+      'an awaited emitAsync whose listener does not await the call',
+      ({ events }, work) => events.emitAsync('run', () => void work()),
+    ],
+  ])('a single attempt after %s waits for the release', async (_how, emit) => {
+    const t = await start();
+    const emitter = hold(t, async () => {
+      await emit(t, () => t.call('l', { wait: 0 }));
+      await t.pause(60_000);
+      t.log.push('end');
+    });
+    expect(await t.finish(emitter)).toMatch(/^end (commit E )?\+l -l$/);
+  });
+});
+
+test('a listener of emit still times out behind another holder', async () => {
+  const { events, log, pause, call, finish } = await start();
+  const listener = () => call('l', { wait: 100 }).catch((error: Error) => log.push(error.name));
+  const emitter = call('e', {}, () => (events.emit('run', listener), pause(1_000)));
+  const other = pause(1).then(() => call('o', {}, () => pause(101)));
+  expect(await finish(emitter, other)).toBe('+e -e +o LockTimeoutError -o');
+});
+
+test('a listener of emit runs beside its emitter if the key has room for both', async () => {
+  for (const options of [{ mode: 'shared' }, { permits: 2 }] as const) {
+    const { events, pause, call, finish } = await start();
+    const emitter = call('e', options, () => (events.emit('run', () => call('l', options)), pause(100)));
+    expect(await finish(emitter)).toBe('+e +l -l -e');
+  }
+});
+
+test('a listener with a transaction gives up, because its emitter may need its connection', async () => {
+  const { events, log, pause, call, transaction, finish } = await start();
+  const listener = () => transaction('L', () => call('l')).catch((error: Error) => log.push(error.name));
+  const emitter = call('e', {}, () => (events.emit('run', listener), pause(60_000)));
+  expect(await finish(emitter)).toBe('+e LockTimeoutError -e');
+});
+
+test("a nested listener waits for the commit of its sibling's transaction", async () => {
+  const { events, call, transaction, finish } = await start();
+  const listener = (name: string) => () => transaction(name, () => call(name));
+  const emitter = call('e', {}, () => events.emitAsync('run', listener('a'), listener('b')));
+  expect(await finish(emitter)).toBe('+e +a -a commit a +b -b commit b -e');
+});
+
+test('work that a nested listener detaches waits like any other caller', async () => {
+  const { events, pause, call, finish } = await start();
+  const listener = () => (void detached(async () => await call('d')), pause(50));
+  expect(await finish(call('e', {}, () => events.emitAsync('run', listener)))).toBe('+e -e +d -d');
+});
+
+test('a @Locked method that is not awaited runs after the locked method that has called it', async () => {
+  const { listeners, log, pause, finish } = await start();
+  const parent = listeners.locked(async () => {
+    listeners.locked(() => log.push('child')).catch(String);
+    await pause(60_000);
+    log.push('parent');
+  });
+  expect(await finish(parent)).toBe('parent child');
+});
+
+describe("holdUntil: 'request' in a listener", () => {
+  test.each(['emit', 'emitAsync'] as const)('lasts until the listener of %s has ended', async (emit) => {
+    const { events, log, pause, call, finish } = await start();
+    void events[emit]('run', async () => {
+      await call('l', HOLD);
+      await pause(100);
+      log.push('end');
+    });
+    expect(await finish(pause(1).then(() => call('o')))).toBe('+l -l end +o -o');
+  });
+
+  test('lasts until the request ends that awaits the listener', async () => {
+    const { locks, events, log, pause, call, finish } = await start();
+    const request = locks.scope(async () => {
+      await events.emitAsync('run', () => call('a', HOLD).then(() => call('b')));
+      await pause(100);
+      log.push('end');
+    });
+    expect(
+      await finish(
+        request,
+        pause(1).then(() => call('o')),
+      ),
+    ).toBe('+a -a +b -b end +o -o');
+  });
+
+  test('runs with a warning if the end of the listener cannot be observed', async () => {
+    const { locks, events, call, finish } = await start();
+    const warn = jest.spyOn(Logger.prototype, 'warn');
+    events.on('raw', () => void call('l', HOLD));
+    expect(await finish(locks.scope(() => events.emit('raw')))).toBe('+l -l');
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('added with on()')]]);
+    warn.mockRestore();
+  });
+});
