@@ -15,7 +15,7 @@ import type { Acquirer } from './acquirer.js';
 import type { LeaseSharing } from '../boundaries/lease-sharing.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
 import { unscopedManualTransactions } from '../boundaries/manual-transaction.js';
-import { hasEnclosingWork } from '../context/scope-storage.js';
+import { emitterStorage, hasEnclosingWork } from '../context/scope-storage.js';
 import type { InputWarnings } from '../input/input-warnings.js';
 import { mayBeFlawed } from '../input/key-flaws.js';
 import { siteOf, type LockCall } from '../input/lock-call.js';
@@ -54,15 +54,20 @@ export class AcquirePipeline {
   acquire(keys: Keys, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
     if (typeof keys !== 'string' || mayBeFlawed(keys)) this.warnOfFlawedKeys(keys, options, call);
     const wanted = this.keyResolver.resolve(keys, call.namespace);
-    assertSupported(this.backend, options);
+    // Every backend has exclusive locks.
+    if (options.mode !== 'exclusive' || options.localHandoffMs > 0) assertSupported(this.backend, options);
     // `hasContext` says whether the call may be inside a lock, request, listener, job or transaction. Other calls skip
     // the steps, so it must be true for every call that one of them could affect.
     const hasContext =
       hasEnclosingWork() || options.holdUntil === 'request' || unscopedManualTransactions().length > 0;
-    const result =
-      !hasContext && !this.tracer && this.isReady(options)
-        ? this.acquirer.acquire(wanted, options, call)
-        : this.postpone(wanted, options, call);
+    let result: Promise<AcquireResult> | undefined;
+    if (!hasContext && !this.tracer && this.isReady(options))
+      result = this.acquirer.acquire(wanted, options, call);
+    else if (call.result || emitterStorage.getStore())
+      result = this.sharing.postpone(wanted, options, call, (started) =>
+        this.applyLimits(wanted, options, started),
+      );
+    result ??= this.applyLimits(wanted, options, call);
     if (!call.lasting) this.onAcquire?.(keys, result);
     return result;
   }
@@ -76,11 +81,6 @@ export class AcquirePipeline {
       call.record?.source.captureCaller();
       return siteOf(call);
     });
-  }
-
-  private postpone(wanted: KeyList, options: ResolvedLockOptions, call: LockCall): Promise<AcquireResult> {
-    const start = (started: LockCall): Promise<AcquireResult> => this.applyLimits(wanted, options, started);
-    return this.sharing.postpone(wanted, options, call, start) ?? this.applyLimits(wanted, options, call);
   }
 
   /**

@@ -6,6 +6,7 @@ import type { AcquireResult } from '../acquire/acquire-failure.js';
 import { AwaitedResult } from '../context/awaited-result.js';
 import { currentScope } from '../context/context.js';
 import { awaitingEmitters, currentEmitters } from '../context/emitter.js';
+import { emitterStorage } from '../context/scope-storage.js';
 import type { LockCall } from '../input/lock-call.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { HeldLock } from '../lease/held-lock.js';
@@ -19,7 +20,7 @@ const endWatchers = new WeakMap<HeldLease, Set<() => void> | null>();
 
 /** Returns a record for the result of a guarded call, if the call may have to be postponed. */
 export function resultToWatch(): AwaitedResult | undefined {
-  return currentScope() || currentEmitters().length > 0 ? new AwaitedResult() : undefined;
+  return currentScope() || emitterStorage.getStore() ? new AwaitedResult() : undefined;
 }
 
 /**
