@@ -6,7 +6,7 @@ import { callerContext } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction } from './manual-transaction.js';
 import { commitStorage } from './pending-commit.js';
-import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
+import { enclosingRequestScopes, requestLocks, type RequestScope } from './request-scope.js';
 import { contains, TransactionBoundaries, type AnyBoundary } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 import type { LockCall } from '../input/lock-call.js';
@@ -60,6 +60,7 @@ export class Caller {
     this.transactions = active.filter((one) => !inherited.includes(one));
     this.inferred = inferred ?? new InferredTransactions(requests, origin);
     if (options.holdUntil === 'request') {
+      requestLocks.areUsed = true;
       // A nested listener does not use its own scope, because its emitter may commit after it has ended.
       for (const scope of outermost?.requests ?? requests) scope.activate();
       this.request = requests.find(({ isOpen }) => isOpen);

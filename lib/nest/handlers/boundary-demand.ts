@@ -2,6 +2,7 @@
 import { Scope } from '@nestjs/common';
 import { LazyModuleLoader, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { hasMethods } from '../../common/reflection.js';
+import type { GuardOptions } from '../../core/input/options.js';
 import { guardsOf } from '../discovery/guard-record.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { mayHaveRecords } from '../discovery/method-records.js';
@@ -70,6 +71,16 @@ function isSource(wrapper: Wrapper, prototype: object | undefined, wanted: Wante
   if (wanted === 'placed-job')
     return hasMethods(prototypeOf(wrapper), 'getCronJobs') || hasPlacedJob(prototype);
   if (!prototype) return false;
+  return wanted === 'any-lock' ? declaredLocksOf(prototype).length > 0 : declaresRequestLock(prototype);
+}
+
+export function declaresRequestLock(prototype: object | undefined): boolean {
+  return (
+    prototype !== undefined && declaredLocksOf(prototype).some(({ holdUntil }) => holdUntil === 'request')
+  );
+}
+
+function declaredLocksOf(prototype: object): GuardOptions[] {
   const declared = [lockInterceptorOptions(prototype), ...guardsOf(prototype).map(({ lock }) => lock)];
-  return declared.some((options) => options && (options.holdUntil === 'request' || wanted === 'any-lock'));
+  return declared.filter((options) => options !== undefined);
 }

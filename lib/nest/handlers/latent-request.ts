@@ -1,12 +1,24 @@
 import { finalize, Observable } from 'rxjs';
 import { setImmediate } from '../../common/async/native-scheduling.js';
-import { RequestScope } from '../../core/boundaries/request-scope.js';
+import { RequestScope, requestLocks } from '../../core/boundaries/request-scope.js';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
+
+/** After this many requests, a handler gets no scope, unless the process has used `holdUntil: 'request'`. */
+const MAX_UNUSED_SCOPES = 1_000;
+const requestCounts = new WeakMap<object, number>();
+
+/** Counts a request of the handler. Even a latent scope costs a few percent, which is wasted in most applications. */
+export function needsLatentScope(method: object): boolean {
+  if (requestLocks.areUsed) return true;
+  const count = requestCounts.get(method) ?? 0;
+  if (count < MAX_UNUSED_SCOPES) requestCounts.set(method, count + 1);
+  return count < MAX_UNUSED_SCOPES;
+}
 
 /**
  * The scope of a request whose class shows no way to `holdUntil: 'request'`. Its code can still get there, through
- * `app.get()` or a static field. The scope is invisible to all other calls until then, and observes only the handler and
- * the final result, because following each interceptor would slow down applications that never use the option.
+ * `app.get()`, a static field or an event. The scope is invisible to all other calls until then, so that no behaviour
+ * depends on whether a request has one. It observes only the handler and the final result.
  */
 export class LatentRequest extends RequestScope {
   override isLatent = true;
