@@ -210,7 +210,7 @@ export class AcquirePass implements SharingPass {
     return () => {
       const now = blockers();
       const isNested =
-        caller.callsHolding(key).length + caller.emitters.length > 0 || caller.call.kept?.has(key);
+        caller.callsHolding(key).length + caller.emitters.length > 0 || caller.call.kept === hold;
       const isBehindSiblings = (isNested || hold.mode === 'permits') && now.every(isSibling);
       if (!isBehindSiblings && now.some((owner) => before.includes(owner))) return 0;
       before = now;

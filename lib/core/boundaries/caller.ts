@@ -62,8 +62,11 @@ export class Caller {
     if (options.holdUntil === 'request') {
       requestLocks.areUsed = true;
       // A nested listener does not use its own scope, because its emitter may commit after it has ended.
-      for (const scope of outermost?.requests ?? requests) scope.activate();
-      this.request = requests.find(({ isOpen }) => isOpen);
+      const usable = requests.filter(
+        (one) => !one.isListener || !outermost || outermost.requests.includes(one),
+      );
+      for (const scope of usable) scope.activate();
+      this.request = usable.find(({ isOpen }) => isOpen);
     }
 
     // A transaction has one boundary for each group of callers. Its own code shares the locks of `all`
@@ -121,8 +124,8 @@ export class Caller {
   sharedHold(key: string): HeldLock | undefined {
     const [parent] = this.callsHolding(key);
     if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
-    const kept = this.call.kept?.get(key);
-    if (kept?.state === 'held') return kept;
+    const { kept } = this.call;
+    if (kept?.state === 'held' && kept.grant.claim.key === key) return kept;
     return this.boundaries.map((boundary) => boundary.holdsOf(this.service)?.get(key)).find(isUsable);
   }
 

@@ -10,13 +10,6 @@ import { findRunningScope, RequestScope } from './request-scope.js';
 class HandlerScope extends RequestScope {
   private isActive = false;
 
-  constructor(
-    outer: RequestScope | undefined,
-    private readonly isListener: boolean,
-  ) {
-    super(outer);
-  }
-
   override get isOpen(): boolean {
     return this.isActive && this.pending > 0;
   }
@@ -39,7 +32,8 @@ export function runAsHandler<T>(handler: () => T): T {
   const outer = findRunningScope();
   const isListener = !outer && currentEmitters().length > 0;
   if (!isListener && !tracksManualTransactions()) return handler();
-  const scope = new HandlerScope(outer, isListener);
+  const scope = new HandlerScope(outer);
+  scope.isListener = isListener;
   const end = (): void => void scope.end();
   let result: T | undefined;
   try {

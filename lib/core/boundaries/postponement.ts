@@ -13,7 +13,7 @@ import type { HeldLock } from '../lease/held-lock.js';
 import { HeldLease, type LeaseHost } from '../lease/lease.js';
 import { Caller } from './caller.js';
 import { leasesOf } from './emitter-locks.js';
-import { findRequestScope } from './request-scope.js';
+import { enclosingRequestScopes, findRequestScope } from './request-scope.js';
 
 /** The watchers of each lease's end; null once it has ended. */
 const endWatchers = new WeakMap<HeldLease, Set<() => void> | null>();
@@ -33,8 +33,6 @@ export function resultToWatch(): AwaitedResult | undefined {
  */
 export class Postponement {
   private readonly caller: Caller;
-  /** The locks of the calls around the caller, which stay held for it. */
-  private readonly kept = new Map<string, HeldLock>();
 
   constructor(
     private readonly service: object,
@@ -48,7 +46,7 @@ export class Postponement {
   /** Whether the call has to wait. If so, its result is watched from now on. */
   begin(): boolean {
     const { result } = this.call;
-    const isBlocked = this.findBlocker() !== undefined;
+    const isBlocked = this.blockers().length > 0;
     if (isBlocked && result) result.isWatched = true;
     return isBlocked || this.mayBecomeNested;
   }
@@ -60,29 +58,38 @@ export class Postponement {
     limitMs: number,
     acquire: (call: LockCall) => Promise<AcquireResult>,
   ): Promise<AcquireResult> {
-    const { caller, kept, options } = this;
-    for (const { key } of this.wanted) {
-      const hold = caller.callsHolding(key).length > 0 ? caller.sharedHold(key) : undefined;
-      hold?.addShare();
-      if (hold) kept.set(key, hold);
-    }
-    // With `holdUntil: 'request'`, a nested call would be refused if its request ended together with its parent.
-    const isExtended = kept.size > 0 && options.holdUntil === 'request';
-    const endRequest = isExtended ? findRequestScope()?.extend() : undefined;
+    const { caller } = this;
+    const kept = this.lockToKeep();
+    kept?.addShare();
+    const endRequest = this.options.holdUntil === 'request' ? extendRequest() : undefined;
     try {
       // Its transaction has a pooled connection, which the emitter may need in order to finish.
-      const mayDeadlock =
-        kept.size === 0 && caller.transactions.length + caller.inferred.candidates.length > 0;
-      await this.wait(clock, mayDeadlock ? limitMs : Infinity);
-      return await acquire(kept.size > 0 ? { ...this.call, kept } : this.call);
+      const hasTransaction = caller.transactions.length + caller.inferred.candidates.length > 0;
+      const isNested = this.wanted.some(({ key }) => caller.callsHolding(key).length > 0);
+      const ended = await this.wait(clock, hasTransaction && !isNested ? limitMs : Infinity);
+      // A single attempt would find the key busy until the server has confirmed the release.
+      const needsServer = !kept || this.wanted.length > 1;
+      if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
+      return await acquire(kept ? { ...this.call, kept } : this.call);
     } finally {
-      for (const hold of kept.values()) void new HeldLease(host, [hold])[Symbol.asyncDispose]();
+      if (kept) void new HeldLease(host, [kept])[Symbol.asyncDispose]();
       endRequest?.();
     }
   }
 
-  private async wait(clock: Clock, limitMs: number): Promise<void> {
-    const { signal, waitMs } = this.options;
+  /**
+   * The lock that a nested call takes over. Keeping it must block nobody for whom the call waits, so all of these must
+   * hold it anyway, and it must be the first in the order of keys.
+   */
+  private lockToKeep(): HeldLock | undefined {
+    const [{ key }] = this.wanted;
+    const hold = this.caller.callsHolding(key).length > 0 ? this.caller.sharedHold(key) : undefined;
+    return this.blockers().every(({ holdsByKey }) => holdsByKey.get(key) === hold) ? hold : undefined;
+  }
+
+  /** Resolves with the last lease that has ended during the wait. */
+  private async wait(clock: Clock, limitMs: number): Promise<HeldLease | undefined> {
+    const { signal } = this.options;
     let isOverdue = false;
     let resume: (() => void) | undefined;
     const wake = (): void => resume?.();
@@ -95,42 +102,41 @@ export class Postponement {
     const results = [this.call.result, ...currentEmitters().map(({ result }) => result)];
     for (const result of results) result?.watchers.add(wake);
     if (signal) onceAborted(signal, wake);
-    let blocker = this.findBlocker();
+    let ended: HeldLease | undefined;
+    let [blocker] = this.blockers();
     if (!blocker) {
       // The listener starts before `emitAsync` returns, so its emitter awaits it only a few microtasks later.
       setImmediate(expire);
       while (!isOverdue && this.mayBecomeNested) await woken();
     }
-    for (; blocker && !isOverdue && !signal?.aborted; blocker = this.findBlocker()) {
+    for (; blocker && !isOverdue && !signal?.aborted; [blocker] = this.blockers()) {
       const watchers = watchersOf(blocker);
       watchers?.add(wake);
       await woken();
       watchers?.delete(wake);
-      // A single attempt would find the key busy until the server has confirmed the release.
-      if (waitMs === 0 && this.kept.size === 0 && !watchersOf(blocker))
-        await blocker.release().catch(() => undefined);
+      if (!watchersOf(blocker)) ended = blocker;
     }
     timer?.clear();
     for (const result of results) result?.watchers.delete(wake);
     if (signal) forgetAbort(signal, wake);
+    return ended;
   }
 
-  /** The lease of an enclosing call or an emitter that has to end before the call may start. */
-  private findBlocker(): HeldLease | undefined {
+  /** The leases of the enclosing calls and the emitters that have to end before the call may start. */
+  private blockers(): HeldLease[] {
     const { service, options, caller } = this;
     const isAwaited = this.call.result?.isAwaited ?? true;
     const emitters = currentEmitters().slice(isAwaited ? awaitingEmitters().length : 0);
-    for (const { key } of this.wanted) {
+    return this.wanted.flatMap(({ key }) => {
       const parents = caller.callsHolding(key);
       // The subscriber of a locked Observable cannot await its calls, and the source may be waiting for them.
-      if (parents.length > 0 && (isAwaited || options.reentrant !== 'serial' || parents[0]?.serial)) continue;
-      const blocker = [
+      if (parents.length > 0 && (isAwaited || options.reentrant !== 'serial' || parents[0]?.serial))
+        return [];
+      return [
         ...parents.map(({ lease }) => lease).filter((lease) => lease.holdsByKey.get(key)?.mode !== 'shared'),
         ...emitters.flatMap((one) => leasesOf(one, service, key)).filter((one) => this.conflicts(one, key)),
-      ].find(watchersOf);
-      if (blocker) return blocker;
-    }
-    return undefined;
+      ].filter(watchersOf);
+    });
   }
 
   /** Whether the server cannot grant the key beside that lease. */
@@ -141,13 +147,16 @@ export class Postponement {
     return mode === 'exclusive' || (mode === 'permits' && claim.take + take > of);
   }
 
-  /** Whether an `emitAsync` may yet be awaited, and the listener would then share a lock or a request with its emitter. */
+  /** Whether an `emitAsync` may yet be awaited, so that it is open whether the listener shares its emitter's locks. */
   private get mayBecomeNested(): boolean {
-    const emitters = currentEmitters();
-    if (!emitters[awaitingEmitters().length]?.result?.isWatched) return false;
-    if (this.options.holdUntil === 'request') return true;
-    return this.wanted.some(({ key }) => emitters.some((one) => leasesOf(one, this.service, key).length > 0));
+    return currentEmitters()[awaitingEmitters().length]?.result !== undefined;
   }
+}
+
+/** Keeps the caller's own request open, because it may end together with the code for which the call waits. */
+function extendRequest(): (() => void) | undefined {
+  for (const scope of enclosingRequestScopes()) scope.activate();
+  return findRequestScope()?.extend();
 }
 
 /** One listener per lease serves all watchers, because a long call may make any number of nested calls. */

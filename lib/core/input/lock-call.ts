@@ -11,8 +11,8 @@ export interface LockCall {
   readonly record?: CallRecord;
   /** Set for a guarded call inside a lock or listener. Any other call counts as awaited. */
   readonly result?: AwaitedResult | undefined;
-  /** By canonical key, the locks of the calls around it, which it may share even after those calls have ended. */
-  readonly kept?: ReadonlyMap<string, HeldLock>;
+  /** A lock of the calls around it, which it may share even after those calls have ended. */
+  readonly kept?: HeldLock;
   /** Whether the caller gets the lease, and so decides itself when to release it. */
   readonly returnsLease?: boolean;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */

@@ -33,13 +33,13 @@ async function microtasksBehind(
 /** Measured before the first lock module changes Nest. */
 let plain: number | undefined;
 
-describe.each([{ strict: false }, { strict: true }])('with strict: $strict', ({ strict }) => {
+describe.each([{}, { requestScope: true }])('with the options %j', (options) => {
   test.each([
     ['an interceptor of the application', passThrough],
     ['LockInterceptor', UseInterceptors(LockInterceptor.on('k'))],
     ['OncePerKeyInterceptor', UseInterceptors(OncePerKeyInterceptor.on('k', { within: '1h' }))],
   ])('the result behind %s is subscribed as early as in plain Nest', async (_, interceptor) => {
     plain ??= await microtasksBehind(passThrough);
-    expect(await microtasksBehind(interceptor, [LockModule.forRoot({ strict })])).toBeLessThanOrEqual(plain);
+    expect(await microtasksBehind(interceptor, [LockModule.forRoot(options)])).toBeLessThanOrEqual(plain);
   });
 });

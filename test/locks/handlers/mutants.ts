@@ -14,7 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the hook adds a microtask',
     transport: 'Express',
-    setup: 'only the module',
+    setup: 'only the module, with requestScope',
     difference: 'subscribed after',
     patches: [
       {

@@ -24,26 +24,37 @@ const locked = (key: string) => Locked(key);
 const once = (key: string) => OncePerKey(key, ONCE);
 const lockInterceptor = (key: string) => UseInterceptors(LockInterceptor.on(key));
 const onceInterceptor = (key: string) => UseInterceptors(OncePerKeyInterceptor.on(key, ONCE));
-const strict = { strict: true };
+const tracked = { requestScope: true };
 
 export const PLAIN: Setup = { name: 'plain Nest' };
 
 export const SETUPS: readonly Setup[] = [
+  { name: 'only the module, with requestScope', module: tracked },
+  { name: '@Locked', module: {}, guards: [locked] },
+  { name: '@OncePerKey', module: {}, guards: [once], isOnce: true },
+  { name: 'LockInterceptor', module: tracked, guards: [lockInterceptor] },
+  { name: 'OncePerKeyInterceptor', module: {}, guards: [onceInterceptor], isOnce: true },
   { name: 'only the module', module: {} },
-  { name: '@Locked', module: strict, guards: [locked] },
-  { name: '@OncePerKey', module: strict, guards: [once], isOnce: true },
-  { name: 'LockInterceptor', module: {}, guards: [lockInterceptor] },
-  { name: 'OncePerKeyInterceptor', module: strict, guards: [onceInterceptor], isOnce: true },
-  { name: 'only the module, with strict', module: strict },
-  { name: "@Locked above Nest's decorators", module: {}, guards: [locked], isAbove: true },
-  { name: "@OncePerKey above Nest's decorators", module: {}, guards: [once], isAbove: true, isOnce: true },
+  { name: "@Locked above Nest's decorators", module: tracked, guards: [locked], isAbove: true },
+  {
+    name: "@OncePerKey above Nest's decorators",
+    module: tracked,
+    guards: [once],
+    isAbove: true,
+    isOnce: true,
+  },
   {
     name: "@Locked with holdUntil: 'request'",
-    module: strict,
+    module: {},
     guards: [(key) => Locked(key, { holdUntil: 'request' })],
   },
-  { name: '@Locked above @OncePerKey', module: {}, guards: [once, locked], isOnce: true },
-  { name: '@OncePerKey above @Locked', module: strict, guards: [locked, once], isOnce: true },
-  { name: 'LockInterceptor and @OncePerKey', module: {}, guards: [once, lockInterceptor], isOnce: true },
-  { name: 'OncePerKeyInterceptor and @Locked', module: {}, guards: [locked, onceInterceptor], isOnce: true },
+  { name: '@Locked above @OncePerKey', module: tracked, guards: [once, locked], isOnce: true },
+  { name: '@OncePerKey above @Locked', module: {}, guards: [locked, once], isOnce: true },
+  { name: 'LockInterceptor and @OncePerKey', module: tracked, guards: [once, lockInterceptor], isOnce: true },
+  {
+    name: 'OncePerKeyInterceptor and @Locked',
+    module: tracked,
+    guards: [locked, onceInterceptor],
+    isOnce: true,
+  },
 ];

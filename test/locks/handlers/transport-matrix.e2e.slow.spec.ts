@@ -75,9 +75,9 @@ const CARRIERS: Record<string, Carrier> = {
 };
 
 const MODES = [
-  { mode: 'by default', strict: false, scope: Scope.DEFAULT },
-  { mode: 'with strict', strict: true, scope: Scope.DEFAULT },
-  { mode: 'with strict, request-scoped', strict: true, scope: Scope.REQUEST },
+  { mode: 'with requestScope', options: { requestScope: true }, scope: Scope.DEFAULT },
+  { mode: 'by default', options: {}, scope: Scope.DEFAULT },
+  { mode: 'request-scoped', options: {}, scope: Scope.REQUEST },
 ];
 
 describe.each(Object.entries(CARRIERS).map(([name, carrier], index) => ({ name, carrier, index })))(
@@ -88,13 +88,13 @@ describe.each(Object.entries(CARRIERS).map(([name, carrier], index) => ({ name, 
       ({ scope }) => scope === Scope.DEFAULT || !carrier.isGateway || NEST_MAJOR >= 12,
     );
 
-    describe.each(variants(modes, index % modes.length))('$mode', ({ strict, scope }) => {
+    describe.each(variants(modes, index % modes.length))('$mode', ({ options, scope }) => {
       test.each(SHAPES)('$name excludes a rival', async (shape) => {
         const rival = new Rival();
         const host: Type = hostOf(shape, rival, scope, [carrier.decorator]);
         (carrier.isGateway ? WebSocketGateway() : Controller({ scope }))(host);
         const module = await Test.createTestingModule({
-          imports: [LockModule.forRoot({ strict })],
+          imports: [LockModule.forRoot(options)],
           [carrier.isGateway ? 'providers' : 'controllers']: [host],
         }).compile();
         rival.locks = module.get(LockService);

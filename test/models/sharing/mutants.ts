@@ -72,6 +72,27 @@ export const MUTANTS: readonly Mutant[] = [
     'inherited: []',
   ),
   mutant(
+    'a nested call starts although it is not awaited',
+    OVERLAP,
+    'boundaries/postponement',
+    'const isAwaited = this.call.result?.isAwaited ?? true;',
+    'const isAwaited = true;',
+  ),
+  mutant(
+    'the listener of an awaited emitAsync waits for its emitter',
+    DEADLOCK,
+    'context/event-dispatch',
+    'return result.attach(returned.finally(settle));',
+    'return returned.finally(settle);',
+  ),
+  mutant(
+    "a listener's transaction seems to surround the call of its emitter",
+    BEFORE_COMMIT,
+    'boundaries/transaction',
+    'return !this.emitters.some(({ scopes }) => scopes.includes(scope));',
+    'return true;',
+  ),
+  mutant(
     'a manual transaction reaches the next job',
     BEFORE_COMMIT,
     'context/scope-storage',

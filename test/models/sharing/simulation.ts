@@ -31,7 +31,7 @@ export async function simulate(seed: number): Promise<Report> {
   const draft = { random, depth: random.integer(2, 5), isInScope: false, call };
   const clock = new ManualClock();
   const server = new MemoryServer({ clock });
-  const service = (): LockService => new LockService(memory({ server }), { strict: true, clock });
+  const service = (): LockService => new LockService(memory({ server }), { clock });
   const world = new World(service(), service());
   const services = [world.locks, world.other];
   await Promise.all(services.map((locks) => locks.start()));

@@ -7,7 +7,7 @@ import {
 } from '../../../lib/core/boundaries/transaction-tracking.js';
 import { TransactionBoundaries } from '../../../lib/core/boundaries/transaction-boundaries.js';
 import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
-import { dispatchDetached } from '../../../lib/core/context/event-dispatch.js';
+import { dispatchAwaitable, dispatchDetached } from '../../../lib/core/context/event-dispatch.js';
 import type { Locks } from '../../../lib/core/locks.js';
 import { confine, detached } from '../../../lib/core/context/scope-storage.js';
 import { trackTransaction } from '../../../lib/core/context/transaction.js';
@@ -60,9 +60,16 @@ const STEPS: readonly (readonly [number, Generator])[] = [
   [4, serial],
 ];
 
+/** Only locked calls can be nested calls of each other. */
+const NESTING_STEPS: typeof STEPS = [
+  [2, awaitedListeners],
+  [2, ignoredCall],
+];
+
 export function generate(draft: Draft): Step {
   if (draft.depth === 0) return guardedCall(draft, NOTHING);
-  const weighted = STEPS.flatMap(([weight, generator]) => Array<Generator>(weight).fill(generator));
+  const steps = draft.call ? STEPS : [...STEPS, ...NESTING_STEPS];
+  const weighted = steps.flatMap(([weight, generator]) => Array<Generator>(weight).fill(generator));
   return draft.random.pick(weighted as [Generator, ...Generator[]])(draft);
 }
 
@@ -78,11 +85,12 @@ export function lockedCall(
   { random, isInScope }: Draft,
   body: Step,
   serviceOf = ({ locks }: World): Locks => locks,
+  isIgnored = false,
 ): Step {
   const keys = random.pick(KEYS);
   const turns = random.integer(0, 2);
   const holdUntil = random.pick([undefined, undefined, isInScope ? 'request' : undefined, 'return'] as const);
-  const isLease = body === NOTHING && random.chance(0.15);
+  const isLease = body === NOTHING && !isIgnored && random.chance(0.15);
   const options = { wait: Infinity, ...(holdUntil && { holdUntil }) };
   return {
     text: `${isLease ? 'acquire' : 'using'}[${[keys.join('+'), holdUntil ?? [], turns].flat().join()}](${body.text})`,
@@ -92,7 +100,7 @@ export function lockedCall(
       const request = units.findLast(({ kind, isOpen }) => kind === 'scope' && isOpen);
       const writesTo = [
         ...(holdUntil === 'return' ? [] : transactions),
-        ...(holdUntil === 'request' && request ? [request] : []),
+        ...(holdUntil === 'request' && request && !isIgnored ? [request] : []),
       ];
       const call = {};
       const work = async (): Promise<void> => {
@@ -105,6 +113,11 @@ export function lockedCall(
           world.oracle.leave(call);
         }
       };
+      const rethrow = (error: unknown): void => {
+        // Work that a failure has orphaned may outlive its scope.
+        if (!(error instanceof LockConfigurationError) || request?.isOpen) throw error;
+      };
+      if (isIgnored) return void world.spawn(serviceOf(world).using(keys, options, work).catch(rethrow));
       try {
         // The statements under a bare lease are in no scope, so nothing ties them to a helper's transaction.
         if (!isLease || transactions.some(({ query }) => query))
@@ -112,10 +125,31 @@ export function lockedCall(
         const lease = await serviceOf(world).acquire(keys, options);
         await work().finally(() => lease.release());
       } catch (error) {
-        // Work that a failure has orphaned may outlive its scope.
-        if (!(error instanceof LockConfigurationError) || request?.isOpen) throw error;
+        rethrow(error);
       }
     },
+  };
+}
+
+/** A call that its parent starts and never awaits. It must not overlap any call around it. */
+function ignoredCall(draft: Draft): Step {
+  const call = lockedCall(draft, NOTHING, undefined, true);
+  const rest = inner(draft);
+  return lockedCall(draft, {
+    text: `void ${call.text}, ${rest.text}`,
+    run: async (world, position) => {
+      await call.run(world, { ...position, calls: [] });
+      await rest.run(world, position);
+    },
+  });
+}
+
+/** The listeners of an awaited `emitAsync` are nested calls. */
+function awaitedListeners(draft: Draft): Step {
+  const both = together([handler(inner(draft)), handler(inner(draft))], draft.random.integer(0, 1));
+  return {
+    text: `await emitAsync(${both.text})`,
+    run: async (world, position) => await dispatchAwaitable(() => both.run(world, position)),
   };
 }
 
