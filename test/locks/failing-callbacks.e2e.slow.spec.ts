@@ -240,7 +240,7 @@ describe('@Consumes', () => {
       }
     }
     const { app } = await apps.start({
-      imports: [QueueModule.forRoot({ maxDeliveries: 2 })],
+      imports: [QueueModule.forRoot({ maxDeliveries: 2, backoff: '1s' })],
       providers: [Mails],
     });
     const queues = app.get(QueueService);

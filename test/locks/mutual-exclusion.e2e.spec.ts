@@ -135,7 +135,7 @@ describe('reentrancy', () => {
   });
 
   test('overlapping entries are reported once per call site', async () => {
-    const { locks } = await guardedApp({});
+    const { locks } = await guardedApp({}, { reentrant: true });
     const warnings = captureWarnings();
     await locks.using('k', async () => {
       await locks.using('k', () => locks.using('k', () => 1));

@@ -134,7 +134,7 @@ export class Caller {
    * around this one is around it too, because it then waits for no lock that this one holds.
    */
   isSiblingOf(other: Caller | undefined): boolean {
-    if (!other || other.call.returnsLease) return false;
+    if (!other || other.call.record?.hasCallback === false) return false;
     return this.scopes.every((scope) => !scope.open || other.scopes.includes(scope));
   }
 

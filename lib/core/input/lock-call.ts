@@ -13,8 +13,6 @@ export interface LockCall {
   readonly result?: AwaitedResult | undefined;
   /** A lock of the calls around it, which it may share even after those calls have ended. */
   readonly kept?: HeldLock;
-  /** Whether the caller gets the lease, and so decides itself when to release it. */
-  readonly returnsLease?: boolean;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean;
   /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */

@@ -1,7 +1,7 @@
 /** Decides how long a guarded Observable stays subscribed, and locked, after a disconnect or a timeout has abandoned its request. */
 import { finalize, Observable, Subject, takeUntil } from 'rxjs';
 import type { Timer } from '../../common/time/clock.js';
-import { findRequestScope } from '../../core/boundaries/request-scope.js';
+import { findRequestScope, findRunningScope } from '../../core/boundaries/request-scope.js';
 import { enclosingScopes, type Scope } from '../../core/context/context.js';
 import { TeardownSafeSubscriber } from '../../nest/methods/teardown-errors.js';
 import { abandon, abandonment } from '../../nest/handlers/abandoned-call.js';
@@ -22,7 +22,7 @@ export class AbandonedWork {
   private isOverdue = false;
   private timer: Timer | undefined;
   private readonly scopes: readonly Scope[] = enclosingScopes();
-  private readonly requestScope = findRequestScope();
+  private readonly requestScope = findRequestScope() ?? findRunningScope();
   private releaseEnclosingLocks: (() => void) | undefined;
 
   /** Call in the async context of the lease. */

@@ -7,6 +7,7 @@ import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
 import { lockInterceptorOptions } from '../discovery/interceptor-record.js';
 import { respondAfterRelease } from './delayed-response.js';
+import { LatentScope } from './latent-scope.js';
 import { endSafely, TeardownSafeSubscriber } from '../methods/teardown-errors.js';
 import { adoptManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { fieldOf, fieldsOf } from '../../common/reflection.js';
@@ -24,13 +25,19 @@ interface Stage {
 
 /** Keeps the scope of one request open until its handler and all its interceptors have finished. */
 export class ScopedRequest {
-  private scope = this.openScope();
+  private scope: RequestScope;
   private readonly stages: Stage[] = [];
   /** Cancellations that were postponed so that a commit finishes under its lock. */
   private readonly postponed: (() => void)[] = [];
   private returnedObservable = false;
 
-  constructor(private readonly interceptors: readonly NestInterceptor[]) {}
+  /** @param onUse if set, the scope is latent; see {@link LatentScope} */
+  constructor(
+    private readonly interceptors: readonly NestInterceptor[],
+    private readonly onUse?: () => void,
+  ) {
+    this.scope = this.openScope();
+  }
 
   /** Runs the interceptors and the handler in the scope. Pass their outcome to {@link finish} or {@link fail}. */
   start<T>(handler: Handler, execute: (interceptors: readonly NestInterceptor[], handler: Handler) => T): T {
@@ -65,7 +72,7 @@ export class ScopedRequest {
     setImmediate(end);
     return new Observable((subscriber) => {
       // If the scope has closed before this subscriber came, open a new one, which lasts only for this subscription.
-      if (!this.scope.isOpen) {
+      if (!this.scope.isRunning) {
         const scope = (this.scope = this.openScope());
         end = scope.extend();
         void scope.end();
@@ -173,7 +180,7 @@ export class ScopedRequest {
 
   /** Creates a scope for the request, and tells it how to detect work whose end it cannot see. */
   private openScope(): RequestScope {
-    const scope = new RequestScope();
+    const scope = this.onUse ? new LatentScope(this.onUse) : new RequestScope();
     // An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot
     // see when that work ends, and so refuses new `holdUntil: 'request'` locks. A lock interceptor is no such case,
     // because its work ends with the next stage.

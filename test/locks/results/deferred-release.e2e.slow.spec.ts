@@ -95,7 +95,7 @@ describe("a handler's undeclared Observable", () => {
   });
 
   it('adds one listener to an enclosing lock for any number of calls', async () => {
-    const { app, locks, clock } = await guardedApp({ providers: [Shop] });
+    const { app, locks, clock } = await guardedApp({ providers: [Shop] }, { reentrant: true });
     const shop = app.get(Shop);
     await locks.using('k', async ({ signal }) => {
       for (let call = 0; call < 20; call++) await handle(shop, 'watch');
