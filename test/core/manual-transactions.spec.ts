@@ -21,8 +21,8 @@ const DATABASE = { connection: {} };
 enableManualTransactions();
 
 /** A rig with manual transactions whose commit takes 50 ms, and a record of the order of events. */
-function setUpManual({ strict = true, notesStatements = true } = {}) {
-  const rig = setUp({ strict });
+function setUpManual({ notesStatements = true } = {}) {
+  const rig = setUp();
   const log: string[] = [];
   const warnings: string[] = [];
   const warn = (message: string): void => void warnings.push(message);
@@ -83,15 +83,6 @@ describe.each([true, false])(
       await finish(viaHelper('A'), viaHelper('B'));
       expect(warnings).toEqual([
         expect.stringMatching(/"k" was released before.*\(at [^,]*transactions.spec.*locks.scope/),
-      ]);
-    });
-
-    it('causes a warning without strict', async () => {
-      const { rig, warnings, viaHelper, finish, request } = setUpManual({ strict: false, notesStatements });
-      await rig.locks.start();
-      await finish(request(() => viaHelper('A')));
-      expect(warnings).toEqual([
-        expect.stringMatching(/released before.*manual-transactions.spec.*strict: true/),
       ]);
     });
 
@@ -429,8 +420,8 @@ describe('a tracked transaction', () => {
     expect(seen).toEqual(['undone rolled-back', 'kept committed']);
   });
 
-  it.each([true, false])('warns of a snapshot that predates a new key (strict: %s)', async (strict) => {
-    const { rig, warnings, call, finish } = setUpManual({ strict });
+  it('warns of a snapshot that predates a new key', async () => {
+    const { rig, warnings, call, finish } = setUpManual();
     const run = (isStale: boolean): Promise<void> =>
       runTransaction(DATABASE, (one) => {
         one.transaction.mayHaveStaleSnapshot = () => isStale;

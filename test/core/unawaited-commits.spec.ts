@@ -14,8 +14,8 @@ const DATABASE = { connection: {} };
 enableManualTransactions();
 
 /** A rig whose commits call a hook after 10 ms and end 40 ms later, and a record of the order of events. */
-function setUpCommits(strict: boolean) {
-  const rig = setUp({ strict });
+function setUpCommits() {
+  const rig = setUp();
   const log: string[] = [];
   const warnings: string[] = [];
   const ignore = (): void => undefined;
@@ -71,20 +71,14 @@ const SHAPES: [string, (tools: Tools) => Promise<unknown>][] = [
 
 describe.each(SHAPES)('a commit that is not awaited by %s', (_, shape) => {
   it('keeps the lock until it has ended', async () => {
-    const tools = setUpCommits(true);
+    const tools = setUpCommits();
     expect([await tools.finish(() => shape(tools)), tools.warnings]).toEqual(['commit, read', []]);
-  });
-
-  it('causes a warning without strict', async () => {
-    const tools = setUpCommits(false);
-    expect(await tools.finish(() => shape(tools))).toBe('read, commit');
-    expect(tools.warnings[0]).toMatch(/"k" was released before.*unawaited-commits\.spec.*strict: true/);
   });
 });
 
-describe('with strict, a commit that is not awaited', () => {
+describe('a commit that is not awaited', () => {
   it('keeps out the next call of a request that still has the lock', async () => {
-    const { locks, write, read, finish } = setUpCommits(true);
+    const { locks, write, read, finish } = setUpCommits();
     const order = await finish(() =>
       locks.using('k', { holdUntil: 'request' }, () => write()).then(() => read()),
     );
@@ -92,7 +86,7 @@ describe('with strict, a commit that is not awaited', () => {
   });
 
   it('keeps out the next nested call', async () => {
-    const { locks, write, read, finish } = setUpCommits(true);
+    const { locks, write, read, finish } = setUpCommits();
     const order = await finish(() =>
       locks.using('k', () => locks.using('k', () => write()).then(() => read())),
     );
@@ -100,26 +94,26 @@ describe('with strict, a commit that is not awaited', () => {
   });
 
   it('shares the lock with its own hook', async () => {
-    const { locks, write, read, finish } = setUpCommits(true);
+    const { locks, write, read, finish } = setUpCommits();
     const order = await finish(() => locks.using('k', () => write(() => read('hook'))).then(() => read()));
     expect(order).toBe('hook, commit, read');
   });
 
   it('shares the lock with a hook that already waits for it', async () => {
-    const { rig, locks, write, read, finish } = setUpCommits(true);
+    const { rig, locks, write, read, finish } = setUpCommits();
     const work = () => write(() => detached(() => read('hook'))).then(() => rig.sleep(20));
     expect(await finish(() => locks.using('k', work).then(() => read()))).toBe('hook, commit, read');
   });
 
   it('releases a read lock with a warning, so that its hook can acquire the key exclusively', async () => {
-    const { locks, warnings, write, read, finish } = setUpCommits(true);
+    const { locks, warnings, write, read, finish } = setUpCommits();
     const work = () => write(() => read('hook', { holdUntil: 'return' }));
     expect(await finish(() => locks.using('k', { mode: 'shared' }, work))).toBe('hook, commit');
     expect(warnings[0]).toMatch(/"k" was released before.*Await the commit/);
   });
 
   it('releases the lock if it fails and leaves the transaction open', async () => {
-    const { rig, locks, log, begin, read, finish } = setUpCommits(true);
+    const { rig, locks, log, begin, read, finish } = setUpCommits();
     const order = await finish(async () => {
       const transaction = await locks.using('k', async () => {
         const begun = await begin();
@@ -133,9 +127,9 @@ describe('with strict, a commit that is not awaited', () => {
   });
 });
 
-describe.each([true, false])('with strict: %s, the lock is released at once and in silence', (strict) => {
+describe('the lock is released at once and in silence', () => {
   it('after a commit that is awaited', async () => {
-    const { locks, warnings, begin, commit, finish } = setUpCommits(strict);
+    const { locks, warnings, begin, commit, finish } = setUpCommits();
     await finish(async () => {
       await locks.using('k', async () => commit(await begin()));
       expect(locks.gauges.held).toBe(0);
@@ -144,7 +138,7 @@ describe.each([true, false])('with strict: %s, the lock is released at once and 
   });
 
   it('during the commit of a parallel branch', async () => {
-    const { rig, locks, warnings, begin, commit, finish } = setUpCommits(strict);
+    const { rig, locks, warnings, begin, commit, finish } = setUpCommits();
     const save = async () => {
       const transaction = await begin();
       transaction.noteStatement();
@@ -161,7 +155,7 @@ describe.each([true, false])('with strict: %s, the lock is released at once and 
   });
 
   it('if the transaction is merely still open', async () => {
-    const { locks, warnings, begin, commit, finish } = setUpCommits(strict);
+    const { locks, warnings, begin, commit, finish } = setUpCommits();
     await finish(async () => {
       const transaction = await locks.using('k', begin);
       expect(locks.gauges.held).toBe(0);
@@ -177,7 +171,7 @@ describe.each([true, false])('with strict: %s, the lock is released at once and 
     ],
     ['if the transaction is detached', ({ locks, write }) => locks.using('k', () => detached(() => write()))],
   ])('%s', async (_, call) => {
-    const tools = setUpCommits(strict);
+    const tools = setUpCommits();
     const order = await tools.finish(() =>
       call(tools).then(() => tools.read('read', { holdUntil: 'return' })),
     );
@@ -190,7 +184,7 @@ describe('a commit that is seen late', () => {
     ['warns if the call that started it has ended', false, [expect.stringMatching(/"k".*Await the commit/)]],
     ['is silent if the call awaits it', true, []],
   ])('%s', async (_, isAwaited, expected) => {
-    const { rig, locks, warnings, begin, commit, finish } = setUpCommits(true);
+    const { rig, locks, warnings, begin, commit, finish } = setUpCommits();
     await finish(() =>
       locks.using('k', async () => {
         const transaction = await begin();
@@ -209,7 +203,7 @@ describe('a commit that is seen late, in a request that keeps the lock', () => {
     ['is silent if the request awaits it', 'awaited', []],
     ['is silent if it is detached', 'detached', []],
   ])('%s', async (_, form, expected) => {
-    const { rig, locks, warnings, begin, commit, finish } = setUpCommits(true);
+    const { rig, locks, warnings, begin, commit, finish } = setUpCommits();
     const start = async (): Promise<void> => {
       const transaction = await begin();
       const report = watchForLateCommit();

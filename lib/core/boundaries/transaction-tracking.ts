@@ -17,6 +17,7 @@ import {
   type CallerContext,
   type Opening,
 } from './caller-context.js';
+import { assertCommittable } from './commit-guard.js';
 import { watchForEscape } from './escaped-client.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction, startTrackingManualTransactions } from './manual-transaction.js';
@@ -54,7 +55,7 @@ export class TransactionCall {
     this.opening.isJoined = true;
     transaction.client = client;
     return onSettled(
-      () => contextStorage.run(this.contextOfCallback(), () => startThenable(work())),
+      () => contextStorage.run(this.contextOfCallback(), () => unlessLockLost(transaction, work())),
       (failure) => {
         this.work = failure ? 'failed' : 'succeeded';
         transaction.client = undefined;
@@ -199,7 +200,14 @@ function joinOpening({ opening }: CallerContext): Transaction | undefined {
   return opening.transaction;
 }
 
-/** Starts a lazy thenable, such as a query builder, in the current async context. Other values pass through. */
-function startThenable<T>(value: T): T {
-  return isThenable(value) ? (Promise.resolve(value) as T) : value;
+/**
+ * Fails a callback whose lock is lost, so that its library rolls back. Also starts a lazy thenable, such as a query
+ * builder, in the current async context.
+ */
+function unlessLockLost<T>(transaction: Transaction, value: T): T {
+  const check = <V>(result: V): V => {
+    assertCommittable(transaction);
+    return result;
+  };
+  return isThenable(value) ? (Promise.resolve(value).then(check) as T) : check(value);
 }

@@ -1,6 +1,7 @@
 import { currentScope, enclosingScopes, type Scope } from '../context/context.js';
 import { currentEmitters } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
+import type { LocksAfterSnapshot } from './locks-after-snapshot.js';
 import { findRequestScope } from './request-scope.js';
 import { Boundary } from './boundary.js';
 
@@ -39,10 +40,14 @@ export class Transaction extends Boundary {
   /** The library's object for running statements, while the application may use it. */
   client: unknown;
   /**
-   * Set by an adapter: whether the transaction reads from a snapshot that it may have taken already. Consulted when a
-   * key is first acquired inside it.
+   * Set by an adapter: whether the transaction may have taken a snapshot already, and nothing would refuse a decision
+   * that is based on its old data. Consulted for a warning when a key is first acquired inside it.
    */
   mayHaveStaleSnapshot: (() => boolean) | undefined;
+  /** Set by an adapter that refuses stale reads, once the transaction has taken its snapshot. */
+  locksAfterSnapshot: LocksAfterSnapshot | undefined;
+  /** The leases of the locked calls in which the transaction began or ran a statement. A loss among them forbids its commit. */
+  readonly protectingLeases = new Set<HeldLease>();
   /** Set by the lock service to learn which locked calls use a transaction that is not in their async context. */
   onStatement: (() => void) | undefined;
   /** The keys that the transaction holds, awaits or runs under, as callers wrote them. */
@@ -66,6 +71,7 @@ export class Transaction extends Boundary {
     // The transaction runs under the keys of all locked calls around it.
     for (let { scope } = this; scope; scope = scope.outer)
       if (scope.open) for (const key of scope.lease.keys) this.keys.add(key);
+    this.noteProtectingCalls();
     openTransactions.add(this);
   }
 
@@ -86,6 +92,7 @@ export class Transaction extends Boundary {
 
   /** Reports a statement of this transaction. Call in the statement's async context, which shows the locks around it. */
   noteStatement(): void {
+    if (this.isOpen) this.noteProtectingCalls();
     this.onStatement?.();
   }
 
@@ -142,6 +149,8 @@ export class Transaction extends Boundary {
     // Drops the references, because a timer or connection created during the transaction keeps this object alive.
     this.scope = this.request = this.client = this.mayHaveStaleSnapshot = this.onStatement = undefined;
     this.emitters = [];
+    this.locksAfterSnapshot = undefined;
+    this.protectingLeases.clear();
     this.savepoints.length = 0;
     const release = (): Promise<unknown> | undefined => {
       const pending = [notify(this.cleanups.splice(0), outcome), this.release()].filter((one) => !!one);
@@ -150,6 +159,14 @@ export class Transaction extends Boundary {
     // The listeners finish first, so that the next holder of a lock sees their effects.
     const notifying = notify(this.listeners.splice(0), outcome);
     return (this.ending = notifying ? notifying.then(release) : release());
+  }
+
+  /** Records the locked calls around the running code. A leadership term or a tick is not one. */
+  private noteProtectingCalls(): void {
+    for (let scope = currentScope(); scope; scope = scope.outer) {
+      const { open, lease } = scope;
+      if (open && lease.isGuarded && !lease.hasEnded) this.protectingLeases.add(lease);
+    }
   }
 }
 

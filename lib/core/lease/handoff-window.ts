@@ -14,7 +14,7 @@ const GROWTH = 3;
  */
 export function handoffWindowMs(options: ResolvedLockOptions): number {
   const { localHandoffMs, mode, onLost, renew, minHoldMs } = options;
-  return mode === 'exclusive' && onLost === 'report' && renew && minHoldMs === 0 ? localHandoffMs : 0;
+  return mode === 'exclusive' && onLost !== 'throw' && renew && minHoldMs === 0 ? localHandoffMs : 0;
 }
 
 /** The window in which a process hands a key off among its callers, with the reserved fencing tokens. */

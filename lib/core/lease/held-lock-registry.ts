@@ -147,11 +147,11 @@ export class HeldLockRegistry implements LeaseHost {
 
   leaseOn(
     holds: readonly [HeldLock, ...HeldLock[]],
-    { minHoldMs, holdUntil }: ResolvedLockOptions,
+    { minHoldMs, holdUntil, onLost }: ResolvedLockOptions,
   ): HeldLease {
     // A reentered lock was acquired without this call's minHold.
     if (minHoldMs > 0) for (const hold of holds) if (hold.shares > 1) hold.lingerAtLeast(minHoldMs);
-    return new HeldLease(this, holds, holdUntil === 'return');
+    return new HeldLease(this, holds, holdUntil === 'return', onLost !== 'report');
   }
 
   /** Checks immediately whether the locks of the matching claims are still held. */

@@ -3,7 +3,12 @@ import type { TransactionOutcome } from '../../core/boundaries/transaction.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 import type { WorkObserver, WorkResult } from '../../core/lease/work-observer.js';
 import type { ReplyFailure, ReplyWatcher } from '../../nest/handlers/reply-watcher.js';
-import { contextTransactions, watchUsedTransactions, type OpenTransaction } from './caller-transactions.js';
+import {
+  contextTransactions,
+  protectContextTransactions,
+  watchUsedTransactions,
+  type OpenTransaction,
+} from './caller-transactions.js';
 
 /**
  * `interrupted`: the work returned after its signal had aborted. `unknown`: its commit was not confirmed.
@@ -56,7 +61,7 @@ export class OnceAttempt implements WorkObserver {
     lease.observer = this;
     this.usedTransactions = watchUsedTransactions(lease);
     if (method.isHandler) this.handler = { hasSucceeded: false };
-    else this.join(contextTransactions());
+    else this.joinContext();
   }
 
   /** False once its lock is lost or being released. */
@@ -104,7 +109,7 @@ export class OnceAttempt implements WorkObserver {
     this.failure = undefined;
     this.uncommitted.clear();
     this.usedTransactions = watchUsedTransactions(this.lease);
-    this.join(contextTransactions());
+    this.joinContext();
     result.then(
       () => (handler.hasSucceeded = true),
       () => undefined,
@@ -130,6 +135,11 @@ export class OnceAttempt implements WorkObserver {
     this.failure ??= failure;
     this.awaitsCommit = true;
     return this.endIfDecided();
+  }
+
+  private joinContext(): void {
+    protectContextTransactions(this.lease);
+    this.join(contextTransactions());
   }
 
   private join(transactions: readonly OpenTransaction[]): void {

@@ -15,7 +15,7 @@ interface Prisma {
   $transaction(work: (client: Prisma) => Promise<unknown>, options: object): Promise<unknown>;
 }
 
-const [url = '', mode = ''] = process.argv.slice(2);
+const [url = ''] = process.argv.slice(2);
 const PrismaClient = generatePrismaClient<new (options: object) => Prisma>('postgresql');
 const prisma = new PrismaClient({ adapter: new PrismaPg(url) });
 const source = await new DataSource({ type: 'postgres', url }).initialize();
@@ -23,11 +23,11 @@ await source.query('CREATE TABLE IF NOT EXISTS seats (id int UNIQUE DEFERRABLE I
 
 const lines: string[] = [];
 const keep = (line: unknown): void => void lines.push(String(line));
-const settings = { strict: mode === 'strict', prefix: mode, wait: '30s', callTimeout: '20s' };
+const settings = { prefix: 'shop', wait: '30s', callTimeout: '20s' };
 const app = await NestFactory.createApplicationContext(
   {
     module: class App {},
-    imports: [LockModule.forRoot({ backend: postgres(url), ...settings })],
+    imports: [LockModule.forRoot({ backend: postgres(url, { schema: 'locks' }), ...settings })],
     providers: [
       { provide: DataSource, useValue: source },
       { provide: 'prisma', useValue: prisma },
@@ -95,7 +95,7 @@ async function observeFindOrCreate(): Promise<Record<string, string>> {
   // A static import would add the library to the startup line.
   const { Sequelize } = await import('sequelize');
   const db = trackTransactionsOf(new Sequelize(url, { logging: false }));
-  const tags = db.define(`${mode}_tag`, { name: 'varchar(3)' });
+  const tags = db.define('tag', { name: 'varchar(3)' });
   await tags.sync();
   const stateAfter = async (name: string): Promise<string> => {
     await locks.once(name, { within: '1h' }, () =>

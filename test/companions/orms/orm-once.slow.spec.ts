@@ -17,20 +17,14 @@ test('only the commit of an ORM marks a key as done, and a single flight ends be
     'swallowed error': [...inside, 'free'],
     'single flight': ['loaded', null],
   };
-  for (const mode of ['strict', 'default']) {
-    const { stdout } = await promisify(execFile)(process.execPath, [
-      library.pathOf(PROGRAM),
-      server.url,
-      mode,
-    ]);
-    expect(JSON.parse(stdout)).toEqual({
-      results: {
-        TypeORM: expected,
-        'TypeORM query runner': expected,
-        Prisma: expected,
-        findOrCreate: { commit: 'done', 'reported error': 'done', 'swallowed error': 'free' },
-      },
-      startup: expect.stringContaining('tracked transaction libraries: TypeORM, Prisma.'),
-    });
-  }
+  const { stdout } = await promisify(execFile)(process.execPath, [library.pathOf(PROGRAM), server.url]);
+  expect(JSON.parse(stdout)).toEqual({
+    results: {
+      TypeORM: expected,
+      'TypeORM query runner': expected,
+      Prisma: expected,
+      findOrCreate: { commit: 'done', 'reported error': 'done', 'swallowed error': 'free' },
+    },
+    startup: expect.stringContaining('tracked transaction libraries: TypeORM, Prisma.'),
+  });
 });

@@ -27,7 +27,7 @@ afterEach(async () => {
 async function start(...values: unknown[]): Promise<{ libraries: readonly string[]; warnings: unknown[] }> {
   const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
   const providers: Provider[] = values.map((useValue, index) => ({ provide: `value ${index}`, useValue }));
-  const imports = [LockModule.forRoot({ strict: true, backend: memory() })];
+  const imports = [LockModule.forRoot({ backend: memory() })];
   const root = { module: class App {}, imports, providers };
   app = await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false });
   const { transactionLibraries } = app.get<LibraryHooks>(Symbol.for('nestjs-interlock.libraries'));
@@ -90,7 +90,7 @@ describe('finding clients', () => {
   ])('finds the client of a factory that %s, before its first use', async (_, options) => {
     const db = knex({ client: 'pg' });
     const tenant = { provide: 'tenant', useFactory: async () => db, ...options };
-    const imports = [LockModule.forRoot({ strict: true, backend: memory() })];
+    const imports = [LockModule.forRoot({ backend: memory() })];
     const root = { module: class App {}, imports, providers: [tenant] };
     app = await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false });
     const hooks = app.get<LibraryHooks>(Symbol.for('nestjs-interlock.libraries'));
@@ -154,7 +154,7 @@ describe('under @nestjs/observe, which replaces every provider with a proxy', ()
     ['a field of an object with its own valueOf', () => ({ db: overPg(URL), valueOf: () => 1 }), ['Drizzle']],
   ])('finds %s', async (_, useFactory, libraries) => {
     const { instrument } = observe;
-    const imports = [LockModule.forRoot({ strict: true, backend: memory() })];
+    const imports = [LockModule.forRoot({ backend: memory() })];
     const root = { module: class App {}, imports, providers: [{ provide: 'client', useFactory }] };
     app = await NestFactory.createApplicationContext(root, {
       logger: false,
@@ -169,7 +169,7 @@ describe('under @nestjs/observe, which replaces every provider with a proxy', ()
 
 describe('trackTransactionsOf', () => {
   test('makes the transactions of a client that is no provider retain their locks', async () => {
-    const locks = new LockService(memory(), { strict: true });
+    const locks = new LockService(memory());
     const holders: unknown[] = [];
     const db = overProxy(async (statement) => {
       if (statement === 'commit') holders.push((await locks.inspect('stock'))?.holders.length ?? 0);

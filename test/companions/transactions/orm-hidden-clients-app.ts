@@ -22,7 +22,7 @@ const lines: string[] = [];
 const keep = (line: unknown): void => void (/transaction/.test(String(line)) && lines.push(String(line)));
 
 async function start(...providers: (new () => object)[]) {
-  const imports = [LockModule.forRoot({ backend: memory(), strict: true })];
+  const imports = [LockModule.forRoot({ backend: memory() })];
   const logger = { log: keep, warn: keep, error: keep };
   const app = await NestFactory.createApplicationContext(
     { module: class App {}, imports, providers },

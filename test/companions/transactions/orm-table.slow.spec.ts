@@ -9,7 +9,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { IS_SAMPLED, variants } from '../../support/variants.js';
 import type { Cell, Row } from './orm-table/app.js';
 import type { Kind } from './orm-table/client.js';
-import { expectationsOf, warns, type Expectation } from './orm-table/expectations.js';
+import { expectationsOf, type Expectation } from './orm-table/expectations.js';
 import type { SetupName } from './orm-table/setups.js';
 import type { ShapeName } from './orm-table/shapes.js';
 
@@ -40,6 +40,14 @@ const CANARY_SHAPES: ShapeName[] = [
   'begin helper',
   'lock, then a commit that is not awaited',
   'forgotten rollback',
+  'lost lock, then transaction',
+  'lost lock, then a manual commit',
+  'lost lock, then a manual commit and a rollback',
+  'lost lock, then a library-owned transaction',
+  'read before the lock',
+  'read before the lock, read committed by default',
+  'model read under the lock',
+  'write of generated columns under the lock',
 ];
 
 interface Database {
@@ -148,7 +156,6 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
 
   async function check(
     setup: SetupName,
-    strict: boolean,
     expectations: Partial<Record<ShapeName, Expectation | undefined>>,
   ): Promise<void> {
     const expected = Object.entries(expectations).flatMap(([name, one]) =>
@@ -156,7 +163,6 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
     );
     const row: Row = {
       setup,
-      strict,
       isObserved,
       shapes: expected.map(({ name, callers }) => [name, callers]),
     };
@@ -168,29 +174,6 @@ describe.each(DATABASES)('on $name', ({ kind, start, setups, isObserved = false 
   test.each(setups)('%s: each call shape loses no update and leaves no lock, or warns', (setup) => {
     const all = expectationsOf(setup, kind);
     const isCanary = IS_SAMPLED && (kind === 'mysql' || SQL_VARIANTS.includes(setup));
-    return check(
-      setup,
-      true,
-      isCanary ? Object.fromEntries(CANARY_SHAPES.map((name) => [name, all[name]])) : all,
-    );
+    return check(setup, isCanary ? Object.fromEntries(CANARY_SHAPES.map((name) => [name, all[name]])) : all);
   });
-
-  if (isObserved) return;
-  const lenient = setups.filter((setup) => !/\d|,| on /.test(setup));
-  test.each(kind === 'mysql' ? variants(lenient) : lenient)(
-    '%s: without strict, an early release warns',
-    (setup) => {
-      const all = expectationsOf(setup, kind);
-      const early = warns(/released before its transaction ended/);
-      return check(setup, false, {
-        'lock, then transaction': all['lock, then transaction'],
-        'library-owned, beside unrelated calls': all['library-owned, beside unrelated calls'],
-        'transaction, then lock': early,
-        // MongoDB refuses the second writer, and the shape does not roll back.
-        manual: kind === 'mongodb' ? undefined : all.manual && early,
-        'lock, then a commit that is awaited': all['lock, then a commit that is awaited'],
-        'lock, then a commit that is not awaited': all.manual && { ...early, callers: 1 },
-      });
-    },
-  );
 });

@@ -73,7 +73,7 @@ test('a lock in the callback of a Knex transaction is released if the connection
   db.on('query', ({ sql }: { sql: string }) => {
     if (sql.startsWith('BEGIN')) socket?.destroy();
   });
-  const locks = new LockService(memory(), { strict: true });
+  const locks = new LockService(memory());
   const returned = new Gate();
   const work = async (): Promise<void> => {
     await locks.using('stock', () => undefined);

@@ -22,7 +22,7 @@ afterAll(() => server.stop());
 
 async function start({ imports = [], providers = [] }: ModuleMetadata): Promise<INestApplicationContext> {
   const module = await Test.createTestingModule({
-    imports: [LockModule.forRoot({ strict: true, backend: memory() }), ...imports],
+    imports: [LockModule.forRoot({ backend: memory() }), ...imports],
     providers: [ManualCounter, ...providers],
   }).compile();
   return closeLater(module).init();

@@ -66,21 +66,20 @@ describe.each(ALL_GUARDS.map((one, index) => ({ ...one, index })))(
     describe.each(variants([...HTTP, GATEWAY], index % (HTTP.length + 1)))(
       'after a disconnect from $name',
       (carrier) => {
-        test.each([
-          { isObservable: true, strict: true },
-          { isObservable: true, strict: false },
-          { isObservable: false, strict: true },
-        ])('remote work keeps its key until it ends: %j', async ({ isObservable, strict }) => {
-          const remote = new Subject<string>();
-          const app = await begin(carrier, { isObservable, run: () => remote }, [guard], { strict });
-          await leave(app);
-          remote.next('paid');
-          await app.clock.advance(TTL_MS - 1);
-          expect(app.locks.gauges.held).toBe(1);
-          remote.complete();
-          await app.clock.advance(TTL_MS);
-          expect([app.locks.gauges.held, await outcomeOf(app.locks), log.warn]).toEqual([0, success, []]);
-        });
+        test.each([{ isObservable: true }, { isObservable: false }])(
+          'remote work keeps its key until it ends: %j',
+          async ({ isObservable }) => {
+            const remote = new Subject<string>();
+            const app = await begin(carrier, { isObservable, run: () => remote }, [guard]);
+            await leave(app);
+            remote.next('paid');
+            await app.clock.advance(TTL_MS - 1);
+            expect(app.locks.gauges.held).toBe(1);
+            remote.complete();
+            await app.clock.advance(TTL_MS);
+            expect([app.locks.gauges.held, await outcomeOf(app.locks), log.warn]).toEqual([0, success, []]);
+          },
+        );
 
         test('a remote failure frees the key', async () => {
           const remote = new Subject<string>();

@@ -27,7 +27,7 @@ describe.each(NAMES)('on %s', (name) => {
 
   async function start(plan?: FaultPlan): Promise<LockService> {
     const backend = BACKENDS[name](server.url);
-    const settings = { strict: true, prefix: 'shop', wait: '1m', callTimeout: '20s', startTimeout: '1m' };
+    const settings = { prefix: 'shop', wait: '1m', callTimeout: '20s', startTimeout: '1m' };
     const locks = new LockService(plan ? faulty(backend, plan) : backend, settings);
     instances.push(locks);
     await locks.start();

@@ -62,7 +62,7 @@ async function shop(...interceptors: Parameters<typeof UseInterceptors>) {
     }
   }
   const http: HttpApp = await serve({
-    imports: [LockModule.forRoot({ strict: true, backend: memory(), wait: '1m' })],
+    imports: [LockModule.forRoot({ backend: memory(), wait: '1m' })],
     controllers: [Shop],
     providers: [{ provide: APP_FILTER, useClass: LockExceptionFilter }],
   });

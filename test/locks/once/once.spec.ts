@@ -240,9 +240,9 @@ test('a call inside its own work fails at once instead of waiting for itself, un
   expect(await later).toBeUndefined();
 });
 
-describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
+describe('in a transaction', () => {
   test('the commit is the success, and others wait for it', async () => {
-    const [{ locks }, other] = [await world.start({ strict }), await world.start()];
+    const [{ locks }, other] = [await world.start(), await world.start()];
     const commit = new Gate();
     const transaction = inTransaction(async () => {
       await locks.once('k', hour, ran);
@@ -262,7 +262,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a call from outside that arrives during the work runs after a rollback', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const gate = new Gate();
     await world.watch(inTransaction(() => locks.once('k', hour, () => gate.opened).then(fail)));
     const outside = await world.watch(locks.once('k', hour, ran));
@@ -277,7 +277,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   ])(
     'an awaited listener that calls %s is a duplicate, and does not hold up the commit',
     async (_, delay) => {
-      const { locks } = await world.start({ strict });
+      const { locks } = await world.start();
       const call = (): Promise<unknown> => locks.once('k', hour, ran);
       const listener = (): Promise<unknown> => delay()?.then(call) ?? call();
       const work = async (): Promise<unknown[]> => [await call(), await dispatchAwaitable(listener)];
@@ -288,7 +288,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   );
 
   test('a second call is a duplicate, after the first or beside it, and a rollback frees the key', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const call = (): Promise<unknown> => locks.once('k', hour, ran);
     const results: unknown[] = [];
     const work = async (): Promise<never> => {
@@ -301,7 +301,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a call that throws frees the key before the transaction ends', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     await inTransaction(async () => {
       await expect(locks.once('k', hour, fail)).rejects.toBe(failure);
       expect(await locks.inspectOnce('k')).toBeNull();
@@ -310,7 +310,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('the rollback of a savepoint frees the key', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     await inTransaction(async (transaction) => {
       const savepoint = transaction.savepoint();
       await locks.once('k', hour, ran);
@@ -320,7 +320,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('all databases around the call must commit', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const work = async (): Promise<never> => {
       await inTransaction(() => locks.once('k', hour, ran), {});
       expect(await locks.once('k', hour, ran)).toBeUndefined();
@@ -331,7 +331,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a new transaction inside it is not told that uncommitted work is done', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     await inTransaction(async () => {
       await locks.once('k', hour, ran);
       await expect(inTransaction(() => locks.once('k', hour, ran))).rejects.toThrow(LockTimeoutError);
@@ -339,7 +339,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('detached work waits for the outcome', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     let later: Promise<unknown> | undefined;
     const work = async (): Promise<never> => {
       await locks.once('k', hour, ran);
@@ -352,7 +352,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a rollback does not free the key while the work still runs', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const gate = new Gate();
     const work = async (): Promise<never> => {
       await world.watch(locks.once('k', hour, () => gate.opened));
@@ -366,7 +366,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a commit does not mark the key while the work can still fail', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const gate = new Gate<Promise<never>>();
     const call = await inTransaction(() => world.watch(locks.once('k', hour, () => gate.opened)));
     gate.open(fail());
@@ -375,7 +375,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a transaction that the work begins and leaves open is awaited', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const begun = await locks.once('k', hour, () => beginTransaction({ connection: {} }));
     expect(await locks.inspectOnce('k')).toMatchObject({ state: 'running' });
     await begun?.end('rolled-back');
@@ -383,7 +383,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test("a helper's transaction outside a request is awaited only if the work uses it", async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const begin = async (): Promise<Transaction> => {
       await world.clock.settle();
       return beginTransaction({ connection: {} });
@@ -404,7 +404,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   test.each([1, 2])(
     'the rollback of %i unused helper transactions in its request undoes nothing',
     async (count) => {
-      const { locks } = await world.start({ strict });
+      const { locks } = await world.start();
       const source = { connection: {} };
       const begin = (): Promise<Transaction> => world.clock.settle().then(() => beginTransaction(source));
       await locks.scope(async () => {
@@ -419,7 +419,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   );
 
   test('the rollback of a transaction in an unrelated locked call undoes nothing', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const rollBack = new Gate();
     const unrelated = locks.using('stock', async () => {
       const transaction = beginTransaction({ connection: {} });
@@ -435,7 +435,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test("a helper's transaction that the work has used frees the key if it rolls back during the work", async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const used = await world.clock.settle().then(() => beginTransaction({ connection: {} }));
     await locks.once('k', hour, async () => {
       used.noteStatement();
@@ -445,7 +445,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('a transaction that has left its callback is awaited if the work uses it', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const [handedOut, finished] = [new Gate<Transaction>(), new Gate()];
     const running = runTransaction({ connection: {} }, (call) =>
       call.run({}, () => (handedOut.open(call.transaction), finished.opened.then(fail))),
@@ -458,7 +458,7 @@ describe.each([true, false])('in a transaction, with strict: %s', (strict) => {
   });
 
   test('an unconfirmed commit frees the key, with a warning', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const adapter = {
       connection: {},
       transaction: <T>(work: (client: unknown) => Promise<T>) => work(undefined).then(fail),

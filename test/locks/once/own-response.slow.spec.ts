@@ -71,7 +71,7 @@ afterEach(() => void jest.restoreAllMocks());
 describe.each(PLATFORMS)('on %s', (platform) => {
   async function start() {
     const backend = faulty(memory());
-    const imports = [LockModule.forRoot({ strict: true, backend, wait: '1m' })];
+    const imports = [LockModule.forRoot({ backend, wait: '1m' })];
     const root = { module: class App {}, imports, controllers: [Webhooks] };
     const settings = { logger: false, abortOnError: false, forceCloseConnections: true } as const;
     const app = closeLater(await NestFactory.create(root, await adapterOf(platform), settings));

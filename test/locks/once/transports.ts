@@ -42,7 +42,7 @@ export async function serveHandler(
   carrier: Carrier,
   { run, parameters = [], isObservable }: Handler,
   decorators: readonly MethodDecorator[],
-  options: LockModuleOptions = { strict: true },
+  options: LockModuleOptions = {},
 ) {
   const calls = { count: 0 };
   class Host {

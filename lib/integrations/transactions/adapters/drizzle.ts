@@ -22,9 +22,16 @@ interface Session {
 
 interface Tx {
   readonly session: Session;
+  /** mysql2 returns the rows and the fields, and the HTTP drivers an object. */
+  execute(sql: string): PromiseLike<readonly [unknown[], unknown] | { readonly rows: unknown[] }>;
 }
 
-type Transact<This> = (this: This, work: Work<Tx>, config?: { readonly isolationLevel?: string }) => unknown;
+interface Config {
+  readonly isolationLevel?: string;
+  readonly withConsistentSnapshot?: boolean;
+}
+
+type Transact<This> = (this: This, work: Work<Tx>, config?: Config) => unknown;
 type Prepare = (this: Session, query: { readonly sql: string }, ...rest: unknown[]) => object;
 
 /** Drizzle's own names for its classes, which survive minifiers. */
@@ -77,6 +84,11 @@ function trackCallback(original: Transact<Session>): Transact<Session> {
       const callback: Work<Tx> = (tx) => {
         bind(tx, transaction);
         transaction.endWith(tx.session.client?.connection);
+        transaction.queryWith(async (sql) => {
+          const result = await tx.execute(sql);
+          return 'rows' in result ? result.rows : result[0];
+        });
+        if (config?.withConsistentSnapshot) transaction.staleReads?.noteSnapshot();
         return run(tx, () => work(tx));
       };
       return original.call(this, callback, config);
@@ -111,7 +123,10 @@ function trackStatement(original: Prepare): Prepare {
     for (const name of ['execute', 'iterator']) {
       const send = Reflect.get(prepared, name) as Method | undefined;
       if (!send) continue;
-      const value: Method = (...args) => transaction.observe(query.sql, () => send.apply(prepared, args));
+      const value: Method = (...args) =>
+        name === 'iterator'
+          ? transaction.observeRows(query.sql, send.apply(prepared, args) as AsyncIterable<unknown>)
+          : transaction.observe(query.sql, () => send.apply(prepared, args));
       Reflect.defineProperty(prepared, name, { value, configurable: true, writable: true });
     }
     return prepared;

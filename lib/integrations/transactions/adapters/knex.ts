@@ -3,6 +3,7 @@
  * application or Knex calls `commit` or `rollback`, which may be long after that callback has returned.
  */
 import { onSettled } from '../../../common/async/on-settled.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
@@ -27,11 +28,14 @@ interface Client {
   readonly pool?: object;
   /** Set inside a transaction, where a further one is a savepoint. */
   readonly transacting?: boolean;
+  /** On MySQL, the response has the rows and the fields. */
+  query(connection: object, sql: string): Promise<{ readonly response: readonly [unknown[], unknown] }>;
 }
 
 /** The thenable that `transaction()` returns. It starts in a later microtask. */
 interface KnexTransaction {
   _promise: Promise<unknown>;
+  readonly trxClient: Client;
   begin: (connection: object) => unknown;
   commit: (...args: unknown[]) => unknown;
   rollback: (...args: unknown[]) => unknown;
@@ -130,13 +134,23 @@ function follow(trx: KnexTransaction, transaction: SqlTransaction): KnexTransact
   trx.begin = (connection) => {
     transactions.set(connection, transaction);
     transaction.endWith(connection);
+    transaction.queryWith(async (sql) => (await trx.trxClient.query(connection, sql)).response[0]);
     return begin.call(trx, connection);
   };
-  trx.commit = (...args) => {
-    transaction.noteCommit();
-    return awaitRelease(() => runCommit(transaction.tracked, () => commit.apply(trx, args)));
+  trx.commit = (connection, ...rest) => {
+    const send = (): unknown => {
+      transaction.noteCommit();
+      return awaitRelease(() => runCommit(transaction.tracked, () => commit.call(trx, connection, ...rest)));
+    };
+    const result = commitUnlessLost(transaction.tracked, send, (refusal) =>
+      trx.rollback(connection, refusal),
+    );
+    // Knex's own commit never rejects, so its callers may await only `executionPromise`, which gets the error too.
+    if (result instanceof Promise) result.catch(() => undefined);
+    return result;
   };
-  trx.rollback = (...args) => awaitRelease(() => rollback.apply(trx, args));
+  trx.rollback = (...args) =>
+    rollBackOnce(transaction.tracked, () => awaitRelease(() => rollback.apply(trx, args)));
   // Replaced instead of observed, so that an unhandled rejection is still reported.
   Reflect.set(
     trx,

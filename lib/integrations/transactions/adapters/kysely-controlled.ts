@@ -1,5 +1,6 @@
 /** Follows Kysely's transaction objects and those derived from them, which after `startTransaction()` can commit. */
 import { onSettled } from '../../../common/async/on-settled.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
@@ -9,10 +10,18 @@ import type { Method } from '../transaction-library.js';
 
 /** Does nothing until it is executed. */
 interface Command {
-  execute: () => Promise<object>;
+  execute: () => Promise<unknown>;
 }
 
-type Around = (execute: () => Promise<object>, transaction: SqlTransaction) => Promise<object>;
+interface Controlled {
+  rollback(): Command;
+}
+
+type Around = (
+  execute: () => Promise<unknown>,
+  transaction: SqlTransaction,
+  trx: Controlled,
+) => Promise<unknown>;
 
 const DERIVING_METHODS = ['withPlugin', 'withoutPlugins', 'withSchema', 'withTables'] as const;
 const DERIVING_COMMANDS = ['savepoint', 'rollbackToSavepoint', 'releaseSavepoint'] as const;
@@ -29,7 +38,7 @@ export function trackTransactionObject(trx: object, transaction: SqlTransaction)
   for (const name of DERIVING_METHODS) PATCHES.kysely.wrap(prototype, name, trackDerived);
   for (const name of DERIVING_COMMANDS) PATCHES.kysely.wrap(prototype, name, trackCommand(derive));
   PATCHES.kysely.wrap(prototype, 'commit', trackCommand(commit));
-  PATCHES.kysely.wrap(prototype, 'rollback', trackCommand(end));
+  PATCHES.kysely.wrap(prototype, 'rollback', trackCommand(rollBack));
 }
 
 function trackDerived(original: Method<object, object>): Method<object, object> {
@@ -41,26 +50,36 @@ function trackDerived(original: Method<object, object>): Method<object, object> 
   };
 }
 
-function trackCommand(around: Around): (original: Method<object, Command>) => Method<object, Command> {
+function trackCommand(
+  around: Around,
+): (original: Method<Controlled, Command>) => Method<Controlled, Command> {
   return (original) =>
     function (...args) {
       const command = original.apply(this, args);
       const transaction = transactions.get(this);
       const execute = command.execute.bind(command);
-      if (transaction) command.execute = () => around(execute, transaction);
+      if (transaction) command.execute = () => around(execute, transaction, this);
       return command;
     };
 }
 
 const derive: Around = async (execute, transaction) => {
-  const derived = await execute();
+  const derived = (await execute()) as object;
   trackTransactionObject(derived, transaction);
   return derived;
 };
 
-const commit: Around = (execute, transaction) => {
-  transaction.noteCommit();
-  return end(() => runCommit(transaction.tracked, execute), transaction);
+const commit: Around = (execute, transaction, trx) => {
+  const send = (): Promise<unknown> => {
+    transaction.noteCommit();
+    return end(() => runCommit(transaction.tracked, execute), transaction);
+  };
+  return commitUnlessLost(transaction.tracked, send, () => trx.rollback().execute());
 };
 
-const end: Around = (execute, transaction) => onSettled(execute, (failure) => transaction.end(failure));
+const rollBack: Around = (execute, transaction) =>
+  rollBackOnce(transaction.tracked, () => end(execute, transaction));
+
+function end(execute: () => Promise<unknown>, transaction: SqlTransaction): Promise<unknown> {
+  return onSettled(execute, (failure) => transaction.end(failure));
+}

@@ -26,7 +26,10 @@ interface Executor {
   provideConnection<T>(consumer: (connection: Connection) => Promise<T>): Promise<T>;
 }
 
-type Send = (query: { readonly sql: string }, ...rest: unknown[]) => unknown;
+type Send = (
+  query: { readonly sql: string; readonly parameters: readonly unknown[] },
+  ...rest: unknown[]
+) => unknown;
 type Connection = Record<'executeQuery' | 'streamQuery', Send>;
 type Provide = (this: Executor, consumer: (connection: Connection) => unknown, ...rest: unknown[]) => unknown;
 type Execute = (this: object, work?: Work<Kysely>, ...rest: unknown[]) => Promise<unknown>;
@@ -114,6 +117,10 @@ function bind(trx: Kysely, transaction: SqlTransaction): Promise<void> {
     const state = stateOf(connection);
     state.transaction = transaction;
     transaction.endWith(state.driverConnection);
+    transaction.queryWith(async (sql) => {
+      const query = { sql, parameters: [], query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] } };
+      return ((await connection.executeQuery(query)) as { readonly rows: unknown[] }).rows;
+    });
   });
 }
 

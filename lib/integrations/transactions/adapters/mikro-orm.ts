@@ -3,6 +3,7 @@
  * details. This one makes the transaction known to the caller, because MikroORM reaches that library only later.
  */
 import { onSettled } from '../../../common/async/on-settled.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { endCommit, runCommit, watchForLateCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginThrough,
@@ -27,6 +28,7 @@ import { mongodb } from './mongodb.js';
 interface Connection {
   getKnex?(): unknown;
   getClient?(): unknown;
+  rollback(context: object, ...rest: unknown[]): unknown;
 }
 
 /** `ctx` is the enclosing transaction of a savepoint. */
@@ -116,19 +118,23 @@ function trackCommit(original: End): End {
     if (!begun) return original.call(this, context, ...rest);
     const { transaction, reportLateCommit } = begun;
     reportLateCommit();
-    return onSettled(
-      () => runCommit(transaction, () => original.call(this, context, ...rest)),
-      (failure) => (failure && transaction.isOpen ? endCommit(transaction) : transaction.end('committed')),
-    );
+    const commit = (): unknown =>
+      onSettled(
+        () => runCommit(transaction, () => original.call(this, context, ...rest)),
+        (failure) => (failure && transaction.isOpen ? endCommit(transaction) : transaction.end('committed')),
+      );
+    return commitUnlessLost(transaction, commit, () => this.rollback(context, ...rest));
   };
 }
 
 function trackRollback(original: End): End {
   return function (context, ...rest) {
     const transaction = transactions.get(context)?.transaction;
-    return onSettled(
-      () => original.call(this, context, ...rest),
-      () => transaction?.end('rolled-back'),
+    return rollBackOnce(transaction, () =>
+      onSettled(
+        () => original.call(this, context, ...rest),
+        () => transaction?.end('rolled-back'),
+      ),
     );
   };
 }

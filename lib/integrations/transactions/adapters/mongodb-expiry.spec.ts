@@ -20,6 +20,7 @@ test.each<[string, () => Promise<unknown[]>]>([
     serverSession: { id: { id: 1 }, lastUse: 0 },
     transaction: { isStarting: false },
     txnNumberIncrement: 0,
+    abortTransaction: async () => undefined,
     inTransaction: () => true,
   };
   const transaction = new Transaction({ connection: session.client }, true);

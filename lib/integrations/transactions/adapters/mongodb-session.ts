@@ -15,6 +15,7 @@ export interface Session {
   /** Zero once an operation has carried the number of the new transaction. */
   readonly txnNumberIncrement: number;
   inTransaction(): boolean;
+  abortTransaction(): Promise<void>;
 }
 
 /** `startTransaction()` sends nothing. The server begins, and takes its snapshot, with the first operation. */

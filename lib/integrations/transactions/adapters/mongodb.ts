@@ -1,6 +1,7 @@
 /** Tracks the MongoDB driver. Every transaction belongs to a session, and `withTransaction` uses the manual methods. */
 import { onSettled, type Failure } from '../../../common/async/on-settled.js';
 import { callerContext, type Opening } from '../../../core/boundaries/caller-context.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, runTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../../core/boundaries/transaction.js';
@@ -54,8 +55,8 @@ function trackSessions(original: Method): Method {
     PATCHES.mongodb.wrap(prototype, 'startTransaction', trackBegin);
     PATCHES.mongodb.wrap(prototype, 'inTransaction', trackOperation);
     PATCHES.mongodb.wrap(prototype, 'commitTransaction', trackCommit);
-    for (const name of ['abortTransaction', 'endSession'] as const)
-      PATCHES.mongodb.wrap(prototype, name, trackAbort);
+    PATCHES.mongodb.wrap(prototype, 'abortTransaction', trackAbort);
+    PATCHES.mongodb.wrap(prototype, 'endSession', trackEnd);
     return session;
   };
 }
@@ -111,16 +112,23 @@ function trackCommit(original: Method<Session>): Method<Session> {
   return function (...args) {
     const state = states.get(this);
     if (!state) return original.apply(this, args);
-    state.isInDoubt = true;
-    return onSettled(
-      () => runCommit(state.transaction, () => original.apply(this, args)),
-      (failure) => {
-        // The driver and applications repeat such a commit, so the locks must stay.
-        if (hasLabel(failure, 'UnknownTransactionCommitResult')) return undefined;
-        return state.transaction.end(outcomeOfCommit(failure));
-      },
-    );
+    const commit = (): unknown => sendCommit(state, () => original.apply(this, args));
+    // A commit that is repeated may have taken effect already, so it cannot be rolled back.
+    if (state.isInDoubt) return commit();
+    return commitUnlessLost(state.transaction, commit, () => this.abortTransaction());
   };
+}
+
+function sendCommit(state: SessionState, send: () => unknown): unknown {
+  state.isInDoubt = true;
+  return onSettled(
+    () => runCommit(state.transaction, send),
+    (failure) => {
+      // The driver and applications repeat such a commit, so the locks must stay.
+      if (hasLabel(failure, 'UnknownTransactionCommitResult')) return undefined;
+      return state.transaction.end(outcomeOfCommit(failure));
+    },
+  );
 }
 
 function outcomeOfCommit(failure: Failure | undefined): TransactionOutcome {
@@ -134,6 +142,13 @@ function hasLabel(failure: Failure | undefined, label: string): boolean {
 }
 
 function trackAbort(original: Method<Session>): Method<Session> {
+  const abort = trackEnd(original);
+  return function (...args) {
+    return rollBackOnce(states.get(this)?.transaction, () => abort.apply(this, args));
+  };
+}
+
+function trackEnd(original: Method<Session>): Method<Session> {
   return function (...args) {
     const state = states.get(this);
     if (!state) return original.apply(this, args);

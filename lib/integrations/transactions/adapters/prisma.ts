@@ -8,6 +8,7 @@ import { registerTransactionObject } from '../../../runtime/transaction-option.j
 import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
+import type { SnapshotUse } from '../sql/snapshot-use.js';
 import { runSqlTransaction, type SqlTransaction } from '../sql/sql-transaction.js';
 import { classOf, fieldOf, isObject } from '../../../common/reflection.js';
 import {
@@ -29,7 +30,12 @@ interface Client {
   readonly _engineConfig: { readonly transactionOptions?: Options };
 }
 
+interface RawClient {
+  $queryRawUnsafe(sql: string): PromiseLike<unknown[]>;
+}
+
 interface Request {
+  readonly action: string;
   readonly transaction?: { readonly id: unknown };
   /** For `$executeRawUnsafe`, the statement and its values. */
   readonly args: unknown;
@@ -93,6 +99,7 @@ function trackCallback(original: Transact): Transact {
         const id = ids.get(client);
         transactions.set(id, transaction);
         registerTransactionObject(client, transaction.tracked);
+        transaction.queryWith((sql) => (client as RawClient).$queryRawUnsafe(sql));
         transaction.tracked.onEnd(() => void transactions.delete(id));
         return endAtTimeout(transaction, timeoutMs, () => run(client, () => call.callback(client)));
       };
@@ -138,12 +145,20 @@ function trackStatement(original: Execute): Execute {
   return function (request) {
     const send = (): unknown => original.call(this, request);
     const transaction = request.transaction && transactions.get(request.transaction.id);
-    return transaction ? transaction.observe(sqlOf(request), send) : send();
+    return transaction ? transaction.observe(sqlOf(request), send, snapshotUseOfModel(request)) : send();
   };
 }
 
+/** Undefined for a raw query, whose text decides. On MySQL, a write of one record selects that record too. */
+function snapshotUseOfModel({ action }: Request): SnapshotUse | undefined {
+  if (action.endsWith('Raw')) return undefined;
+  if (/^(?:find|count|aggregate|groupBy)/.test(action)) return 'read';
+  return action.endsWith('Many') ? 'none' : 'incidental';
+}
+
 function sqlOf({ args }: Request): unknown {
-  return Array.isArray(args)
-    ? args[0]
-    : (args as { readonly strings?: string[] } | undefined)?.strings?.join('?');
+  if (Array.isArray(args)) return args[0];
+  // A query of TypedSQL has only its text.
+  const query = args as { readonly strings?: string[]; readonly sql?: unknown } | undefined;
+  return query?.strings?.join('?') ?? query?.sql;
 }

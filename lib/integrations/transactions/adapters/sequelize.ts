@@ -1,6 +1,7 @@
 /** Tracks Sequelize. Every statement, from BEGIN to COMMIT, passes `query()` with its transaction. */
 import type { AsyncSlot } from '../../../common/async/async-storage.js';
 import { onSettled } from '../../../common/async/on-settled.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginLibraryTransaction, beginTransaction } from '../../../core/boundaries/transaction-tracking.js';
 import {
@@ -29,13 +30,16 @@ interface Sequelize {
   /** The namespace of `Sequelize.useCLS()`. */
   readonly constructor: { readonly _cls?: { get(name: 'transaction'): Tx | undefined } };
   getDialect(): string;
+  query(sql: string, options: object): PromiseLike<unknown[]>;
 }
 
 interface Tx {
   /** Set in a savepoint. */
   readonly parent?: Tx;
+  readonly sequelize: Sequelize;
   readonly connection: unknown;
   readonly options: { readonly isolationLevel?: string };
+  rollback(): unknown;
 }
 
 type Options = { readonly transaction?: Tx | null } | undefined;
@@ -117,7 +121,7 @@ function beginManually(transaction: SqlTransaction, begin: () => Promise<Tx>): P
   const begun = onSettled(begin, (failure) => failure && transaction.end(failure));
   return begun.then((tx) => {
     PATCHES.sequelize.wrap(classOf(tx), 'commit', trackCommit);
-    PATCHES.sequelize.wrap(classOf(tx), 'rollback', awaitRelease);
+    PATCHES.sequelize.wrap(classOf(tx), 'rollback', trackRollback);
     if (transaction.tracked.isOpen) transaction.tracked.client = tx;
     return bind(tx, transaction);
   });
@@ -128,6 +132,7 @@ function bind(tx: Tx, transaction: SqlTransaction): Tx {
   registerTransactionObject(tx, transaction.tracked);
   transaction.isolation = tx.options.isolationLevel ?? undefined;
   transaction.endWith(tx.connection);
+  transaction.queryWith((sql) => tx.sequelize.query(sql, { transaction: tx, type: 'SELECT', raw: true }));
   return tx;
 }
 
@@ -135,8 +140,20 @@ function trackCommit(original: Method<Tx>): Method<Tx> {
   const commit = awaitRelease(original);
   return function (...args) {
     const transaction = transactions.get(this);
-    if (!transaction || endedByFindOrCreate.has(transaction)) return commit.apply(this, args);
-    return runCommit(transaction.tracked, () => commit.apply(this, args));
+    const send = (): unknown => commit.apply(this, args);
+    if (!transaction) return send();
+    return commitUnlessLost(
+      transaction.tracked,
+      endedByFindOrCreate.has(transaction) ? send : () => runCommit(transaction.tracked, send),
+      () => this.rollback(),
+    );
+  };
+}
+
+function trackRollback(original: Method<Tx>): Method<Tx> {
+  const rollBack = awaitRelease(original);
+  return function (...args) {
+    return rollBackOnce(transactions.get(this)?.tracked, () => rollBack.apply(this, args));
   };
 }
 

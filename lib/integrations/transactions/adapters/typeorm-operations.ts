@@ -3,6 +3,7 @@ import { onSettled } from '../../../common/async/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
+import type { SqlTransaction } from '../sql/sql-transaction.js';
 import type { Method } from '../transaction-library.js';
 
 /** The methods that call `startTransaction`, by class. All others, such as a repository's, go through these. */
@@ -25,6 +26,9 @@ const OPERATIONS = {
   SoftDeleteQueryBuilder: ['execute'],
 } as const;
 
+/** The last transaction of each query runner. */
+export const transactions = new WeakMap<object, SqlTransaction>();
+
 export const CLASS_NAMES = Object.keys(OPERATIONS);
 
 /** Prototypes, by the name of their class. */
@@ -38,7 +42,7 @@ interface Runner {
 interface Receiver extends Runner {
   readonly queryRunner?: Runner;
   /** Set on a query builder. */
-  readonly expressionMap?: { readonly useTransaction: boolean };
+  readonly expressionMap?: { readonly useTransaction: boolean; readonly queryType: string };
 }
 
 /** One call of such a method. Its subscribers may begin transactions too, but on other runners. */
@@ -75,7 +79,12 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
   return function (...args) {
     const runner = this.isTransactionActive === undefined ? this.queryRunner : this;
     const mayBegin = !runner?.isTransactionActive && this.expressionMap?.useTransaction !== false;
-    if (!mayBegin) return original.apply(this, args);
+    if (!mayBegin) {
+      // On MySQL, a builder that writes then selects the generated columns of its rows.
+      const isWrite = this.expressionMap !== undefined && this.expressionMap.queryType !== 'select';
+      const guard = isWrite && runner ? transactions.get(runner)?.staleReads : undefined;
+      return guard ? guard.runWrite(() => original.apply(this, args)) : original.apply(this, args);
+    }
     const operation: Operation = { runner, isRunning: true };
     return onSettled(
       () => contextStorage.run({ ...copyOfContext(), operation }, () => original.apply(this, args)),

@@ -1,5 +1,6 @@
 /** Tracks TypeORM, and with it typeorm-transactional. Every transaction runs on a query runner. */
 import { onSettled } from '../../../common/async/on-settled.js';
+import { commitUnlessLost, rollBackOnce } from '../../../core/boundaries/commit-guard.js';
 import { endCommit, runCommit } from '../../../core/boundaries/pending-commit.js';
 import {
   beginLibraryTransaction,
@@ -25,6 +26,7 @@ import {
   noteRunner,
   operationOn,
   trackOperations,
+  transactions,
   type TypeOrmClasses,
 } from './typeorm-operations.js';
 
@@ -50,9 +52,12 @@ interface QueryRunner extends Member {
   readonly databaseConnection?: object;
   readonly isTransactionActive: boolean;
   readonly isReleased: boolean;
+  /** Above 1 in a savepoint. */
+  readonly transactionDepth?: number;
+  query(sql: string): Promise<unknown[]>;
+  rollbackTransaction(): Promise<void>;
 }
 
-const transactions = new WeakMap<object, SqlTransaction>();
 /** The transactions that the application ends with calls of its own. */
 const manualTransactions = new WeakSet<SqlTransaction>();
 const runnerClasses = new WeakSet<object>();
@@ -135,7 +140,7 @@ function trackRunners(original: Method<DataSource, QueryRunner>): Method<DataSou
     PATCHES.typeOrm.wrap(prototype, 'startTransaction', trackBegin);
     for (const name of ['query', 'stream'] as const) PATCHES.typeOrm.wrap(prototype, name, trackStatement);
     PATCHES.typeOrm.wrap(prototype, 'commitTransaction', trackCommit);
-    PATCHES.typeOrm.wrap(prototype, 'rollbackTransaction', trackEnd);
+    PATCHES.typeOrm.wrap(prototype, 'rollbackTransaction', trackRollback);
     PATCHES.typeOrm.wrap(prototype, 'release', trackRelease);
     PATCHES.typeOrm.wrap(classOf(runner.broadcaster), 'broadcast', trackHooks);
     return runner;
@@ -156,6 +161,7 @@ function trackBegin(original: Method<QueryRunner>): Method<QueryRunner> {
     tracked.client = this.manager;
     registerTransactionObject(this, tracked);
     transactions.set(this, transaction);
+    transaction.queryWith((sql) => this.query(sql));
     return onSettled(
       () => original.apply(this, args),
       (failure) => (failure ? transaction.end(failure) : transaction.endWith(this.databaseConnection)),
@@ -180,7 +186,26 @@ function trackHooks(original: Method<{ readonly queryRunner: QueryRunner }>): ty
       if (args[0] === 'AfterTransactionCommit' || args[0] === 'AfterTransactionRollback')
         void transaction.end();
     }
-    return original.apply(this, args);
+    const hooks = original.apply(this, args);
+    const isCommit = args[0] === 'BeforeTransactionCommit' && (this.queryRunner.transactionDepth ?? 0) <= 1;
+    return transaction && isCommit ? guardCommit(this.queryRunner, transaction, hooks) : hooks;
+  };
+}
+
+/** Checks the locks after the subscribers, which may take long or acquire locks. TypeORM commits if this resolves. */
+async function guardCommit(runner: QueryRunner, { tracked }: SqlTransaction, hooks: unknown): Promise<void> {
+  await hooks;
+  await commitUnlessLost(
+    tracked,
+    () => undefined,
+    () => runner.rollbackTransaction(),
+  );
+}
+
+function trackRollback(original: Method<QueryRunner>): Method<QueryRunner> {
+  const rollBack = trackEnd(original);
+  return function (...args) {
+    return rollBackOnce(transactions.get(this)?.tracked, () => rollBack.apply(this, args));
   };
 }
 

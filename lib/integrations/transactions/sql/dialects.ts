@@ -11,17 +11,18 @@ export function dialectOf(name: unknown): Dialect {
   return /mongo/i.test(name) ? 'mongodb' : 'other';
 }
 
+/** Normalizes any library's spelling of an isolation level. Undefined stands for the database's default. */
+export function levelOf(isolation: unknown): string | undefined {
+  return typeof isolation === 'string' ? isolation.toLowerCase().replaceAll(/[^a-z]/g, '') : undefined;
+}
+
 /**
- * Whether all reads see the data as of the first one.
- *
- * @param isolation in any library's spelling; undefined for the database's factory default
+ * Whether all reads see the data as of the first one, and nothing refuses a decision that is based on old data.
+ * PostgreSQL refuses it at `SERIALIZABLE`, and `StaleReadGuard` on MySQL.
  */
-export function readsFromSnapshot(dialect: Dialect, isolation: unknown): boolean {
-  const level = typeof isolation === 'string' ? isolation.toLowerCase().replaceAll(/[^a-z]/g, '') : undefined;
-  // At SERIALIZABLE, MySQL locks the current rows.
-  if (dialect === 'mysql') return level === undefined || level === 'repeatableread';
-  if (dialect === 'postgres') return level === 'repeatableread' || level === 'serializable';
-  return dialect === 'mongodb' || level === 'snapshot';
+export function allowsStaleReads(dialect: Dialect, isolation: unknown): boolean {
+  if (dialect === 'postgres') return levelOf(isolation) === 'repeatableread';
+  return dialect === 'mongodb' || levelOf(isolation) === 'snapshot';
 }
 
 /** The SQLSTATEs of errors that prove a refusal. Those of connections, shutdowns and internal faults prove nothing. */

@@ -152,15 +152,11 @@ describe('the outcome of each write', () => {
 });
 
 test.each<[Dialect, string[], boolean]>([
-  ['mysql', ['BEGIN', 'SET @tenant = 1', 'SAVEPOINT a'], false],
-  ['mysql', ['START TRANSACTION WITH CONSISTENT SNAPSHOT'], true],
-  ['mysql', ['SET @n = (SELECT n FROM stock)'], true],
-  ['mysql', ['SET TRANSACTION ISOLATION LEVEL SERIALIZABLE', 'BEGIN', 'SELECT 1'], false],
-  ['mysql', ['SET TRANSACTION ISOLATION LEVEL REPEATABLE READ', 'BEGIN', 'SELECT 1'], true],
+  ['mysql', ['BEGIN', 'SELECT n FROM stock'], false],
   ['postgres', ['BEGIN', 'SELECT 1'], false],
   ['postgres', ['BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1'], true],
-  ['postgres', ['BEGIN ISOLATION LEVEL SERIALIZABLE', 'SELECT 1'], true],
-])('on %s after %j, the snapshot may be stale: %s', async (dialect, steps, expected) => {
+  ['postgres', ['BEGIN ISOLATION LEVEL SERIALIZABLE', 'SELECT 1'], false],
+])('on %s after %j, a stale read goes unnoticed: %s', async (dialect, steps, expected) => {
   const { transaction } = await run(dialect, ...steps);
   expect(transaction.tracked.mayHaveStaleSnapshot?.()).toBe(expected);
   await transaction.end();

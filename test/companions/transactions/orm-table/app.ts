@@ -1,6 +1,6 @@
 /**
  * Runs the table on one server. Each message from the parent is a `Row`, and is answered with its `Cell`s. A row gets its
- * own application, with `strict: true` alone unless it says otherwise.
+ * own application, with the default settings.
  */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,7 +20,6 @@ import { SHAPES, type ShapeName, type Tools } from './shapes.js';
 
 export interface Row {
   readonly setup: SetupName;
-  readonly strict: boolean;
   /** Whether `@nestjs/observe` instruments the application. */
   readonly isObserved: boolean;
   readonly shapes: readonly (readonly [name: ShapeName, callers: number])[];
@@ -126,14 +125,15 @@ async function stateOfKey(locks: LockService): Promise<Cell['key']> {
   return locks.using<Cell['key']>('stock', { wait: '30s' }, () => 'freed later').catch(() => 'held' as const);
 }
 
-async function runRow({ setup, strict, isObserved, shapes }: Row): Promise<Record<string, Cell>> {
+async function runRow({ setup, isObserved, shapes }: Row): Promise<Record<string, Cell>> {
   const { module, client: clientOf } = await SETUPS[setup]();
-  const backend = kind === 'postgres' ? postgres(url) : kind === 'mysql' ? mysql(url) : mongodb(url);
+  const backend =
+    kind === 'postgres' ? postgres(url, { schema: 'locks' }) : kind === 'mysql' ? mysql(url) : mongodb(url);
   const observe = isObserved ? await startObserve() : undefined;
   const root = {
     module: class Shop {},
     imports: [
-      LockModule.forRoot({ backend, strict }),
+      LockModule.forRoot({ backend, prefix: 'shop' }),
       ...(kind === 'mongodb' ? [] : [QueueModule.forRoot()]),
       ...(observe ? [observe.module] : []),
       ...(module.imports ?? []),

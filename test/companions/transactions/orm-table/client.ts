@@ -2,7 +2,7 @@
 import type { INestApplicationContext, ModuleMetadata } from '@nestjs/common';
 
 export type Kind = 'postgres' | 'mysql' | 'mongodb';
-export type Isolation = 'read committed' | 'repeatable read';
+export type Isolation = 'read committed' | 'repeatable read' | 'serializable';
 export type Work = (tx: Tx) => Promise<unknown>;
 
 /** An open transaction. The optional members exist where the library and the database have the feature. */
@@ -35,6 +35,8 @@ export interface Client {
   readonly begin?: () => Promise<ManualTx>;
   /** The methods that begin and end a transaction by themselves. Each calls the hook inside its transaction. */
   readonly operations?: readonly ((hook: Work) => PromiseLike<unknown>)[];
+  /** Inserts a row into a table whose generated column the library reads back. */
+  readonly insertTicket?: (tx: Tx) => PromiseLike<unknown>;
   /** Like `transaction`, with a time after which the library rolls back. */
   readonly withTimeout?: (timeoutMs: number, work: Work) => PromiseLike<unknown>;
 }

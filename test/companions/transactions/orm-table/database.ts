@@ -38,10 +38,11 @@ const POSTGRES_SCHEMA = `
 export async function recreateSchema(): Promise<void> {
   if (mongoAdmin)
     return void (await mongoAdmin.db().collection('stock').replaceOne({}, { n: 0 }, { upsert: true }));
-  await admin('DROP TABLE IF EXISTS stock, customer, visit, deferred, slow, fatal');
+  await admin('DROP TABLE IF EXISTS stock, customer, visit, ticket, deferred, slow, fatal');
   await admin('CREATE TABLE stock AS SELECT 0 AS n');
   await admin('CREATE TABLE customer AS SELECT 1 AS id');
   await admin('CREATE TABLE visit (id varchar(36) PRIMARY KEY)');
+  await admin('CREATE TABLE ticket (id varchar(36) PRIMARY KEY, n int DEFAULT 7)');
   if (isPostgres) await admin(POSTGRES_SCHEMA);
 }
 

@@ -29,12 +29,17 @@ const passes = ends([], {}, 1);
 const declined = ends(['rolled-back'], { errors: times(CALLERS, 'Error: declined') });
 
 /** Updates may be lost, or refused by the database, so there must be one warning. */
-export function warns(pattern: RegExp): Expectation {
+function warns(pattern: RegExp): Expectation {
   return { callers: CALLERS, cell: { key: 'free', warnings: [expect.stringMatching(pattern)] } };
 }
 
 const warnsOfStatement = warns(/used outside its callback or inside a newer/);
 const warnsOfSnapshot = warns(/snapshot/);
+const refusesRead = ends(['rolled-back'], {
+  errors: times(CALLERS, expect.stringMatching(/"stock" was not sent/)),
+});
+/** The shape makes its own assertions, and commits this many increments. */
+const counts = (count: number): Expectation => ends([], { count }, 1);
 
 /** Undefined where the library or the database lacks the feature. */
 export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, Expectation | undefined> {
@@ -46,7 +51,8 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
   const isRefused = kind === 'mysql' && setup === 'nestjs-cls on Prisma';
   const hasSavepoints = isSql && !isRefused && !/Kysely|Prisma 6/.test(setup);
   const hasHooks = /TypeORM|MikroORM|Sequelize/.test(setup);
-  const readsFirst = isPostgres ? commits : warnsOfSnapshot;
+  const isMysql = kind === 'mysql';
+  const readsFirst = isPostgres ? commits : isMysql ? refusesRead : warnsOfSnapshot;
   const operations = setup.startsWith('TypeORM') ? 3 : Number(/MikroORM|Sequelize/.test(setup));
   const anyErrors = { errors: expect.any(Array) };
   return {
@@ -56,13 +62,33 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     rollback: declined,
     'read before the lock': readsFirst,
     'read before the lock, read committed': when(isSql, commits),
-    'read before the lock, repeatable read': when(isSql, warnsOfSnapshot),
+    'read before the lock, repeatable read': when(isSql, isMysql ? refusesRead : warnsOfSnapshot),
+    'read before the lock, serializable': when(isSql, ends(['committed'], {}, 1)),
     'inside trackTransaction': commits,
     'callback that hands its transaction out': warnsOfStatement,
     'outer transaction used inside an inner one': when(
       isSql && !setup.startsWith('nestjs-cls'),
       warnsOfStatement,
     ),
+
+    'read before the lock, read committed by default': when(isMysql, counts(1)),
+    'model read under the lock': when(isMysql, passes),
+    'read before the lock, and a locking read under it': when(isMysql, ends([], { count: CALLERS })),
+    'no snapshot before the lock': when(isMysql, commits),
+    'read before locks that are not refused': when(isMysql, counts(4)),
+    'read before a lease from acquire': when(isMysql, passes),
+    'read before a second call for the key': when(isMysql, passes),
+    'write of generated columns under the lock': when(isMysql && setup.startsWith('TypeORM'), passes),
+
+    'lost lock, then transaction': counts(1),
+    'transaction, then lost lock': passes,
+    'lost lock, with onLost: report': counts(1),
+    'lost lock, then a savepoint': when(hasSavepoints, passes),
+    'lost lock, then a library-owned transaction': when(operations > 0, passes),
+    'lost lock, then a manual commit': when(isManual, counts(1)),
+    'lost lock, then a manual commit and a rollback': when(isManual, counts(1)),
+    'begin helper, then lost lock': when(isManual, passes),
+    'once per key, with a lost lock': passes,
 
     savepoint: when(hasSavepoints, commits),
     'savepoint that rolls back': when(hasSavepoints, ends(['committed', 'rolled-back'])),
@@ -89,7 +115,7 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'push that rolls back': when(isSql, declined),
 
     manual: when(isManual, commits),
-    'manual, with a read before the lock': when(isManual, readsFirst),
+    'manual, with a read before the lock': when(isManual, isMysql ? ends(['rolled-back']) : readsFirst),
     'manual rollback with a push': when(isManual, ends(['rolled-back'])),
     'manual commit hook that locks': when(isManual && hasHooks, commits),
     'begin helper': when(isManual, commits),

@@ -41,6 +41,10 @@ export async function connectTypeOrm(name: string): Promise<DataSource> {
   const library = await load<typeof import('typeorm')>(name);
   const entities = [
     new library.EntitySchema<Visit>({ name: 'visit', columns: { id: { type: String, primary: true } } }),
+    new library.EntitySchema<Visit & { n: number }>({
+      name: 'ticket',
+      columns: { id: { type: String, primary: true }, n: { type: Number, default: 7 } },
+    }),
   ];
   const source = await new library.DataSource({
     type: isPostgres ? 'postgres' : 'mysql',
@@ -65,6 +69,7 @@ export async function typeOrm(name: string): Promise<Setup> {
       async (hook) => visits.remove(visitWith(hook, (await visits.save({ id: randomUUID() })).id)),
       (hook) => visits.createQueryBuilder().useTransaction(true).insert().values(visitWith(hook)).execute(),
     ],
+    insertTicket: (tx) => (tx.object as EntityManager).insert('ticket', { id: randomUUID() }),
     transaction(work, isolation) {
       const run = (manager: EntityManager): Promise<unknown> => work(typeOrmTx(manager));
       if (!isolation) return source.transaction(run);

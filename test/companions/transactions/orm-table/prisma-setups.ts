@@ -15,7 +15,11 @@ export interface Prisma {
 
 type PrismaClass = new (options: object) => Prisma;
 
-const LEVELS = { 'read committed': 'ReadCommitted', 'repeatable read': 'RepeatableRead' };
+const LEVELS = {
+  'read committed': 'ReadCommitted',
+  'repeatable read': 'RepeatableRead',
+  serializable: 'Serializable',
+};
 const PROVIDER = isPostgres ? 'postgresql' : 'mysql';
 
 export const prismaOptions = (isolation?: Isolation): object =>

@@ -5,6 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { trackTransaction, type LockService } from '../../../../lib/index.js';
 import { trackedTransactionOf } from '../../../../lib/runtime/transaction-option.js';
 import { Gate } from '../../../support/gate.js';
+import { LOSS_SHAPES } from './loss-shapes.js';
+import { SNAPSHOT_SHAPES } from './snapshot-shapes.js';
 import type { Client, Isolation, ManualTx, Tx, Work } from './client.js';
 
 export interface Tools extends Required<Client> {
@@ -75,6 +77,8 @@ async function callBeside(
 }
 
 export const SHAPES = {
+  ...LOSS_SHAPES,
+  ...SNAPSHOT_SHAPES,
   'lock, then transaction': (tools) => tools.locked(() => inCallback(readThenAdd)(tools)),
   'transaction, then lock': inCallback((tx, { add }) => add(tx)),
   'parallel calls': inCallback((tx, { add }) => Promise.all([add(tx), add(tx)])),
@@ -82,6 +86,7 @@ export const SHAPES = {
   'read before the lock': inCallback(readThenAdd),
   'read before the lock, read committed': inCallback(readThenAdd, 'read committed'),
   'read before the lock, repeatable read': inCallback(readThenAdd, 'repeatable read'),
+  'read before the lock, serializable': inCallback(readThenAdd, 'serializable'),
   'inside trackTransaction': ({ transaction, add }) =>
     trackTransaction<Tx, void>(
       {

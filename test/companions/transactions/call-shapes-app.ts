@@ -1,4 +1,4 @@
-/** Increments a counter in many call shapes. The URL's fragment names the library and the mode. */
+/** Increments a counter in many call shapes. The URL's fragment names the library. */
 import 'reflect-metadata';
 import { AsyncResource } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,14 +10,12 @@ import { detached, Locked, LockService } from '../../../lib/index.js';
 import { serveReplica, serverUrl } from '../replica.js';
 import { libraries, type ManualTransaction, type Query } from '../strict-libraries.js';
 
-const [url = '', name = '', mode] = serverUrl.split('#');
+const [url = '', name = ''] = serverUrl.split('#');
 const library = await libraries[name]?.(url);
 if (!library) throw new Error(`unknown library ${name}`);
 const { transactional: Transactional, query, manual } = library;
 
 const CALLERS = 6;
-/** Without strict, concurrent callers of these deadlock against the row lock until their `wait` expires. */
-const DEADLOCKING = mode === 'strict' ? [] : ['twoCalls', 'parallel'];
 const warnings: string[] = [];
 const errors: string[] = [];
 let listening = 0;
@@ -313,27 +311,22 @@ class Api {
     usage.logged.ids.clear();
     const value = { handler: new Added(), saga: new AddedForSaga() }[argument] ?? argument;
     const call = Reflect.get(this.stock, method) as (value: unknown) => Promise<void>;
-    const callers = DEADLOCKING.includes(method) ? 1 : CALLERS;
     await Promise.all(
-      Array.from({ length: callers }, () =>
+      Array.from({ length: CALLERS }, () =>
         call.call(this.stock, value).catch((error: unknown) => errors.push(String(error))),
       ),
     );
     const isListening = (): boolean => listening > 0;
     while (isListening()) await sleep(5);
-    return { callers, warnings: warnings.splice(0), errors: errors.splice(0) };
+    return { callers: CALLERS, warnings: warnings.splice(0), errors: errors.splice(0) };
   }
 }
 
 const { imports = [], providers = [] } = library.module;
-await serveReplica(
-  {
-    imports: [...imports, EventEmitterModule.forRoot(), CqrsModule.forRoot()],
-    controllers: [Api],
-    providers: [...providers, Stock, Handler],
-  },
-  undefined,
-  { strict: mode === 'strict' },
-);
+await serveReplica({
+  imports: [...imports, EventEmitterModule.forRoot(), CqrsModule.forRoot()],
+  controllers: [Api],
+  providers: [...providers, Stock, Handler],
+});
 const record = (line: unknown): void => void warnings.push(String(line));
 Logger.overrideLogger({ log: () => undefined, warn: record, error: record });
