@@ -3,6 +3,7 @@ import { currentEmitters } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { LocksAfterSnapshot } from './locks-after-snapshot.js';
 import { findRequestScope } from './request-scope.js';
+import { runningLeases } from './running-leases.js';
 import { Boundary } from './boundary.js';
 
 /** `unknown`: the commit was sent, or may have been, and was not confirmed. */
@@ -47,7 +48,7 @@ export class Transaction extends Boundary {
   /** Set by an adapter that refuses stale reads, once the transaction has taken its snapshot. */
   locksAfterSnapshot: LocksAfterSnapshot | undefined;
   /** The leases of the locked calls in which the transaction began or ran a statement. A loss among them forbids its commit. */
-  readonly protectingLeases = new Set<HeldLease>();
+  readonly protectingLeases = new Set(runningLeases());
   /** Set by the lock service to learn which locked calls use a transaction that is not in their async context. */
   onStatement: (() => void) | undefined;
   /** The keys that the transaction holds, awaits or runs under, as callers wrote them. */
@@ -71,7 +72,6 @@ export class Transaction extends Boundary {
     // The transaction runs under the keys of all locked calls around it.
     for (let { scope } = this; scope; scope = scope.outer)
       if (scope.open) for (const key of scope.lease.keys) this.keys.add(key);
-    this.noteProtectingCalls();
     openTransactions.add(this);
   }
 
@@ -92,7 +92,7 @@ export class Transaction extends Boundary {
 
   /** Reports a statement of this transaction. Call in the statement's async context, which shows the locks around it. */
   noteStatement(): void {
-    if (this.isOpen) this.noteProtectingCalls();
+    if (this.isOpen) for (const lease of runningLeases()) this.protectingLeases.add(lease);
     this.onStatement?.();
   }
 
@@ -159,14 +159,6 @@ export class Transaction extends Boundary {
     // The listeners finish first, so that the next holder of a lock sees their effects.
     const notifying = notify(this.listeners.splice(0), outcome);
     return (this.ending = notifying ? notifying.then(release) : release());
-  }
-
-  /** Records the locked calls around the running code. A leadership term or a tick is not one. */
-  private noteProtectingCalls(): void {
-    for (let scope = currentScope(); scope; scope = scope.outer) {
-      const { open, lease } = scope;
-      if (open && lease.isGuarded && !lease.hasEnded) this.protectingLeases.add(lease);
-    }
   }
 }
 

@@ -45,7 +45,11 @@ class Mail {
 @Module({
   imports: [
     ...(module.imports ?? []),
-    LockModule.forRoot({ backend: postgres(url), callTimeout: '20s' }),
+    LockModule.forRoot({
+      backend: postgres(url, { schema: 'public' }),
+      prefix: 'interlock',
+      callTimeout: '20s',
+    }),
     QueueModule.forRoot(),
   ],
   providers: [...(module.providers ?? []), Mail],

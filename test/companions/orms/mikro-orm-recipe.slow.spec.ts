@@ -23,7 +23,7 @@ afterAll(() => server.stop());
 async function unitsAfterEightRequests({ Stock, restock }: Recipe, sku: string): Promise<number> {
   await server.query('INSERT INTO stock VALUES ($1, 0)', [sku]);
   const orm = await MikroORM.init({ clientUrl: server.url, entities: [Stock] });
-  const options = { wait: '1m', callTimeout: '20s' } as const;
+  const options = { prefix: 'shop', wait: '1m', callTimeout: '20s' } as const;
   const instances = [1, 2].map(() => new LockService(postgres(server.url, { schema: 'locks' }), options));
   try {
     const requests = instances.flatMap((locks) => [1, 2, 3, 4].map(() => ({ locks, em: orm.em.fork() })));

@@ -63,7 +63,11 @@ class Customers {
 
 @Module({
   imports: [
-    LockModule.forRoot({ backend: postgres(url), callTimeout: '20s' }),
+    LockModule.forRoot({
+      backend: postgres(url, { schema: 'public' }),
+      prefix: 'interlock',
+      callTimeout: '20s',
+    }),
     QueueModule.forRoot({ maxDeliveries: 1 }),
   ],
   providers: [Customers],

@@ -37,8 +37,8 @@ function onPostgres() {
     drizzlePostgres(pool).update(orders).set({ state }).where(drizzleSql.raw(guard));
   return {
     type: 'postgres' as const,
-    backend: postgres(url),
-    guardOf: postgresGuard,
+    backend: postgres(url, { schema: 'public' }),
+    guardOf: (lease: Parameters<typeof postgresGuard>[0]) => postgresGuard(lease, { schema: 'public' }),
     drizzle,
     dialect: new PostgresDialect({ pool }),
   };
@@ -71,7 +71,7 @@ function entity(name: string, properties: string[]) {
 
 Logger.overrideLogger(false);
 const { type, backend, guardOf, drizzle, dialect } = url.startsWith('postgres') ? onPostgres() : onMysql();
-const locks = new LockService(backend, { callTimeout: '20s' });
+const locks = new LockService(backend, { prefix: 'interlock', callTimeout: '20s' });
 const entities = [entity('all', COLLIDING), entity('fenced', ['fence'])];
 const source = await new DataSource({ type, url, entities }).initialize();
 const kysely = new Kysely<{ orders: { state: string } }>({ dialect, plugins: [new CamelCasePlugin()] });

@@ -19,9 +19,11 @@ ChangeQueue.prototype.addCommitted = function (change) {
 };
 
 async function jobsAt(address: string): Promise<JobService> {
-  const backend: LockBackend = address.startsWith('postgres') ? postgres(address) : mysql(address);
+  const backend: LockBackend = address.startsWith('postgres')
+    ? postgres(address, { schema: 'public' })
+    : mysql(address);
   class App {}
-  Module({ imports: [LockModule.forRoot({ backend, callTimeout: '20s' })] })(App);
+  Module({ imports: [LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '20s' })] })(App);
   return (await NestFactory.createApplicationContext(App, { logger: false })).get(JobService);
 }
 

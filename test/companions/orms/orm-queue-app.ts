@@ -10,7 +10,8 @@ import { clientsOf, type Transaction } from './orm-clients.js';
 Logger.overrideLogger(false);
 const [url = '', payload = ''] = process.argv.slice(2);
 const clients = await clientsOf(url);
-const locks = new LockService(url.startsWith('postgres') ? postgres(url) : mysql(url), {
+const locks = new LockService(url.startsWith('postgres') ? postgres(url, { schema: 'public' }) : mysql(url), {
+  prefix: 'interlock',
   callTimeout: '20s',
 });
 const queues = new QueueService(locks);

@@ -77,8 +77,13 @@ test('the reason of each library’s error reaches the log, the dead letter, the
   const cli = async (...args: string[]): Promise<string> => {
     const output = new PassThrough();
     const printed = text(output);
-    const environment = { INTERLOCK_URL: server.url };
-    await runCommandLine(args, { input: Readable.from([]), output, notes: output, environment });
+    const environment = { INTERLOCK_URL: server.url, INTERLOCK_PREFIX: 'interlock' };
+    await runCommandLine([...args, ...(server.url.startsWith('postgres') ? ['--schema', 'public'] : [])], {
+      input: Readable.from([]),
+      output,
+      notes: output,
+      environment,
+    });
     output.end();
     return printed;
   };

@@ -10,7 +10,10 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import { useServer } from '../roll-out.js';
 
-const server = useServer(() => PostgresServer.start(), postgres);
+const server = useServer(
+  () => PostgresServer.start(),
+  (url) => postgres(url, { schema: 'public' }),
+);
 
 test('a locked transaction commits before TypeORM closes the pool that it shares with the locks', async () => {
   const database = await new DataSource({ type: 'postgres', url: server.url }).initialize();
@@ -19,10 +22,12 @@ test('a locked transaction commits before TypeORM closes the pool that it shares
       return database.destroy();
     }
   }
-  const backend = postgres(Reflect.get(database.driver, 'master') as Pool);
+  const backend = postgres(Reflect.get(database.driver, 'master') as Pool, { schema: 'public' });
   const root = {
     module: AppModule,
-    imports: [LockModule.forRoot({ backend, callTimeout: '10s', shutdownTimeout: '30s' })],
+    imports: [
+      LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '10s', shutdownTimeout: '30s' }),
+    ],
     providers: [{ provide: DataSource, useValue: database }],
   };
   const app = await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false });

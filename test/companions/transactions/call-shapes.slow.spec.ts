@@ -4,7 +4,10 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { variants } from '../../support/variants.js';
 import { post, useProgram, useServer } from '../roll-out.js';
 
-const server = useServer(() => PostgresServer.start(), postgres);
+const server = useServer(
+  () => PostgresServer.start(),
+  (url) => postgres(url, { schema: 'public' }),
+);
 const start = useProgram('transactions/call-shapes-app');
 
 beforeAll(() =>

@@ -9,7 +9,10 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import { useProgram, useServer } from '../roll-out.js';
 
-const server = useServer(() => PostgresServer.start(), postgres);
+const server = useServer(
+  () => PostgresServer.start(),
+  (url) => postgres(url, { schema: 'public' }),
+);
 const start = useProgram('transactions/transactions-app');
 
 // The deferred trigger stalls each COMMIT for as long as the table `stall` has a row.

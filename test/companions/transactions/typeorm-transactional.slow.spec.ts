@@ -3,7 +3,10 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { post, rollOut, useProgram, useServer } from '../roll-out.js';
 
-const server = useServer(() => PostgresServer.start(), postgres);
+const server = useServer(
+  () => PostgresServer.start(),
+  (url) => postgres(url, { schema: 'public' }),
+);
 const start = useProgram('transactions/typeorm-app');
 
 test('a lock above a transaction of typeorm-transactional lasts until the commit', async () => {

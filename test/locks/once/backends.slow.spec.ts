@@ -143,6 +143,7 @@ describe.each(NAMES)('on %s', (name) => {
   if (name !== 'memory')
     test('onUnavailable answers without the server, however long the wait', async () => {
       const locks = new LockService(BACKENDS[name](server.url), {
+        prefix: 'interlock',
         wait: Infinity,
         startTimeout: '1m',
         shutdownTimeout: 0,

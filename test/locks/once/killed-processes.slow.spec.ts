@@ -115,7 +115,11 @@ describe.each(variants(['redis', 'postgres', 'mongodb', 'mysql', 'redlock', 'zoo
       });
 
     test('the callers that wait for a killed loader get the value from one replacement', async () => {
-      const locks = new LockService(BACKENDS[name](server.url), { callTimeout: '5s', startTimeout: '1m' });
+      const locks = new LockService(BACKENDS[name](server.url), {
+        prefix: 'interlock',
+        callTimeout: '5s',
+        startTimeout: '1m',
+      });
       try {
         const loader = start('load');
         await Promise.all([locks.start(), loader.stdout && once(loader.stdout, 'data')]);

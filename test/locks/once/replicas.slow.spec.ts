@@ -29,7 +29,11 @@ beforeAll(async () => {
   primary = await RedisServer.start('--repl-diskless-sync-delay', '0');
   replica = await RedisServer.start('--repl-diskless-sync-delay', '0');
   await follow(replica, primary);
-  locks = new LockService(redis(primary.url, { replicas: 1 }), { ttl: '3s', wait: '1m' });
+  locks = new LockService(redis(primary.url, { replicas: 1 }), {
+    prefix: 'interlock',
+    ttl: '3s',
+    wait: '1m',
+  });
   await locks.start();
 });
 afterAll(async () => {

@@ -17,7 +17,11 @@ const CONCURRENCY = 4;
 const FAILURE = new Error('the work failed');
 
 const [name, url = '', verb, journal = '', keys] = process.argv.slice(2);
-const locks = new LockService(BACKENDS[name as BackendName](url), { callTimeout: '5s', startTimeout: '1m' });
+const locks = new LockService(BACKENDS[name as BackendName](url), {
+  prefix: 'interlock',
+  callTimeout: '5s',
+  startTimeout: '1m',
+});
 const pending = Array.from({ length: Number(keys) }, (_, nth) => `key:${nth}`);
 
 function note(step: string, key: string): void {

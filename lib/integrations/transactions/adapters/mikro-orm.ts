@@ -13,10 +13,12 @@ import {
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClasses } from '../loaded-modules.js';
+import { runWrite } from '../sql/stale-read-guard.js';
 import { classOf, fieldOf } from '../../../common/reflection.js';
 import {
   hasRealMethods,
   trackingOf,
+  type Method,
   type Tracking,
   type TransactionLibrary,
   type Work,
@@ -55,6 +57,7 @@ export const mikroOrm: TransactionLibrary = {
     if (!hasRealMethods(prototype, 'discoverEntity', 'isConnected', 'getMetadata')) return undefined;
     const manager = fieldOf(instance, 'em');
     if (!hasRealMethods(classOf(manager), 'getConnection', 'getUnitOfWork')) return undefined;
+    PATCHES.mikroOrm.wrap(classOf(manager), 'flush', trackFlush);
     return trackConnectionClass(classOf((manager as { getConnection(): unknown }).getConnection()));
   },
   files: /\/@mikro-orm\/(?!core\/)[^/]+\/\w+Connection\.js$/,
@@ -68,6 +71,12 @@ function trackConnectionClass(prototype: object | undefined): Tracking {
     PATCHES.mikroOrm.wrap(prototype, 'commit', trackCommit),
     PATCHES.mikroOrm.wrap(prototype, 'rollback', trackRollback),
   );
+}
+
+function trackFlush(original: Method): Method {
+  return function (...args) {
+    return runWrite(() => original.apply(this, args));
+  };
 }
 
 function trackCallback(original: Transactional): Transactional {

@@ -3,7 +3,7 @@ import { onSettled } from '../../../common/async/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
-import type { SqlTransaction } from '../sql/sql-transaction.js';
+import { runWrite } from '../sql/stale-read-guard.js';
 import type { Method } from '../transaction-library.js';
 
 /** The methods that call `startTransaction`, by class. All others, such as a repository's, go through these. */
@@ -25,9 +25,6 @@ const OPERATIONS = {
   DeleteQueryBuilder: ['execute'],
   SoftDeleteQueryBuilder: ['execute'],
 } as const;
-
-/** The last transaction of each query runner. */
-export const transactions = new WeakMap<object, SqlTransaction>();
 
 export const CLASS_NAMES = Object.keys(OPERATIONS);
 
@@ -80,10 +77,8 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
     const runner = this.isTransactionActive === undefined ? this.queryRunner : this;
     const mayBegin = !runner?.isTransactionActive && this.expressionMap?.useTransaction !== false;
     if (!mayBegin) {
-      // On MySQL, a builder that writes then selects the generated columns of its rows.
       const isWrite = this.expressionMap !== undefined && this.expressionMap.queryType !== 'select';
-      const guard = isWrite && runner ? transactions.get(runner)?.staleReads : undefined;
-      return guard ? guard.runWrite(() => original.apply(this, args)) : original.apply(this, args);
+      return isWrite ? runWrite(() => original.apply(this, args)) : original.apply(this, args);
     }
     const operation: Operation = { runner, isRunning: true };
     return onSettled(

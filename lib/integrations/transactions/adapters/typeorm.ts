@@ -26,7 +26,6 @@ import {
   noteRunner,
   operationOn,
   trackOperations,
-  transactions,
   type TypeOrmClasses,
 } from './typeorm-operations.js';
 
@@ -58,6 +57,7 @@ interface QueryRunner extends Member {
   rollbackTransaction(): Promise<void>;
 }
 
+const transactions = new WeakMap<object, SqlTransaction>();
 /** The transactions that the application ends with calls of its own. */
 const manualTransactions = new WeakSet<SqlTransaction>();
 const runnerClasses = new WeakSet<object>();

@@ -6,6 +6,7 @@ import { privateSlot } from '../../../common/async/async-storage.js';
 import { LockError, quote } from '../../../common/errors/errors.js';
 import { LocksAfterSnapshot } from '../../../core/boundaries/locks-after-snapshot.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
+import { currentScope, type Scope } from '../../../core/context/context.js';
 import { levelOf } from './dialects.js';
 import { snapshotUseOf, type SnapshotUse } from './snapshot-use.js';
 
@@ -16,8 +17,13 @@ export type RowQuery = (sql: string) => PromiseLike<readonly unknown[]>;
 const ISOLATION_QUERY =
   "SHOW SESSION VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation') AND Value = 'REPEATABLE-READ'";
 
-/** Set while a library's write method runs, which reads back the generated columns of the rows that it has written. */
-const writing = privateSlot<StaleReadGuard>('writing');
+/** Set inside a library's write method, with the lock scope of its caller. */
+const writing = privateSlot<{ readonly scope: Scope | undefined }>('writing');
+
+/** Runs a library's write method that reads back the generated columns of its rows. Those rows are its own, and current. */
+export function runWrite<R>(write: () => R): R {
+  return writing.run({ scope: currentScope() }, write);
+}
 
 export class StaleReadGuard {
   /** Set by the adapter. Without it, a transaction that names no isolation level has the factory default. */
@@ -45,7 +51,7 @@ export class StaleReadGuard {
       if ((knownUse ?? snapshotUseOf(sql)) !== 'none') this.noteSnapshot();
       return undefined;
     }
-    const key = writing.getStore() === this ? undefined : locks.keyAroundCaller;
+    const key = isReadingBack() ? undefined : locks.keyAroundCaller;
     // Other statements also wait for the lookup, so that none overtakes the read that has caused it.
     if (key === undefined || (knownUse ?? snapshotUseOf(sql)) !== 'read')
       return this.lookup?.then(ignore, ignore);
@@ -57,11 +63,6 @@ export class StaleReadGuard {
 
   noteSnapshot(): void {
     if (this.tracked.isOpen) this.tracked.locksAfterSnapshot ??= new LocksAfterSnapshot();
-  }
-
-  /** Runs a library's write method, whose reads see the transaction's own rows and are therefore current. */
-  runWrite<R>(write: () => R): R {
-    return this.tracked.locksAfterSnapshot ? writing.run(this, write) : write();
   }
 
   /** Undefined if only the server knows. At `SERIALIZABLE`, every read locks the current rows. */
@@ -77,6 +78,12 @@ export class StaleReadGuard {
       this.lookup = undefined;
     }
   }
+}
+
+/** False in a locked call that a hook of the write makes. */
+function isReadingBack(): boolean {
+  const write = writing.getStore();
+  return write !== undefined && write.scope === currentScope();
 }
 
 function ignore(): void {

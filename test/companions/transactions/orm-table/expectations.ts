@@ -78,7 +78,7 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'read before locks that are not refused': when(isMysql, counts(4)),
     'read before a lease from acquire': when(isMysql, passes),
     'read before a second call for the key': when(isMysql, passes),
-    'write of generated columns under the lock': when(isMysql && setup.startsWith('TypeORM'), passes),
+    'write of generated columns under the lock': when(isMysql && /^(?:TypeORM|MikroORM)/.test(setup), passes),
 
     'lost lock, then transaction': counts(1),
     'transaction, then lost lock': passes,

@@ -105,9 +105,13 @@ export async function mikroOrm(folder: string): Promise<Setup> {
       ],
     },
   });
+  const ticket = new EntitySchema<Visit & { n?: number }>({
+    name: 'ticket',
+    properties: { id: { type: 'string', primary: true }, n: { type: 'number', defaultRaw: '3 + 4' } },
+  });
   const orm = await MikroORM.init({
     clientUrl: url,
-    entities: [visit],
+    entities: [visit, ticket],
     subscribers: [{ afterTransactionCommit: runHook, afterTransactionRollback: runHook }],
     logger: () => undefined,
   });
@@ -123,6 +127,10 @@ export async function mikroOrm(folder: string): Promise<Setup> {
   };
   const client: Client = {
     operations: [flush],
+    insertTicket({ object }) {
+      const em = object as MikroManager;
+      return em.persist(em.create(ticket, { id: randomUUID() })).flush();
+    },
     transaction: (work, isolation) =>
       orm.em
         .fork()

@@ -20,14 +20,15 @@ async function withSessionLevel({ transaction }: Tools, level: string, work: Wor
   const idOf = async (tx: Tx): Promise<string> =>
     String((await tx.query!('SELECT CONNECTION_ID() AS id'))[0]?.['id']);
   // A pool may rotate its connections. The level of a session applies from its next transaction on.
-  for (let hasRun = false; !hasRun || changed.size > 0;) {
+  const state = { hasRun: false };
+  while (!state.hasRun || changed.size > 0) {
     await transaction(async (tx) => {
       const id = await idOf(tx);
       if (changed.delete(id)) {
-        if (!hasRun) await work(tx);
-        hasRun = true;
+        if (!state.hasRun) await work(tx);
+        state.hasRun = true;
         await tx.query!('SET SESSION transaction_isolation = DEFAULT');
-      } else if (!hasRun) {
+      } else if (!state.hasRun) {
         changed.add(id);
         await tx.query!(`SET SESSION transaction_isolation = '${level}'`);
       }
