@@ -4,7 +4,6 @@ import type { HeldLease } from '../../core/lease/lease.js';
 import type { WorkObserver, WorkResult } from '../../core/lease/work-observer.js';
 import type { ReplyFailure, ReplyWatcher } from '../../nest/handlers/reply-watcher.js';
 import {
-  contextTransactions,
   protectContextTransactions,
   watchUsedTransactions,
   type OpenTransaction,
@@ -61,7 +60,7 @@ export class OnceAttempt implements WorkObserver {
     lease.observer = this;
     this.usedTransactions = watchUsedTransactions(lease);
     if (method.isHandler) this.handler = { hasSucceeded: false };
-    else this.joinContext();
+    else this.join(protectContextTransactions(lease));
   }
 
   /** False once its lock is lost or being released. */
@@ -109,7 +108,7 @@ export class OnceAttempt implements WorkObserver {
     this.failure = undefined;
     this.uncommitted.clear();
     this.usedTransactions = watchUsedTransactions(this.lease);
-    this.joinContext();
+    this.join(protectContextTransactions(this.lease));
     result.then(
       () => (handler.hasSucceeded = true),
       () => undefined,
@@ -135,11 +134,6 @@ export class OnceAttempt implements WorkObserver {
     this.failure ??= failure;
     this.awaitsCommit = true;
     return this.endIfDecided();
-  }
-
-  private joinContext(): void {
-    protectContextTransactions(this.lease);
-    this.join(contextTransactions());
   }
 
   private join(transactions: readonly OpenTransaction[]): void {

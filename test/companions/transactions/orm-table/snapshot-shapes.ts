@@ -27,10 +27,10 @@ async function withSessionLevel({ transaction }: Tools, level: string, work: Wor
       if (changed.delete(id)) {
         if (!state.hasRun) await work(tx);
         state.hasRun = true;
-        await tx.query!('SET SESSION transaction_isolation = DEFAULT');
+        await tx.query!('SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ');
       } else if (!state.hasRun) {
         changed.add(id);
-        await tx.query!(`SET SESSION transaction_isolation = '${level}'`);
+        await tx.query!(`SET SESSION TRANSACTION ISOLATION LEVEL ${level}`);
       }
     });
   }
@@ -38,7 +38,7 @@ async function withSessionLevel({ transaction }: Tools, level: string, work: Wor
 
 export const SNAPSHOT_SHAPES = {
   'read before the lock, read committed by default': (tools) =>
-    withSessionLevel(tools, 'READ-COMMITTED', async (tx) => {
+    withSessionLevel(tools, 'READ COMMITTED', async (tx) => {
       await tx.readCustomer();
       await tools.locked(tx.increment);
     }),
