@@ -3,8 +3,10 @@
  * request, so only a fencing token stops a commit that is delayed after it.
  */
 import { LockLostError } from '../../common/errors/errors.js';
+import { awaitingEmitters, scopesOfAwaiting } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { Boundary } from './boundary.js';
+import { runningLeases } from './running-leases.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
@@ -65,6 +67,9 @@ function refusalOf(transaction: Transaction): LockLostError | undefined {
 function leasesOf(transaction: Transaction): HeldLease[] {
   const boundaries: Boundary[] = TransactionBoundaries.ofOwnCallers(transaction);
   for (let { request } = transaction; request; request = request.outer) boundaries.push(request);
+  // A listener can begin its transaction before its emitter awaits it, so only now is it known to be a nested call.
+  const { emitters } = transaction;
+  for (const { requests } of awaitingEmitters(emitters)) boundaries.push(...requests);
   const retained = boundaries.flatMap(({ retainedLeases }) => retainedLeases.map(({ lease }) => lease));
-  return [...transaction.protectingLeases, ...retained];
+  return [...transaction.protectingLeases, ...runningLeases(scopesOfAwaiting(emitters)), ...retained];
 }

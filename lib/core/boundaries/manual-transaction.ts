@@ -10,7 +10,7 @@
  *     }
  */
 import { enclosingScopes } from '../context/context.js';
-import { awaitingEmitters } from '../context/emitter.js';
+import { scopesOfAwaiting } from '../context/emitter.js';
 import { CallSite } from './call-site.js';
 import { callerContext, stillOpen } from './caller-context.js';
 import { isInContext, isSuspended, reportStatement } from './escaped-client.js';
@@ -104,7 +104,7 @@ export class ManualTransaction {
    */
   mayCoverCaller(): boolean {
     const begunIn = this.transaction.scope;
-    const around = [...enclosingScopes(), ...awaitingEmitters().flatMap(({ scopes }) => scopes)];
+    const around = [...enclosingScopes(), ...scopesOfAwaiting()];
     const isInOtherCall = begunIn?.open && !around.some(({ lease }) => lease === begunIn.lease);
     return !isInOtherCall && !this.isDecidedByContext();
   }

@@ -37,7 +37,7 @@ export class Transaction extends Boundary {
   scope = currentScope();
   request = findRequestScope();
   /** If a listener began the transaction, the locked calls of its emitters are around it too. */
-  private emitters = currentEmitters();
+  emitters = currentEmitters();
   /** The library's object for running statements, while the application may use it. */
   client: unknown;
   /**

@@ -29,8 +29,12 @@ export function runAsListener<T>(emitters: readonly Emitter[], dispatch: () => T
 }
 
 /** The first emitters, as far as each awaits its listeners. The running listener is a nested call of all of them. */
-export function awaitingEmitters(): readonly Emitter[] {
-  const emitters = currentEmitters();
+export function awaitingEmitters(emitters = currentEmitters()): readonly Emitter[] {
   const end = emitters.findIndex(({ result }) => !result?.isAwaited);
   return end < 0 ? emitters : emitters.slice(0, end);
+}
+
+/** The locked calls of those emitters, innermost first. */
+export function scopesOfAwaiting(emitters = currentEmitters()): Scope[] {
+  return awaitingEmitters(emitters).flatMap(({ scopes }) => scopes);
 }

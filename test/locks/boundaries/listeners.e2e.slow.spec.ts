@@ -150,6 +150,24 @@ test("a nested listener waits for the commit of its sibling's transaction", asyn
   expect(await finish(emitter)).toBe('+e +a -a commit a +b -b commit b -e');
 });
 
+test.each([
+  ['emitAsync', 'LockLostError'],
+  ['emit', 'commit L'],
+] as const)(
+  "after its emitter's loss, the transaction of a listener of %s ends with %s",
+  async (emit, end) => {
+    const { locks, events, log, pause, transaction, finish } = await start();
+    const listener = () => transaction('L', () => pause(20)).catch((error: Error) => log.push(error.name));
+    const emitter = locks.using('k', () => Promise.all([events[emit]('run', listener), pause(100)]));
+    expect(
+      await finish(
+        emitter,
+        pause(1).then(() => locks.forceRelease('k')),
+      ),
+    ).toBe(end);
+  },
+);
+
 test('work that a nested listener detaches waits like any other caller', async () => {
   const { events, pause, call, finish } = await start();
   const listener = () => (void detached(async () => await call('d')), pause(50));
