@@ -50,7 +50,8 @@ async function confirm(
   input: NodeJS.ReadableStream,
   output: NodeJS.WritableStream,
 ): Promise<boolean> {
-  const lines = createInterface({ input, output });
+  // In raw mode, Ctrl+C would only end the input, and the calling script would continue.
+  const lines = createInterface({ input, output, terminal: false });
   const ended = once(lines, 'close').then(() => undefined);
   const answered = new Promise<string>((resolve) => {
     lines.question(`${question} [y/N] `, resolve);

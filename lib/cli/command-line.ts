@@ -1,6 +1,6 @@
 /** Parses and validates the CLI arguments. */
 import { parseArgs } from 'node:util';
-import { durationMs, unitlessMs } from '../common/input/duration.js';
+import { durationMs } from '../common/input/duration.js';
 import { errorMessage, quote, show } from '../common/errors/errors.js';
 import { hasUrlPassword } from './password-mask.js';
 
@@ -86,7 +86,7 @@ export interface CommandCall {
   /** The port of the web console. */
   readonly port: number;
   readonly write: boolean;
-  /** Describes the flags that have no effect on this call, and the durations that lack a unit. */
+  /** Describes the flags that have no effect on this call. */
   readonly warnings: readonly string[];
 }
 
@@ -140,8 +140,9 @@ export const USAGE = `nestjs-interlock <command> [options]
                           etcd://[user:password@]host:port,host:port[/folder]  etcds:// with TLS
                           mongodb://[user:password@]host:port,host:port/database[?options]
                           mongodb+srv://[user:password@]host/database[?options]
-  --prefix PREFIX       Key prefix of the LockModule; default: interlock
-  --schema SCHEMA       Schema of the tables, as passed to postgres() or mysql(); also for \`sql\`
+  --prefix PREFIX       Prefix of the LockModule, required except for \`sql\`; default: $INTERLOCK_PREFIX
+  --schema SCHEMA       Schema of the tables, as passed to postgres() or mysql(); also for \`sql\`;
+                          required on PostgreSQL
   --name NAME           Prefix of the table names, also for \`sql\`; default: interlock
   --database NAME       Database, as passed to mongodb(); default: the one in the URL
   --collection NAME     Collection, as passed to mongodb(); default: interlock
@@ -160,7 +161,7 @@ export const USAGE = `nestjs-interlock <command> [options]
   -h, --help            Show this help
   -v, --version         Show the package version
 
-  A DURATION has a unit, as in 500ms, 30s or 5m. A number without one means milliseconds.`;
+  A DURATION has a unit, as in 500ms, 30s or 5m. Only 0 needs none.`;
 
 /** These write any name that they are given to the server, from which other commands and the console list it. */
 const STORES_SUBJECT: ReadonlySet<CommandName> = new Set(['lock', 'pause-queue']);
@@ -197,8 +198,6 @@ const OPTIONS = {
 } as const;
 
 type Flag = keyof typeof OPTIONS;
-
-const DURATION_FLAGS = ['interval', 'for', 'wait', 'ttl'] as const;
 
 /** The commands that use each flag. A script may pass those marked `all` to any command. */
 const COMMANDS_BY_FLAG: Readonly<Record<Flag, readonly CommandName[] | 'all'>> = {
@@ -265,7 +264,7 @@ export function parseCommandLine(
     state: values.state,
     // `sql` prints the full migration unless --url is given explicitly
     url: values.url ?? (name === 'sql' ? undefined : environment['INTERLOCK_URL']),
-    prefix: values.prefix,
+    prefix: values.prefix ?? (environment['INTERLOCK_PREFIX'] || undefined),
     storage: {
       ...(values.schema !== undefined && { schema: values.schema }),
       ...(values.name !== undefined && { name: values.name }),
@@ -283,20 +282,8 @@ export function parseCommandLine(
     create: values.create,
     port: portOf(values.port),
     write: values.write,
-    warnings: [
-      ...ignoredFlags.map((flag) => `${name} ignores --${flag} here; see nestjs-interlock --help.`),
-      ...unitWarningsOf(values, ignoredFlags),
-    ],
+    warnings: ignoredFlags.map((flag) => `${name} ignores --${flag} here; see nestjs-interlock --help.`),
   };
-}
-
-/** `flock` and `etcdctl` read a number without a unit as seconds. */
-function unitWarningsOf(values: Parsed['values'], ignoredFlags: readonly Flag[]): string[] {
-  return DURATION_FLAGS.flatMap((flag) => {
-    const ms = unitlessMs(values[flag]);
-    if (!ms || ignoredFlags.includes(flag)) return [];
-    return `--${flag} ${ms} means ${ms} milliseconds; write ${ms}ms for that, or ${ms}s for seconds.`;
-  });
 }
 
 function ignoredFlagsOf(command: CommandName, tokens: Parsed['tokens'], hasChildCommand: boolean): Flag[] {
@@ -375,16 +362,18 @@ function keyPrefixOf(command: CommandName, subject: string | undefined): string 
 }
 
 function duration(option: string, text: string, minMs: number): number {
+  // The module reads a number without a unit as milliseconds, but `flock` and `etcdctl` read it as seconds.
+  const amount = Number(text);
+  if (Number.isFinite(amount) && amount > 0)
+    throw new UsageError(`${option} ${amount} has no unit; write ${amount}s for seconds, or ${amount}ms.`);
   try {
-    return durationMs(option, /^\d+$/.test(text) ? Number(text) : text, { minMs, maxMs: 86_400_000 });
+    return durationMs(option, text, { minMs, maxMs: 86_400_000 });
   } catch (error) {
-    throw new UsageError(errorMessage(error));
+    throw new UsageError(errorMessage(error).replace('a number of milliseconds, or a string', 'a duration'));
   }
 }
 
-/** Ends a negative result. A missing `--prefix` is its most common cause. */
-export function underPrefix({ prefix }: Pick<CommandCall, 'prefix'>): string {
-  return prefix === undefined
-    ? 'under the prefix "interlock" (the default; choose another with --prefix)'
-    : `under the prefix ${quote(prefix)}`;
+/** Ends a negative result. A wrong `--prefix` is its most common cause. */
+export function underPrefix({ prefix = '' }: Pick<CommandCall, 'prefix'>): string {
+  return `under the prefix ${quote(prefix)}`;
 }

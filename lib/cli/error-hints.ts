@@ -47,7 +47,13 @@ const HINTS: ReadonlyMap<string, Hint> = new Map([
   ...BACKEND_HINTS,
   ['BACKEND_NO_QUORUM', allBackendHints],
   ['LOCK_PREFIX_INVALID', flagHint],
+  [
+    'LOCK_PREFIX_MISSING',
+    (message) =>
+      flagHint(message).replace(/Name yours[^.]*/, "Pass the application's, or set INTERLOCK_PREFIX"),
+  ],
   ['SQL_NAME_INVALID', flagHint],
+  ['SQL_SCHEMA_REQUIRED', flagHint],
   ['MONGODB_NAME_INVALID', flagHint],
   ['MONGODB_COLLECTION_MISSING', (message) => `${message} Select another with --database and --collection.`],
 ]);

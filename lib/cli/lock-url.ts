@@ -20,7 +20,11 @@ type BackendFactory = (url: string, storage: StorageOptions, use: BackendUse) =>
 const redis: BackendFactory = async (url) => (await import('../backends/redis/index.js')).redis(url);
 const postgres: BackendFactory = async (url, storage, { create }) =>
   refusingMovedRoutines(
-    (await import('../backends/postgres/index.js')).postgres(url, { ...storage, create }),
+    (await import('../backends/postgres/index.js')).postgres(url, {
+      ...storage,
+      schema: storage.schema,
+      create,
+    }),
   );
 const mysql: BackendFactory = async (url, storage, { create }) =>
   refusingMovedRoutines((await import('../backends/mysql/index.js')).mysql(url, { ...storage, create }));
@@ -130,7 +134,7 @@ export async function migrationOf(database: string, storage: StorageOptions, url
       `SQL is available for ${[...SQL_MODULES.keys()].join(', ')}, not for ${show(database)}.`,
     );
   checkStorage(database, storage);
-  if (url === undefined) return (await modules.backend()).migration(storage);
+  if (url === undefined) return (await modules.backend()).migration({ ...storage, schema: storage.schema });
   if (SQL_MODULES.get(schemeOf(url)) !== modules)
     throw new UsageError(`The --url scheme "${schemeOf(url)}:" does not match ${database}.`);
   return (await modules.diagnostics()).differenceAt(url, storage);

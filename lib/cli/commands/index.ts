@@ -110,8 +110,7 @@ function withFolderCheck(
 }
 
 function settingsOf({ prefix }: CommandCall): LockSettings {
-  const own = { identity: `cli:${process.pid}`, startTimeout: '3s', shutdownTimeout: '1s' } as const;
-  return { ...own, ...(prefix !== undefined && { prefix }) };
+  return { prefix, identity: `cli:${process.pid}`, startTimeout: '3s', shutdownTimeout: '1s' };
 }
 
 /** Imports the job records on demand, because they load Nest. */

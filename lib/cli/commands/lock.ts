@@ -36,6 +36,7 @@ export class LockCommand {
   private readonly interruption = new AbortController();
   private isWaiting = true;
   private isLost = false;
+  private hasReceivedSigint = false;
   /** Whether the command was stopped because renewals failed. It then counts as failed, even if they resume. */
   private wasCutShort = false;
   private lastWarning: string | undefined;
@@ -57,9 +58,10 @@ export class LockCommand {
     // Neither signal handlers nor renewals keep a process alive.
     const keepAlive = setInterval(() => undefined, KEEP_ALIVE_MS);
     let locks: Locks | undefined;
+    let lease: Lease | undefined;
     try {
       locks = await this.open();
-      const lease = await this.acquire(locks);
+      lease = await this.acquire(locks);
       if (!lease) return NOT_ACQUIRED;
       const code = await this.hold(lease);
       await this.release(lease);
@@ -69,7 +71,8 @@ export class LockCommand {
       clearInterval(keepAlive);
       for (const [signal, handler] of handlers) process.off(signal, handler);
       // After Ctrl+C, bash continues its script unless the program has died of SIGINT. Exit code 130 is not enough.
-      if (this.child?.wasInterrupted) process.once('exit', () => process.kill(process.pid, 'SIGINT'));
+      const wasInterrupted = lease ? this.child?.wasInterrupted : this.hasReceivedSigint;
+      if (wasInterrupted) process.once('exit', () => process.kill(process.pid, 'SIGINT'));
     }
   }
 
@@ -77,6 +80,7 @@ export class LockCommand {
     const handlers = new Map<NodeJS.Signals, () => void>();
     for (const signal of STOP_SIGNALS) {
       handlers.set(signal, () => {
+        this.hasReceivedSigint ||= signal === 'SIGINT';
         this.interruption.abort(new Error(`${signal} ended the wait for ${quote(this.key)}.`));
         this.child?.stop(signal);
       });
@@ -92,7 +96,7 @@ export class LockCommand {
   private async open(): Promise<Locks> {
     const { url, storage, create, prefix, ttlMs } = this.call;
     const locks = new Locks(await backendAt(url, storage, { create, locksUserKeys: true }), {
-      ...(prefix !== undefined && { prefix }),
+      prefix,
       ...(ttlMs !== undefined && { ttl: ttlMs }),
     });
     locks.events$.subscribe((event) => this.onEvent(event, locks));
