@@ -8,8 +8,11 @@ import type { LockBackend } from '../spi/lock-backend.js';
 
 /** The options of a lock service. */
 export interface LockModuleOptions extends LockSettings {
-  /** The lock backend. Default: `memory()`, which is local to this process. */
-  readonly backend?: LockBackend;
+  /**
+   * The lock backend. Required if `NODE_ENV` is 'production'; elsewhere the default is `memory()`, which is local to
+   * this process.
+   */
+  readonly backend?: LockBackend | undefined;
   /** Leader election settings. */
   readonly leadership?: LeadershipSettings;
   /** Whether to record the runs of guarded jobs, if the backend supports it. Default true. */

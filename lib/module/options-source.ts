@@ -1,12 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { memory } from '../backends/memory/index.js';
-import { coerceOptions } from '../common/input/option-values.js';
+import { LockConfigurationError } from '../common/errors/errors.js';
+import { coerceOptions, unquote } from '../common/input/option-values.js';
 import { systemClock } from '../common/time/clock.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import { StartupWaits } from '../runtime/startup-waits.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import type { CompanionSettings } from './companion-providers.js';
 import { checkOptions, MAX_VERSION_LENGTH, type LockModuleOptions } from './module-options.js';
 
@@ -63,7 +65,7 @@ export class OptionsSource implements CompanionSettings {
   async createService(name: string | undefined): Promise<LockService> {
     const options = (this.options ??= coerceOptions(await this.callFactory()));
     const settings = checkOptions(options);
-    const service = new LockService(options.backend ?? memory(), settings, name);
+    const service = new LockService(options.backend ?? defaultBackend(), settings, name);
     service[RUNTIME].context.startupWaits?.begin();
     this.runtimes.add(service[RUNTIME]);
     return service;
@@ -75,4 +77,11 @@ export class OptionsSource implements CompanionSettings {
     waits.begin();
     return waits.watch(Promise.resolve(this.create()), () => 'the factory of LockModule.forRootAsync');
   }
+}
+
+function defaultBackend(): LockBackend {
+  if (unquote(process.env['NODE_ENV'] ?? '') !== 'production') return memory();
+  throw new LockConfigurationError(
+    'backend is required when NODE_ENV is production, because without one each instance would grant the same lock. Set one that all instances share, such as redis(url), or memory() if there is only one process.',
+  );
 }

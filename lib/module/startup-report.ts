@@ -11,7 +11,6 @@ import type { LockModuleOptions } from './module-options.js';
 import type { OptionsSource } from './options-source.js';
 import type { LibraryHooks } from '../integrations/library-hooks.js';
 import { announceLibraries } from '../integrations/transactions/tracking-log.js';
-import { isBlank } from '../common/input/option-values.js';
 import { writtenOptionsOf } from '../spi/written-options.js';
 
 /** A large cluster would otherwise fill the line. */
@@ -52,10 +51,6 @@ function checkSettings(context: RuntimeContext, settings: LockModuleOptions): vo
   input.checkDurations('the locks', settings);
   const ofBackend = writtenOptionsOf(settings.backend && providerIdentity(settings.backend));
   input.checkDurations('the backend', ofBackend ?? { lockDelay: context.traits.lockDelayMs });
-  if (prefix === undefined && isBlank(ofBackend?.keyPrefix))
-    context.log.warn(
-      'The keyPrefix of the backend is blank, so other environments on this server may share its locks. Set it, or omit it if that is intended.',
-    );
   input.checkDurations('leadership', leadership);
   for (const [group, election] of Object.entries(leadership.groups ?? {}))
     input.checkDurations(`the leadership of "${group}"`, election);

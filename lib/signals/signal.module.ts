@@ -15,7 +15,7 @@ export interface SignalModuleOptions extends FeatureExtras {}
  * `LockModule`.
  *
  * @example
- * imports: [LockModule.forRoot({ backend: redis(url) }), SignalModule.forRoot()]
+ * imports: [LockModule.forRoot({ backend: redis(url), prefix: 'shop' }), SignalModule.forRoot()]
  */
 @Module({})
 export class SignalModule {

@@ -5,7 +5,6 @@ export interface WrittenOptions {
   readonly lockDelay?: unknown;
   readonly replicaTimeout?: unknown;
   readonly maxTtl?: unknown;
-  readonly keyPrefix?: unknown;
 }
 
 const byBackend = new WeakMap<LockBackend, WrittenOptions>();

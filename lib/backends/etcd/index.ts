@@ -19,7 +19,7 @@ export type { EtcdOptions } from './etcd-settings.js';
  * @throws LockConfigurationError synchronously, if the address or an option is invalid
  *
  * @example
- * LockModule.forRoot({ backend: etcd('http://etcd1:2379,http://etcd2:2379,http://etcd3:2379') })
+ * LockModule.forRoot({ backend: etcd('http://etcd1:2379,http://etcd2:2379,http://etcd3:2379'), prefix: 'shop' })
  */
 export function etcd(address: string | URL | readonly (string | URL)[], options?: EtcdOptions): LockBackend;
 export function etcd(

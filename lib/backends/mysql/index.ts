@@ -50,7 +50,7 @@ import { coerceOptions } from '../../common/input/option-values.js';
  *   names another host, port or database than the URL
  *
  * @example
- * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }) })
+ * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }), prefix: 'shop' })
  */
 export function mysql(url: string | URL, options?: WithStringPort<MysqlOptions>): LockBackend;
 /**

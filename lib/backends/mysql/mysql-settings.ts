@@ -6,7 +6,7 @@ import { mysqlNames, type MysqlNames } from './mysql-names.js';
 /** Lock settings for MySQL and MariaDB. */
 export interface MysqlLockSettings extends SqlLockSettings {
   /** Database of the lock tables; created if it is missing. Default: the database of the connection. */
-  readonly schema?: string;
+  readonly schema?: string | undefined;
 }
 
 export interface ResolvedMysqlSettings {

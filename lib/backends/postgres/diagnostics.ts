@@ -95,9 +95,9 @@ function withDatabase<T>(
   work: (client: PostgresClient, names: PostgresNames) => Promise<T>,
 ): Promise<T> {
   const config = postgresConfig(url, given);
-  const requested = postgresNames(given.schema, given.name);
+  const names = postgresNames(given.schema, given.name);
   return config.diagnostics.connect({ report: () => undefined }, async () => {
-    const { options, names } = await locateLocks(config, requested, systemClock, () => undefined);
+    const options = await locateLocks(config, names, systemClock);
     return withClient(options, systemClock, (client) => work(client, names)).catch((error: unknown) => {
       throw cannotStart(`PostgreSQL at ${addressOf(options)}`, error, refusalOf(error), 'postgres');
     });

@@ -6,8 +6,8 @@ import { coerceOptions } from '../../common/input/option-values.js';
 
 /** Location of the lease's lock. */
 export interface PostgresGuardSettings extends GuardSettings {
-  /** As given to `postgres()`. Default 'public'. */
-  readonly schema?: string;
+  /** As given to `postgres()`. */
+  readonly schema: string | undefined;
 }
 
 /**
@@ -21,13 +21,14 @@ export interface PostgresGuardSettings extends GuardSettings {
  * The string contains no placeholders, `?` or `:`, so any query builder accepts it unchanged.
  *
  * @param lease a lease on one key, or its key and fencing token
- * @throws LockKeyError, LockConfigurationError if the key or a name is invalid
+ * @throws LockKeyError, LockConfigurationError if the schema is missing, or the key or a name is invalid
  *
  * @example
- * await client.query(`UPDATE orders SET state = 'paid' WHERE id = $1 AND ${fenceGuard(lease)}`, [id]);
+ * const guard = fenceGuard(lease, { schema: 'locks' });
+ * await client.query(`UPDATE orders SET state = 'paid' WHERE id = $1 AND ${guard}`, [id]);
  */
-export function fenceGuard(lease: GuardedLease, settings: PostgresGuardSettings = {}): string {
-  settings = coerceOptions(settings);
+export function fenceGuard(lease: GuardedLease, settings: PostgresGuardSettings): string {
+  settings = coerceOptions({ ...settings });
   const names = postgresNames(settings.schema, settings.name);
   const { lock, holder } = names;
   const key = serverKeyOf(lease, settings);

@@ -36,31 +36,30 @@ import { coerceOptions } from '../../common/input/option-values.js';
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
- * @param url connection URL; without arguments, pg reads `PGHOST` and related variables
+ * @param url connection URL
  * @param options client options, whose credentials override the URL's, and the lock settings `schema`, `name`, `create`, `lockDelay`
- * @throws LockConfigurationError synchronously, if a lock setting is invalid, the URL is undefined or empty, or an option
- *   names another host, port or database than the URL
+ * @throws LockConfigurationError synchronously, if `schema` is missing, a lock setting is invalid, the URL is undefined
+ *   or empty, or an option names another host, port or database than the URL
  *
  * @example
- * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }) })
+ * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }), prefix: 'shop' })
  */
-export function postgres(url: string | URL, options?: WithStringPort<PostgresOptions>): LockBackend;
+export function postgres(url: string | URL, options: WithStringPort<PostgresOptions>): LockBackend;
 /**
  * Creates a backend for PostgreSQL on the application's own pool.
  *
  * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
  *   opens up to two extra connections with the same options
  */
-export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
-/** Creates a backend for PostgreSQL from a URL or connection options, whichever the configuration has. */
-export function postgres(urlOrOptions: string | URL | WithStringPort<PostgresOptions>): LockBackend;
+export function postgres(pool: PostgresPool, settings: PostgresLockSettings): LockBackend;
 // The compiler reports the error of the last overload, so the options must come after the client.
 /**
  * Creates a backend for PostgreSQL from connection options.
  *
- * @param options lock settings and any pg connection options
+ * @param options lock settings and any pg connection options; without an address, pg reads `PGHOST` and related
+ *   variables
  */
-export function postgres(options?: WithStringPort<PostgresOptions>): LockBackend;
+export function postgres(options: WithStringPort<PostgresOptions>): LockBackend;
 export function postgres(...given: unknown[]): LockBackend {
   refuseFunction('postgres', 'pg', given[0]);
   checkTarget('postgres', 'postgres://app@localhost/shop', given);
@@ -97,10 +96,10 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
  * Returns idempotent SQL that creates the schema, tables and functions of all features. Processes may run it
  * concurrently, each in one transaction or as one query.
  *
- * @param settings `schema` (default 'public') and `name` (default 'interlock')
- * @throws LockConfigurationError if a name is invalid
+ * @param settings `schema`, and `name` (default 'interlock')
+ * @throws LockConfigurationError if `schema` is missing, or a name is invalid
  */
-export function migration(settings: Pick<PostgresLockSettings, 'schema' | 'name'> = {}): string {
-  settings = coerceOptions(settings);
-  return `${differenceOf(postgresNames(settings.schema, settings.name), () => false, true)}\n`;
+export function migration(settings: Pick<PostgresLockSettings, 'schema' | 'name'>): string {
+  const { schema, name } = coerceOptions({ ...settings });
+  return `${differenceOf(postgresNames(schema, name), () => false, true)}\n`;
 }

@@ -1,11 +1,10 @@
-/** Settles the database and schema of the lock tables, where the arguments of `postgres()` have a second reading. */
+/** Settles the database of the lock tables, where the arguments of `postgres()` have a second reading. */
 import { createHash } from 'node:crypto';
 import { show } from '../../common/errors/errors.js';
 import type { Clock } from '../../common/time/clock.js';
 import { within } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
-import { parametersOf } from '../shared/connection/connection-string.js';
 import { differingPart } from '../shared/connection/place.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
@@ -13,11 +12,11 @@ import { mergeOptions, type PostgresConfig } from './connection-config.js';
 import { addressOf, RESPONSE_TIMEOUT_MS, withClient } from './connections.js';
 import { noQueryTimeout, resolveParameters } from './driver-internals.js';
 import { refusalOf } from './postgres-error.js';
-import { postgresNames, type PostgresNames } from './postgres-names.js';
+import type { PostgresNames } from './postgres-names.js';
 
 interface Probe {
   /** Set if the database rejected the login or does not exist. */
-  readonly refusal?: BackendError;
+  readonly isRejected?: boolean;
   /** Whether a lock table exists that this user may write to. */
   readonly hasTables?: boolean;
   readonly mayCreate?: boolean;
@@ -38,7 +37,7 @@ const POOLER_REJECTIONS =
   /requires a password|authentication failed|no such (?:database|user)|(?:database|role) ".*" does not exist|permission denied for database|bouncer config error/;
 
 /**
- * Returns the options for pg, and the names of the lock objects. Connects only if there is a second reading.
+ * Returns the options for pg. Connects only if there is a second reading.
  *
  * @throws BackendError if that reading has other lock tables, or cannot be inspected
  */
@@ -46,24 +45,10 @@ export async function locateLocks(
   config: PostgresConfig,
   names: PostgresNames,
   clock: Clock,
-  warn: (message: string) => void,
-): Promise<{ readonly options: DriverOptions; readonly names: PostgresNames }> {
+): Promise<DriverOptions> {
   const options = await mergeOptions(config.url, withoutLockSettings(config.options));
-  const look = (at: DriverOptions, schema = names.schema): Promise<Probe> =>
-    probe(at, schema, names.name, clock);
-  await assertOneDatabase(config, options, look);
-  const schema = parametersOf(config.url).get('schema') ?? parametersOf(config.url).get('currentSchema');
-  if (!schema || schema === 'public' || config.options['schema'] !== undefined) return { options, names };
-  const usual = await look(options);
-  if (usual.refusal) throw usual.refusal;
-  // `fenceGuard()` and `migration()` cannot see the URL, and default to "public". That schema is therefore kept if it
-  // has the tables, or if they can be created there and the URL's schema has none.
-  const keepsDefault = usual.hasTables || (usual.mayCreate && !(await look(options, schema)).hasTables);
-  if (!keepsDefault) return { options, names: postgresNames(schema, names.name) };
-  warn(
-    `The URL names the schema ${show(schema)}, but the lock tables are in "public". Set the schema option to "public" to confirm that; to use another schema, stop all instances before you set it.`,
-  );
-  return { options, names };
+  await assertOneDatabase(config, options, (at) => probe(at, names, clock));
+  return options;
 }
 
 /**
@@ -83,7 +68,7 @@ async function assertOneDatabase(
   const part = differingPart(ours, theirs) ?? (ours['user'] !== theirs['user'] && 'user');
   if (!part) return;
   const own = await look(options);
-  if (part === 'user' && (own.refusal || own.hasTables || own.mayCreate)) return;
+  if (part === 'user' && (own.isRejected || own.hasTables || own.mayCreate)) return;
   // If 0.13 has preferred our database to that one, the comment of the lock table says so.
   const place = `${show(theirs['database'])} at ${String(theirs['host'])}:${String(theirs['port'])}`;
   const hash = createHash('sha256').update(place).digest('hex').slice(0, 16);
@@ -101,7 +86,7 @@ async function assertOneDatabase(
 }
 
 /** @throws BackendError for a failure that may be temporary, and so says nothing about the tables */
-async function probe(options: DriverOptions, schema: string, name: string, clock: Clock): Promise<Probe> {
+async function probe(options: DriverOptions, { schema, name }: PostgresNames, clock: Clock): Promise<Probe> {
   try {
     const query = { text: PROBE, values: [schema, `${name}_lock`], rowMode: 'array' as const };
     const { rows } = await withClient(options, clock, (client) =>
@@ -112,7 +97,7 @@ async function probe(options: DriverOptions, schema: string, name: string, clock
     const reason = refusalOf(error);
     const refusal = cannotStart(`PostgreSQL at ${addressOf(options)}`, error, reason, 'postgres');
     const isRejected = reason === 'password' || reason === 'database' || reason === 'permission';
-    if (isRejected || POOLER_REJECTIONS.test(refusal.message)) return { refusal };
+    if (isRejected || POOLER_REJECTIONS.test(refusal.message)) return { isRejected: true };
     throw refusal;
   }
 }

@@ -7,8 +7,11 @@ import { postgresNames, type PostgresNames } from './postgres-names.js';
 
 /** Lock settings for PostgreSQL. */
 export interface PostgresLockSettings extends SqlLockSettings {
-  /** Schema of the lock tables, which `create` also creates. Default 'public'. */
-  readonly schema?: string;
+  /**
+   * Schema of the lock tables, which `create` also creates. Choose one that your ORM does not manage, such as 'locks'.
+   * Required: `undefined` compiles, so that the value can come from the environment, but throws.
+   */
+  readonly schema: string | undefined;
   /**
    * Direct URL for the LISTEN connection, bypassing a pooler. Default: the same as other connections. LISTEN
    * does not work through a transaction pooler, so waiters then poll.
@@ -24,7 +27,7 @@ export interface ResolvedPostgresSettings {
 }
 
 /** @throws LockConfigurationError if a setting is invalid */
-export function lockSettingsOf(options: PostgresLockSettings = {}): ResolvedPostgresSettings {
+export function lockSettingsOf(options: Partial<PostgresLockSettings> = {}): ResolvedPostgresSettings {
   const given = coerceOptions(options);
   return {
     names: postgresNames(given.schema, given.name),
@@ -34,7 +37,7 @@ export function lockSettingsOf(options: PostgresLockSettings = {}): ResolvedPost
   };
 }
 
-function addressOf({ listen }: PostgresLockSettings): string | undefined {
+function addressOf({ listen }: Partial<PostgresLockSettings>): string | undefined {
   if (isUrlObject(listen)) return listen.href;
   if (listen === undefined || (typeof listen === 'string' && listen.trim() !== '')) return listen;
   throw new LockConfigurationError(

@@ -16,7 +16,6 @@ import { assertSupportedVersion, isSuppliedClient, type SuppliedClient } from '.
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
 import { lockSettingsOf, withoutLockSettings, type RedisLockSettings } from './redis-settings.js';
 import { withWrittenOptions } from '../../spi/written-options.js';
-import { parametersOf } from '../shared/connection/connection-string.js';
 
 export type {
   RedisAddress,
@@ -39,7 +38,7 @@ export { redlock } from '../redlock/redlock.js';
  *   undefined, empty or would be partly ignored, or an option names another host, port, database or key prefix
  *
  * @example
- * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
+ * LockModule.forRoot({ backend: redis('redis://localhost:6379'), prefix: 'shop' })
  */
 export function redis(url: string | URL, options?: WithStringPort<RedisOptions>): LockBackend;
 /**
@@ -81,6 +80,5 @@ export function redis(...given: unknown[]): LockBackend {
     lockSettingsOf(config.options),
   );
   const { lockDelay, replicaTimeout } = config.options;
-  const keyPrefix = parametersOf(config.url).get('keyPrefix') ?? config.options['keyPrefix'];
-  return withWrittenOptions(backend, { lockDelay, replicaTimeout, keyPrefix });
+  return withWrittenOptions(backend, { lockDelay, replicaTimeout });
 }

@@ -11,7 +11,7 @@ import { withWrittenOptions } from '../../spi/written-options.js';
  * @throws LockConfigurationError synchronously, if there are fewer than three nodes or an option is invalid
  *
  * @example
- * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })
+ * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }), prefix: 'shop' })
  */
 export function redlock(options: RedlockOptions): LockBackend {
   const settings = resolveRedlock(options);

@@ -18,7 +18,7 @@ export type { ZookeeperOptions } from './zookeeper-settings.js';
  * @throws LockConfigurationError synchronously, if the address or an option is invalid
  *
  * @example
- * LockModule.forRoot({ backend: zookeeper('zk1:2181,zk2:2181,zk3:2181/app') })
+ * LockModule.forRoot({ backend: zookeeper('zk1:2181,zk2:2181,zk3:2181/app'), prefix: 'shop' })
  */
 export function zookeeper(address: string | URL, options?: ZookeeperOptions): LockBackend;
 export function zookeeper(...given: [address?: string | URL, options?: ZookeeperOptions]): LockBackend {

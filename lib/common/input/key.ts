@@ -15,10 +15,8 @@ const READABLE_LENGTH = 40;
 /** No colon in a prefix, else ('a', 'b:c') and ('a:b', 'c') would be one key. */
 export function checkPrefix(prefix: unknown): string {
   if (typeof prefix === 'string' && PREFIX.test(prefix)) return prefix;
-  const advice =
-    prefix === '' ? ' A blank prefix does not select the default, which other environments may share.' : '';
   throw new LockConfigurationError(
-    `prefix is ${show(prefix)}; use 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).${advice}`,
+    `prefix is ${show(prefix)}; use 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).`,
     { code: 'LOCK_PREFIX_INVALID' },
   );
 }

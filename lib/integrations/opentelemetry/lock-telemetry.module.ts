@@ -10,7 +10,7 @@ const OPTIONS = Symbol('options of LockTelemetryModule');
  * Records OpenTelemetry metrics and spans for all lock services of an application.
  *
  * >```ts
- * >@Module({ imports: [LockModule.forRoot({ backend }), LockTelemetryModule.forRoot()] })
+ * >@Module({ imports: [LockModule.forRoot({ backend, prefix }), LockTelemetryModule.forRoot()] })
  * >class AppModule {}
  * >```
  */

@@ -15,8 +15,8 @@ export interface GuardedLease {
 
 /** Location of the lease's lock. If a value is wrong, the condition is never true. */
 export interface GuardSettings {
-  /** The module's prefix. Default: taken from the lease, otherwise 'interlock'. */
-  readonly prefix?: string;
+  /** The module's prefix. Required if the lease has no `serverKey`. */
+  readonly prefix?: string | undefined;
   /** As given to the backend. Default 'interlock'. */
   readonly name?: string;
 }
@@ -30,8 +30,11 @@ export function serverKeyOf({ key, serverKey, hasTurns }: GuardedLease, { prefix
     throw new LockConfigurationError(
       `The lock ${quote(key)} uses \`localHandoff\`, so the database may not know the holder's fencing token. Acquire it with \`localHandoff: 0\` to guard a statement.`,
     );
-  if (prefix !== undefined || serverKey === undefined)
-    return canonicalKey(checkPrefix(prefix ?? 'interlock'), key);
+  if (prefix !== undefined) return canonicalKey(checkPrefix(prefix), key);
+  if (serverKey === undefined)
+    throw new LockConfigurationError(
+      `fenceGuard() cannot locate the lock ${quote(key)} by its key alone. Pass the lease itself, or the module's prefix in the settings.`,
+    );
   if (SERVER_KEY.test(serverKey)) return serverKey;
   throw new LockKeyError(`serverKey is ${show(serverKey)}; pass lease.serverKey, or omit it.`);
 }

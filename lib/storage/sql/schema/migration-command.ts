@@ -7,9 +7,8 @@ const QUALIFIED_NAME = /(?:^["`](?<schema>[\w-]+)["`]\.)?["`](?<name>\w+)_lock["
 /** Returns the command in backticks, with the flags that the link's schema and table prefix need. */
 export function migrationCommand({ kind, nameOf }: Pick<SqlLink, 'kind' | 'nameOf'>): string {
   const { schema, name } = QUALIFIED_NAME.exec(nameOf('lock'))?.groups ?? {};
-  const isDefaultSchema = schema === undefined || (kind === 'postgres' && schema === 'public');
   const flags = [
-    ...(isDefaultSchema ? [] : [`--schema ${schema}`]),
+    ...(schema === undefined ? [] : [`--schema ${schema}`]),
     ...(name === undefined || name === 'interlock' ? [] : [`--name ${name}`]),
   ];
   return `\`${['npx nestjs-interlock sql', kind, ...flags].join(' ')}\``;
