@@ -14,7 +14,7 @@ it.each(SINGLE_SERVERS)(
   '$title is up if it has responded while the event loop was blocked',
   async (server) => {
     await server.open();
-    const locks = new Locks(server.backend());
+    const locks = new Locks(server.backend(), { prefix: 'interlock' });
     try {
       await locks.start();
       await locks.health({ timeout: '1m' });

@@ -41,7 +41,13 @@ describe.each(NAMES)('on %s', (name) => {
     const backend =
       name === 'mongodb' ? mongodb(server.url, { requestTimeout: '30s' }) : BACKENDS[name](server.url);
     const imports = [
-      LockModule.forRoot({ backend, callTimeout: '20s', wait: '1m', startTimeout: '1m' }),
+      LockModule.forRoot({
+        backend,
+        prefix: 'interlock',
+        callTimeout: '20s',
+        wait: '1m',
+        startTimeout: '1m',
+      }),
       ...(name === 'redlock' ? [] : [LatchModule.forRoot()]),
       ...(hasQueues ? [QueueModule.forRoot(), SignalModule.forRoot()] : []),
     ];

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { createClient } from 'redis';
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { postgres } from '../../lib/backends/postgres/index.js';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import type { LockOptions } from '../../lib/core/input/options.js';
 import { Locks } from '../../lib/core/locks.js';
@@ -52,7 +52,7 @@ const SERVERS: readonly Server[] = [
     name: sql.name,
     sql,
     open: () => sql.open(),
-    create: sql.kind === 'mysql' ? mysql : postgres,
+    create: sql.kind === 'mysql' ? mysql : publicPostgres,
   })),
 ];
 

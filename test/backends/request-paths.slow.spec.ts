@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { postgres } from '../../lib/backends/postgres/index.js';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import {
   isGrant,
@@ -29,7 +29,7 @@ const SERVERS = [
   ...SQL_DATABASES.map((sql) => ({
     name: sql.name,
     open: () => sql.open(),
-    create: sql.kind === 'mysql' ? mysql : postgres,
+    create: sql.kind === 'mysql' ? mysql : publicPostgres,
     batches: SQL_BATCHES,
   })),
 ];

@@ -115,14 +115,7 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ['decorator', ['using', '@Locked']],
     ...['free', 'busy', 'unlocked'].map((route) => [
       `route-${route}`,
-      [
-        'interlock',
-        'interlock, strict',
-        'interlock, strict, LockService',
-        'murlock',
-        'nest-redlock',
-        'no lock',
-      ],
+      ['interlock', 'interlock, LockService', 'murlock', 'nest-redlock', 'no lock'],
     ]),
     ['telemetry', ['nobody', 'events$', 'metrics and spans']],
     ['start', everybody],

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { runCli } from './run-cli.js';
+import { runCli, runCliIn } from './run-cli.js';
 
 let server: RedisServer;
 beforeAll(async () => {
@@ -53,19 +53,50 @@ describe('a duration without a unit', () => {
     ['lock k --for 60', '--for 60'],
     ['lock k --for 60.0', '--for 60'],
     ['watch --interval 60 --for 0', '--interval 60'],
-  ])('causes a warning for "%s", and the command still runs', async (args, flag) => {
+    ['lock k --wait 1.5 -- true', '--wait 1.5'],
+    ['console --port 0 --for 60', '--for 60'],
+  ])('is refused in "%s"', async (args, flag) => {
     const { code, notes } = await run(args);
-    expect(notes.match(/(?<=^Warning: ).*(?= means \d+ milliseconds)/gm)).toEqual([flag]);
-    expect(code).toBe(0);
+    expect([code, notes.split(';')[0]]).toEqual([2, `${flag} has no unit`]);
+  });
+
+  it('is not suggested for an invalid duration', async () => {
+    expect((await run('lock k --wait soon')).notes).toMatch(
+      /^--wait is "soon"; use a duration such as '30s'/,
+    );
   });
 
   it.each([
     'lock k --wait 0 --for 0',
     'lock k --ttl 30s --wait 600ms --for 60ms',
-    'lock k --for 60 -- true',
     'console --port 0 --for 1ms',
-  ])('is not reported for "%s"', async (args) => {
-    expect(await run(args)).toMatchObject({ code: 0, notes: expect.not.stringContaining('milliseconds') });
+  ])('is not found in "%s"', async (args) => {
+    expect(await run(args)).toMatchObject({ code: 0 });
+  });
+});
+
+describe('the prefix', () => {
+  it.each(['ls', 'lock k -- true', 'jobs', 'queues', 'doctor', 'console --port 0 --for 0'])(
+    'is required by "%s"',
+    async (args) => {
+      for (const INTERLOCK_PREFIX of [undefined, '']) {
+        const { code, notes } = await runCliIn({ INTERLOCK_PREFIX }, [
+          '--url',
+          server.url,
+          ...args.split(' '),
+        ]);
+        expect(notes).toMatch(/^--prefix is required with redis, .* INTERLOCK_PREFIX\. .* 'interlock' keeps/);
+        expect(code).toBe(2);
+      }
+    },
+  );
+
+  it.each([
+    [[], 'shop'],
+    [['--prefix', 'till'], 'till'],
+  ])('comes from INTERLOCK_PREFIX unless the flag is given: %j', async (flags, prefix) => {
+    const args = ['lock', 'k', '--url', server.url, '--for', '0', ...flags];
+    expect((await runCliIn({ INTERLOCK_PREFIX: 'shop' }, args)).notes).toContain(`prefix "${prefix}"`);
   });
 });
 

@@ -13,6 +13,7 @@ import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { mongodb } from '../../lib/backends/mongodb/index.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { runCommandLine } from '../../lib/cli/run.js';
 import type { Duration } from '../../lib/common/input/duration.js';
@@ -47,6 +48,11 @@ interface Settings {
   readonly environment?: Record<string, string>;
 }
 
+/** Adds the flag that only PostgreSQL requires, so that one test serves every backend. */
+function withSchema(args: readonly string[]): readonly string[] {
+  return args.some((arg) => arg.startsWith('postgres://')) ? ['--schema', 'public', ...args] : args;
+}
+
 /** Runs the CLI in a child process, for long-running commands. */
 class Running {
   heard = '';
@@ -54,8 +60,11 @@ class Running {
   private readonly child: ChildProcessWithoutNullStreams;
 
   constructor(args: readonly string[], { input, environment }: Settings = {}) {
-    const command = [library.pathOf('lib/cli/main'), ...args];
-    const child = spawn(process.execPath, command, { cwd: root, env: { ...process.env, ...environment } });
+    const command = [library.pathOf('lib/cli/main'), ...withSchema(args)];
+    const child = spawn(process.execPath, command, {
+      cwd: root,
+      env: { ...process.env, INTERLOCK_PREFIX: 'interlock', ...environment },
+    });
     this.child = child;
     child.stdin.on('error', () => undefined);
     child.stdin.end(input);
@@ -87,7 +96,12 @@ async function runHere(
   { input = '', environment = {} }: Settings = {},
 ): Promise<Run> {
   const [output, notes] = [new PassThrough(), new PassThrough()];
-  const code = await runCommandLine(args, { input: Readable.from([input]), output, notes, environment });
+  const code = await runCommandLine(withSchema(args), {
+    input: Readable.from([input]),
+    output,
+    notes,
+    environment: { INTERLOCK_PREFIX: 'interlock', ...environment },
+  });
   output.end();
   notes.end();
   return inTime({ code, output: await text(output), notes: await text(notes) });
@@ -152,7 +166,11 @@ const worlds: [string, () => Promise<World>][] = [
     'postgres',
     async () => {
       const server = await PostgresServer.start();
-      return { url: server.url, backend: () => postgres(server.url), stop: () => server.stop() };
+      return {
+        url: server.url,
+        backend: () => postgres(server.url, { schema: 'public' }),
+        stop: () => server.stop(),
+      };
     },
   ],
   [
@@ -380,12 +398,12 @@ it('the command line lists, inspects and releases Redlock locks', async () => {
 });
 
 describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) => LockBackend]>([
-  ['postgres', postgres],
+  ['postgres', publicPostgres],
   ['mysql', mysql],
 ])('the command line on %s with custom table names', (database, backendAt) => {
   it('finds the locks and creates no tables', async () => {
     const { url } = await worldOf(database);
-    const holder = new Locks(backendAt(url, { name: 'till' }), { identity: 'web-1' });
+    const holder = new Locks(backendAt(url, { name: 'till' }), { prefix: 'interlock', identity: 'web-1' });
     await holder.acquire('seat:12');
     const found = await runHere(['ls', '--url', url, '--name', 'till']);
     expect(found).toMatchObject({ code: 0, output: expect.stringMatching(/^seat:12 +exclusive +web-1/m) });
@@ -402,7 +420,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
       (await runHere(['sql', database, '--url', url, '--name', 'late'])).output.trim();
     expect(await missing()).toContain('CREATE TABLE IF NOT EXISTS');
     const backend = backendAt(url, { name: 'late' });
-    const locks = new Locks(backend);
+    const locks = new Locks(backend, { prefix: 'interlock' });
     await locks.start();
     // feature tables are created on first use
     const rest = await missing();
@@ -423,7 +441,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
 describe('doctor on PostgreSQL', () => {
   it('reports a session with an old snapshot, its age and the remedy', async () => {
     await using server = await PostgresServer.start('max_prepared_transactions=2');
-    const locks = new Locks(postgres(server.url));
+    const locks = new Locks(postgres(server.url, { schema: 'public' }), { prefix: 'interlock' });
     await locks.start();
     await locks.stop();
     const warnings = async (): Promise<readonly string[]> => {
@@ -555,7 +573,7 @@ describe('the command line', () => {
   it('escapes control characters in keys, and widens only the row of a long key', async () => {
     await using server = await RedisServer.start();
     const call = (...args: string[]): Promise<Run> => runHere([...args, '--url', server.url]);
-    const holder = new Locks(redis(server.url), { identity: 'web-1' });
+    const holder = new Locks(redis(server.url), { prefix: 'interlock', identity: 'web-1' });
     const long = `order:${'x'.repeat(150)}`;
     for (const key of ['seat:12', long]) await holder.acquire(key);
     // written by another program
@@ -622,7 +640,12 @@ describe('the command line', () => {
     const slow = await holder.acquire('k');
     const [input, output, notes] = [new PassThrough(), new PassThrough(), new PassThrough()];
     const args = ['release', 'k', '--url', url, '--prefix', 'slow'];
-    const code = runCommandLine(args, { input, output, notes, environment: {} });
+    const code = runCommandLine(args, {
+      input,
+      output,
+      notes,
+      environment: { INTERLOCK_PREFIX: 'interlock' },
+    });
     await once(notes, 'data');
     await slow.release();
     const healthy = await holder.acquire('k');
@@ -633,13 +656,13 @@ describe('the command line', () => {
 
   it('matches the output in the docs', async () => {
     const { url, backend } = await worldOf('redis');
-    const holder = new Locks(backend(), { identity: 'web-1' });
-    const waiter = new Locks(backend(), { identity: 'web-2' });
+    const holder = new Locks(backend(), { prefix: 'interlock', identity: 'web-1' });
+    const waiter = new Locks(backend(), { prefix: 'interlock', identity: 'web-2' });
     await holder.acquire('seat:12');
     await holder.acquire('report:today', { permits: 3, take: 2 });
     const waits = waiter.acquire('seat:12', { wait: '1m' }).catch(() => undefined);
     await until(async () => (await holder.inspect('seat:12'))?.waiting === 1, 'web-2 waits');
-    const operator = new Locks(backend());
+    const operator = new Locks(backend(), { prefix: 'interlock' });
     const isReported = async (): Promise<boolean> =>
       (await operator.inspect('report:today'))?.holders[0]?.details !== undefined &&
       (await operator.inspect('seat:12'))?.waitingCallers === 1;
@@ -663,7 +686,7 @@ describe('the command line', () => {
     const seen: string[] = [];
     for (const name of others) {
       const { url, backend } = await worldOf(name);
-      const application = new Locks(backend());
+      const application = new Locks(backend(), { prefix: 'interlock' });
       await application.start(); // creates the tables
       await application.stop();
       const { output, notes } = await runHere(['doctor', '--url', url]);

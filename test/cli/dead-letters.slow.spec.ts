@@ -14,7 +14,7 @@ let queues: QueueService;
 
 beforeAll(async () => {
   server = await RedisServer.start();
-  locks = new LockService(redis(server.url));
+  locks = new LockService(redis(server.url), { prefix: 'interlock' });
   queues = new QueueService(locks, { maxDeliveries: 1 });
 });
 
@@ -27,7 +27,7 @@ afterAll(async () => {
 async function run(line: string, answer = '') {
   const [output, notes] = [new PassThrough(), new PassThrough()];
   const texts = [text(output), text(notes)] as const;
-  const environment = { INTERLOCK_URL: server.url };
+  const environment = { INTERLOCK_URL: server.url, INTERLOCK_PREFIX: 'interlock' };
   const code = await runCommandLine(line.split(' '), {
     input: Readable.from([answer]),
     output,
@@ -48,8 +48,7 @@ async function deadLetter(queue: string, data: unknown = {}): Promise<string> {
 it('lists dead letters in pages, with their errors and without control characters', async () => {
   expect(await run('dead mail')).toMatchObject({
     code: 0,
-    output:
-      'No dead letters found in "mail" under the prefix "interlock" (the default; choose another with --prefix).\n',
+    output: 'No dead letters found in "mail" under the prefix "interlock".\n',
   });
   for (let nth = 0; nth <= 100; nth++) await deadLetter('mail', nth);
   const { output, notes } = await run('dead mail');

@@ -19,7 +19,12 @@ it('the command line runs ls, inspect, doctor and release on etcd', async () => 
   const call = async (...args: string[]): Promise<{ code: number; said: string }> => {
     const output = new PassThrough();
     const all = [...args, '--url', `etcd://${server.address}/shops`, '--prefix', 'shop'];
-    const terminal = { input: Readable.from(['']), output, notes: output, environment: {} };
+    const terminal = {
+      input: Readable.from(['']),
+      output,
+      notes: output,
+      environment: { INTERLOCK_PREFIX: 'interlock' },
+    };
     const code = await runCommandLine(all, terminal);
     output.end();
     return inTime({ code, said: await text(output) });

@@ -29,7 +29,7 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
   /** Simulates the records of an instance. */
   beforeAll(async () => {
     server = await Server.start();
-    locks = new LockService(backend(server.url), { callTimeout: '10s' });
+    locks = new LockService(backend(server.url), { prefix: 'interlock', callTimeout: '10s' });
     logs = new JobLogClient(runtimeOf(locks).context.server);
     const replica = 'web-1~0123456789';
     const order = { id: `${JOB}@2099-06-01T03:00:00Z`, tickMs: TICK_MS, cause: 'cron', attempt: 1 } as const;
@@ -50,7 +50,7 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
 
   async function run(...args: string[]): Promise<{ code: number; output: string; notes: string }> {
     const [output, notes] = [new PassThrough(), new PassThrough()];
-    const environment = { INTERLOCK_URL: server.url };
+    const environment = { INTERLOCK_URL: server.url, INTERLOCK_PREFIX: 'interlock' };
     const texts = Promise.all([text(output), text(notes)]);
     const code = await runCommandLine(args, { input: Readable.from([]), output, notes, environment });
     output.end();
@@ -180,7 +180,7 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('trigger', 'Reports.daily')).toMatchObject({
       code: 1,
       notes:
-        'No instance has registered the job "Reports.daily" under the prefix "interlock" (the default; choose another with --prefix); use a name from `jobs`. If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.\n',
+        'No instance has registered the job "Reports.daily" under the prefix "interlock"; use a name from `jobs`. If the lock server has lost data, a running instance registers its jobs again, at the latest at their next tick.\n',
     });
     expect(await run('cancel', 'nightly')).toMatchObject({
       code: 2,

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { etcd } from '../../lib/backends/etcd/index.js';
 import { mongodb } from '../../lib/backends/mongodb/index.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { postgres } from '../../lib/backends/postgres/index.js';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { zookeeper } from '../../lib/backends/zookeeper/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
@@ -25,7 +25,7 @@ interface ServerWithStorage {
 }
 
 const SERVERS: readonly ServerWithStorage[] = [
-  { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: postgres },
+  { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: publicPostgres },
   ...variants<ServerWithStorage>([
     { name: 'ZooKeeper', start: () => ZookeeperServer.start(), backend: zookeeper, scheme: 'zookeeper://' },
     { name: 'MariaDB', start: () => MariadbServer.start(), backend: mysql },
@@ -34,10 +34,19 @@ const SERVERS: readonly ServerWithStorage[] = [
 ];
 
 const lock = (url: string, ...flags: string[]): ReturnType<typeof runCli> =>
-  runCli('lock', 'Seat 12', '--url', url, ...flags, '--', 'true');
+  runCli(
+    'lock',
+    'Seat 12',
+    '--url',
+    url,
+    ...(url.startsWith('postgres') ? ['--schema', 'public'] : []),
+    ...flags,
+    '--',
+    'true',
+  );
 
 async function expectSameLock(backend: LockBackend, url: string, ...flags: string[]): Promise<void> {
-  const application = new Locks(backend, { identity: 'web-1', callTimeout: '10s' });
+  const application = new Locks(backend, { prefix: 'interlock', identity: 'web-1', callTimeout: '10s' });
   try {
     const lease = await application.acquire('Seat 12');
     const { code, notes } = await lock(url, ...flags, '--wait', '1s');

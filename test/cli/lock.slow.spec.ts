@@ -215,6 +215,19 @@ describe('a signal to lock', () => {
     expect([cli.child.signalCode, await isHeld()]).toEqual(['SIGINT', false]);
   });
 
+  it.each([[[]], [['--', 'echo', 'ran']]])('ends it with SIGINT while it waits: %j', async (command) => {
+    await locks.acquire(key);
+    await using cli = start(...command);
+    await cli.prints('Waiting');
+    cli.child.kill('SIGINT');
+    await cli.exitCode;
+    expect([cli.child.signalCode, cli.output, (await locks.inspect(key))?.waiting]).toEqual([
+      'SIGINT',
+      '',
+      0,
+    ]);
+  });
+
   it('does not end it with SIGINT if the command has handled that', async () => {
     await using cli = start('--', 'sh', '-c', 'trap "exit 130" INT; echo ready; while :; do sleep 1; done');
     await cli.prints('ready');
@@ -299,6 +312,21 @@ describe('lock at a terminal', () => {
     terminal.type('yes\n');
     expect([await terminal.exitCode, await isHeld()]).toEqual([3, false]);
     expect(terminal.output.match(/got SIGINT|read yes/g)).toEqual(['got SIGINT', 'read yes']);
+  });
+
+  it('lets Ctrl+C at a confirmation stop the calling script', async () => {
+    await locks.acquire(key);
+    const release = commandOf([]).with(2, 'release').join(' ');
+    await using terminal = new ShellProcess([
+      'script',
+      '-qec',
+      `bash -c '${release}; echo next'`,
+      '/dev/null',
+    ]);
+    await terminal.prints('[y/N]');
+    terminal.type('\x03');
+    await terminal.exitCode;
+    expect(terminal.output).not.toContain('next');
   });
 
   it('ends the command and releases the lock when the terminal closes', async () => {

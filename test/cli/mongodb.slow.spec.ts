@@ -26,7 +26,10 @@ beforeAll(async () => {
   const user = await server.enableAuth();
   await server.db.command({ grantRolesToUser: user.username, roles: [{ role: 'readWrite', db: 'shop' }] });
   url = server.urlFor(user);
-  holder = new Locks(mongodb(url, { database: 'shop', collection: 'locks' }), { identity: 'web-1' });
+  holder = new Locks(mongodb(url, { database: 'shop', collection: 'locks' }), {
+    prefix: 'interlock',
+    identity: 'web-1',
+  });
   await holder.acquire('seat:12');
 });
 afterEach(() => void jest.restoreAllMocks());
@@ -42,7 +45,7 @@ async function run(...args: string[]): Promise<{ code: number; output: string }>
     input: Readable.from(['']),
     output: stream,
     notes: stream,
-    environment: {},
+    environment: { INTERLOCK_PREFIX: 'interlock' },
   });
   const output = await text(stream.end());
   expect(output).not.toContain('secret');
@@ -120,6 +123,7 @@ describe('the command line on a standalone MongoDB with authentication', () => {
     await using library = await CompiledLibrary.make();
     const args = ['console', '--url', url, ...LOCATION, '--port', '0', '--write', '--json', '--for', '1m'];
     const child = spawn(process.execPath, [library.pathOf('lib/cli/main'), ...args], {
+      env: { ...process.env, INTERLOCK_PREFIX: 'interlock' },
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     const exited = once(child, 'exit');

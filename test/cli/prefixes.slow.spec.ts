@@ -25,7 +25,7 @@ const CASES = [
 ] as const;
 
 function open(backend: LockBackend, settings: LockSettings): LockService {
-  const locks = new LockService(backend, settings);
+  const locks = new LockService(backend, { prefix: 'interlock', ...settings });
   closeLater({ close: () => locks.stop() });
   return locks;
 }
@@ -111,7 +111,12 @@ test('ls names the keys that it cannot match', async () => {
   // Its clock does not advance, so it never reports.
   await open(BACKENDS.redis(server.url), { clock: new ManualClock(), ttl: '10m' }).acquire('sms:+49151');
   const [output, notes] = [new PassThrough(), new PassThrough()];
-  const terminal = { input: Readable.from([]), output, notes, environment: { INTERLOCK_URL: server.url } };
+  const terminal = {
+    input: Readable.from([]),
+    output,
+    notes,
+    environment: { INTERLOCK_URL: server.url, INTERLOCK_PREFIX: 'interlock' },
+  };
   expect(await runCommandLine(['ls', 'sms:+49'], terminal)).toBe(0);
   expect(await text(output.end())).toContain('No locks starting with "sms:+49" are known to have holders');
   expect(await text(notes.end())).toContain(stored('sms:+49151'));

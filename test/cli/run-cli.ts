@@ -3,10 +3,19 @@ import { text } from 'node:stream/consumers';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { inTime } from './in-time.js';
 
+interface Run {
+  code: number;
+  output: string;
+  notes: string;
+}
+
 /** Runs the CLI in this process, without input. */
-export async function runCli(...args: string[]): Promise<{ code: number; output: string; notes: string }> {
+export function runCli(...args: string[]): Promise<Run> {
+  return runCliIn({ PATH: process.env['PATH'], INTERLOCK_PREFIX: 'interlock' }, args);
+}
+
+export async function runCliIn(environment: NodeJS.ProcessEnv, args: readonly string[]): Promise<Run> {
   const [output, notes] = [new PassThrough(), new PassThrough()];
-  const environment = { PATH: process.env['PATH'] };
   const code = await runCommandLine(args, { input: Readable.from([]), output, notes, environment });
   return inTime({ code, output: await text(output.end()), notes: await text(notes.end()) });
 }

@@ -15,7 +15,12 @@ it('the command line runs ls, inspect, doctor and release on ZooKeeper', async (
   const callAt = async (path: string, ...args: string[]): Promise<{ code: number; said: string }> => {
     const output = new PassThrough();
     const all = [...args, '--url', `zookeeper://${server.url}/${path}`, '--prefix', 'shop'];
-    const terminal = { input: Readable.from(['']), output, notes: output, environment: {} };
+    const terminal = {
+      input: Readable.from(['']),
+      output,
+      notes: output,
+      environment: { INTERLOCK_PREFIX: 'interlock' },
+    };
     const code = await runCommandLine(all, terminal);
     output.end();
     return inTime({ code, said: await text(output) });

@@ -180,7 +180,10 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     });
 
     scenario('grants the full TTL without a renewal', async () => {
-      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      const [holder, waiter] = [
+        new Locks(stage.make(), { prefix: 'interlock' }),
+        new Locks(stage.make(), { prefix: 'interlock' }),
+      ];
       try {
         for (const renew of [true, false]) {
           const first = await holder.acquire(key);
@@ -198,7 +201,10 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     });
 
     scenario('keeps the lock for a waiter that immediately blocks the event loop', async () => {
-      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      const [holder, waiter] = [
+        new Locks(stage.make(), { prefix: 'interlock' }),
+        new Locks(stage.make(), { prefix: 'interlock' }),
+      ];
       const losses: string[] = [];
       waiter.events$.subscribe(({ type }) => type === 'lost' && losses.push(type));
       try {
@@ -220,7 +226,10 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     });
 
     scenario('counts minHold from when the waiter received the lock', async () => {
-      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      const [holder, waiter] = [
+        new Locks(stage.make(), { prefix: 'interlock' }),
+        new Locks(stage.make(), { prefix: 'interlock' }),
+      ];
       try {
         const first = await holder.acquire(key);
         const second = waiter.acquire(key, { minHold: '10s' });

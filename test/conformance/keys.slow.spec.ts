@@ -36,7 +36,7 @@ const TOPOLOGIES: Readonly<Record<string, () => Promise<Running>>> = {
   },
   PostgreSQL: async () => {
     const server = await PostgresServer.start();
-    return { connect: () => postgres(server.url), stop: () => server.stop() };
+    return { connect: () => postgres(server.url, { schema: 'public' }), stop: () => server.stop() };
   },
   MariaDB: async () => {
     const server = await MARIADB.start();
@@ -51,8 +51,8 @@ describe.each(Object.keys(TOPOLOGIES))('very many locks on %s', (name) => {
 
   beforeAll(async () => {
     topology = (await TOPOLOGIES[name]?.()) as Running;
-    locks = new Locks(topology.connect(), { identity: 'one', callTimeout: '10s' });
-    other = new Locks(topology.connect(), { identity: 'two', callTimeout: '10s' });
+    locks = new Locks(topology.connect(), { prefix: 'interlock', identity: 'one', callTimeout: '10s' });
+    other = new Locks(topology.connect(), { prefix: 'interlock', identity: 'two', callTimeout: '10s' });
   });
 
   afterAll(async () => {

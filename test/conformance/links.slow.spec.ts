@@ -74,7 +74,7 @@ describe('a server link', () => {
 
   it('runs statements and receives notifications on PostgreSQL', async () => {
     await using server = await PostgresServer.start();
-    await over(postgres(server.url), 'postgres', async (link) => {
+    await over(postgres(server.url, { schema: 'public' }), 'postgres', async (link) => {
       const box = mailbox();
       const { channel, mark } = link.listen(box);
       const text = `SELECT CASE WHEN pg_notify($1, $2) IS NULL THEN '' ELSE 'told' END`;

@@ -73,7 +73,7 @@ describeLongCases(
 describeLongCases(
   'PostgreSQL',
   () => PostgresServer.start(),
-  ({ url }) => postgres(url),
+  ({ url }) => postgres(url, { schema: 'public' }),
   (server) => sqlLeftovers((text) => server.query(text)),
 );
 describeLongCases(

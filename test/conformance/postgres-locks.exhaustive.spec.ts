@@ -1,4 +1,4 @@
 import { postgres } from 'nestjs-interlock/postgres';
 import { describePostgresLocks } from './postgres-locks-suite.js';
 
-describePostgresLocks('postgres', 'postgres', (url) => postgres(url));
+describePostgresLocks('postgres', 'postgres', (url) => postgres(url, { schema: 'public' }));

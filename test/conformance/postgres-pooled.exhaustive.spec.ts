@@ -31,7 +31,8 @@ describe.each(['session', 'transaction'] as const)('behind PgBouncer in %s mode'
       reserve: true,
     },
     // LISTEN does not work in transaction mode.
-    create: () => postgres(bouncer.url, mode === 'session' ? {} : { listen: server.url }),
+    create: () =>
+      postgres(bouncer.url, { schema: 'public', ...(mode === 'session' ? {} : { listen: server.url }) }),
     leftovers: () => sqlLeftovers((text) => server.query(text)),
   });
 });

@@ -25,6 +25,7 @@ describeLockBackend('postgres with a lockDelay, and one connection with a lock_t
     lockDelayMs: 1_000,
   },
   // This disables the fast path.
-  create: () => postgres(server.url, { lockDelay: 1_000, name: 'delayed', max: 1, lock_timeout: 800 }),
+  create: () =>
+    postgres(server.url, { schema: 'public', lockDelay: 1_000, name: 'delayed', max: 1, lock_timeout: 800 }),
   leftovers: () => sqlLeftovers((text) => server.query(text), 'delayed'),
 });

@@ -23,6 +23,6 @@ describeLockBackend('postgres', {
     heartbeatWaiters: true,
     reserve: true,
   },
-  create: () => postgres(server.url),
+  create: () => postgres(server.url, { schema: 'public' }),
   leftovers: () => sqlLeftovers((text) => server.query(text)),
 });

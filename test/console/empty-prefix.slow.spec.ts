@@ -22,7 +22,6 @@ afterAll(async () => {
 });
 
 it.each([
-  [undefined, /^There are no locks.* "interlock" \(the default; choose another with --prefix\)/],
   ['shpo', /^There are no locks.* "shpo"/],
   ['shop', /^It shows the data .* "shop"/],
   ['mail', /^It shows the data .* "mail"/],
@@ -35,12 +34,7 @@ it.each([
     confirm: async () => false,
   };
 
-  await webConsole(
-    memory({ server }),
-    prefix ? { prefix } : {},
-    { port: 0, write: false, forMs: 1, prefix },
-    io,
-  );
+  await webConsole(memory({ server }), { prefix }, { port: 0, write: false, forMs: 1, prefix }, io);
 
   expect(notes).toEqual([expect.stringMatching(expected)]);
 });

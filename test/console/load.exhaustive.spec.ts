@@ -52,14 +52,18 @@ describe('a console with 100,000 locks', () => {
 
   beforeAll(async () => {
     server = await RedisServer.start();
-    holder = new LockService(redis(server.url), { identity: 'shop-1' });
+    holder = new LockService(redis(server.url), { prefix: 'interlock', identity: 'shop-1' });
     await holder.acquire('seat:000000', { ttl: '1h', renew: false });
     client = new Redis(server.url);
     await client.eval(COPIES, 1, '{interlock:seat:000000}', LOCKS);
     await holder.acquire('leader:reports', { ttl: '1h', renew: false });
     const queues = new QueueService(holder);
     for (const queue of ['mail', 'films']) await queues.push(queue, {});
-    console = await serveStandalone(redis(server.url), { identity: 'console' }, { port: 0, write: false });
+    console = await serveStandalone(
+      redis(server.url),
+      { prefix: 'interlock', identity: 'console' },
+      { port: 0, write: false },
+    );
     monitor = await client.monitor();
     monitor.on('monitor', (_time: string, [name = '']: string[], source: string) => {
       if (source !== 'lua') commands.push(name.toLowerCase());
@@ -144,10 +148,17 @@ describe('a console with 100,000 locks on PostgreSQL', () => {
 
   beforeAll(async () => {
     server = await PostgresServer.start();
-    holder = new LockService(postgres(server.url), { identity: 'shop-1' });
+    holder = new LockService(postgres(server.url, { schema: 'public' }), {
+      prefix: 'interlock',
+      identity: 'shop-1',
+    });
     await holder.acquire('seat:000000', { ttl: '1h', renew: false });
     await server.query(ROWS);
-    console = await serveStandalone(postgres(server.url), { identity: 'console' }, { port: 0, write: false });
+    console = await serveStandalone(
+      postgres(server.url, { schema: 'public' }),
+      { prefix: 'interlock', identity: 'console' },
+      { port: 0, write: false },
+    );
   });
   afterAll(async () => {
     sending.mockRestore();

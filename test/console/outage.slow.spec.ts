@@ -20,7 +20,7 @@ it('marks the console data as stale during an outage, and infers no missed or de
     now: () => systemClock.now() + skippedMs,
     setTimer: (...args) => systemClock.setTimer(...args),
   };
-  const imports = [LockModule.forRoot({ backend: redis(server.url), clock })];
+  const imports = [LockModule.forRoot({ backend: redis(server.url), prefix: 'interlock', clock })];
   const { app, ask } = await consoleApp('Express', { open: true }, { imports });
   const read = async () => (await (await ask('/state')).json()) as ConsoleState;
 

@@ -45,7 +45,7 @@ class Reports {
 async function start(backend?: LockBackend) {
   const imports = [
     ScheduleModule.forRoot(),
-    LockModule.forRoot({ callTimeout: '10s', ...(backend && { backend }) }),
+    LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '10s' }),
   ];
   const { app, ask, act } = await consoleApp(
     'Express',

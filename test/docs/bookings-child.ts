@@ -117,7 +117,7 @@ class Reports {
 
 @Module({
   imports: [
-    LockModule.forRoot({ strict: true, backend: postgres(url, { schema: 'locks' }), prefix: 'shop' }),
+    LockModule.forRoot({ backend: postgres(url, { schema: 'locks' }), prefix: 'shop' }),
     LockModule.forRoot({ name: 'local' }),
     ScheduleModule.forRoot(),
   ],

@@ -128,12 +128,12 @@ it.each<[string, () => LockBackend]>([
   ['Single Redis', () => redis('redis://localhost')],
   ['MongoDB', () => mongodb('mongodb://localhost/locks')],
   ['ZooKeeper', () => zookeeper('localhost:2181')],
-  ['PostgreSQL', () => postgres('postgres://localhost/locks')],
+  ['PostgreSQL', () => postgres('postgres://localhost/locks', { schema: 'public' })],
   ['MySQL', () => mysql('mysql://localhost/locks')],
   ['etcd', () => etcd('localhost:2379')],
   ['`memory()`', () => memory()],
 ])('documents the durations that outlast a failover of %s', (name, create) => {
-  const settings = resolveSettings({}, create().traits.failoverMs);
+  const settings = resolveSettings({ prefix: 'shop' }, create().traits);
   const durations = [
     settings.failoverMs,
     settings.ttlMs,

@@ -16,7 +16,7 @@ import { etcd } from 'nestjs-interlock/etcd';
 import { CounterService, LatchModule } from 'nestjs-interlock/latches';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis, redlock } from 'nestjs-interlock/redis';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
@@ -63,7 +63,7 @@ const BACKENDS: Record<string, () => Promise<BackendFactory>> = {
     const nodes = await Promise.all([1, 2, 3].map(() => urlOf(RedisServer.start('--appendonly', 'yes'))));
     return (options) => redlock({ nodes, durable: true, nodeTimeout: '10s', ...options });
   },
-  PostgreSQL: () => factoryOn(PostgresServer.start(), postgres),
+  PostgreSQL: () => factoryOn(PostgresServer.start(), publicPostgres),
   MySQL: () => factoryOn(MariadbServer.start(), mysql),
   MongoDB: () => factoryOn(MongodbServer.start(), mongodb),
   ZooKeeper: () => factoryOn(ZookeeperServer.start(), zookeeper),
@@ -73,7 +73,12 @@ const BACKENDS: Record<string, () => Promise<BackendFactory>> = {
 /** Probes a feature by using it in a running application. */
 function inApplication(use: (app: TestingModule) => unknown, ...modules: DynamicModule[]): Probe {
   return async (create) => {
-    const locks = LockModule.forRoot({ backend: create(), callTimeout: '20s', wait: '20s' });
+    const locks = LockModule.forRoot({
+      backend: create(),
+      prefix: 'interlock',
+      callTimeout: '20s',
+      wait: '20s',
+    });
     const app = await Test.createTestingModule({ imports: [locks, ...modules] }).compile();
     try {
       await use(await app.init());

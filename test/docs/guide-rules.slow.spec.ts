@@ -1,6 +1,6 @@
 /** The rules for guides in docs/contributing/tests.md. */
 import { expect, test } from '@jest/globals';
-import { blocksOf, guides, textOf } from './pages.js';
+import { guides, textOf } from './pages.js';
 
 /** These pages are collections, in which each section has its own failure and limits. */
 const COLLECTIONS = new Set(['docs/guides/recipes.md', 'docs/guides/migrating.md']);
@@ -11,11 +11,4 @@ test.each(TASK_GUIDES)('%s shows the failure before the code, and ends with its 
 
   expect(/^```(\w+)/m.exec(text)?.[1]).toBe('text');
   expect(text.match(/^## .*/gm)?.at(-1)).toBe('## Limits');
-});
-
-test.each(guides())('%s uses strict', (page) => {
-  const text = textOf(page);
-  const setups = blocksOf(text, 'ts').filter((code) => code.includes('LockModule.forRoot'));
-
-  expect(setups.filter((code) => !code.includes('strict: true'))).toEqual([]);
 });

@@ -13,7 +13,7 @@ const OPTIONAL = 'Optional values';
 let driver: LockDriver;
 
 beforeEach(() => {
-  driver = new LockDriver({ strict: true, wait: 0 });
+  driver = new LockDriver({ wait: 0 });
 });
 afterEach(() => driver.locks.stop());
 

@@ -28,7 +28,7 @@ globalThis.injectFault = async ({ id }, context) => {
 };
 const root = {
   module: class App {},
-  imports: [LockModule.forRoot({ strict: true, backend: redis(REDIS_URL), prefix: 'shop' })],
+  imports: [LockModule.forRoot({ backend: redis(REDIS_URL), prefix: 'shop' })],
   controllers: Object.values(await import('./' + RECIPE + '.js')),
   providers: [{ provide: Redis, useValue: store }],
 };

@@ -75,7 +75,10 @@ describe('on Redis', () => {
   afterAll(() => server.stop());
 
   function startLocks(): LockService {
-    const locks = new LockService(redis(server.url), { strict: true, callTimeout: '20s' });
+    const locks = new LockService(redis(server.url), {
+      prefix: 'interlock',
+      callTimeout: '20s',
+    });
     cleanups.push(() => locks.stop());
     return locks;
   }
@@ -144,7 +147,11 @@ describe('on Redis', () => {
     const charge = jest.spyOn(Billing.prototype as InstanceType<typeof Billing>, 'charge');
     const app = await Test.createTestingModule({
       imports: [
-        LockModule.forRoot({ strict: true, backend: redis(server.url), callTimeout: '20s' }),
+        LockModule.forRoot({
+          backend: redis(server.url),
+          prefix: 'interlock',
+          callTimeout: '20s',
+        }),
         { module: class BillingModule {}, providers: [Billing] },
       ],
       providers: [BillingJobs],
@@ -242,7 +249,7 @@ describe('the partner recipe, on a manual clock', () => {
   });
 
   test('counts each call of a transaction', async () => {
-    const driver = new LockDriver({ strict: true });
+    const driver = new LockDriver();
     const api = provideLocks(new PartnerApi(), driver.locks);
     const fetched = jest.spyOn(globalThis, 'fetch').mockImplementation(async () => Response.json('ok'));
 

@@ -31,7 +31,7 @@ test('the Redis recipe keeps its lock, and restores all connections, after the p
   jest.spyOn(console, 'error').mockImplementation(() => undefined);
   await rotate('old');
   const { backend, client } = (await import(file)) as { backend: LockBackend; client: { destroy(): void } };
-  const locks = new Locks(backend, { ttl: '2m', wait: '1m' });
+  const locks = new Locks(backend, { prefix: 'interlock', ttl: '2m', wait: '1m' });
   try {
     await locks.start();
     const lease = await locks.acquire('key');
@@ -60,7 +60,7 @@ test('a Cluster whose password is renewed as advised keeps its lock after all co
     redisOptions: { username: 'locks', password: 'old' },
     clusterNodeRetryStrategy: () => 200,
   }).on('error', () => undefined);
-  const locks = new Locks(redis(client), { ttl: '2m', wait: '20s' });
+  const locks = new Locks(redis(client), { prefix: 'interlock', ttl: '2m', wait: '20s' });
   try {
     const lease = await locks.acquire('key');
 

@@ -34,7 +34,9 @@ class SlowPool extends Pool {
 
 async function startReplica(): Promise<INestApplicationContext> {
   @Module({
-    imports: [LockModule.forRoot({ backend: postgres(server.url) })],
+    imports: [
+      LockModule.forRoot({ backend: postgres(server.url, { schema: 'public' }), prefix: 'interlock' }),
+    ],
     providers: [PlanSeed, { provide: Pool, useClass: SlowPool }],
   })
   class AppModule {}

@@ -35,7 +35,7 @@ test.each([
   { options: {}, isHeld: true },
   { options: { renew: false }, isHeld: false },
 ])('a lease that is never released expires only without renewal: %j', async ({ options, isHeld }) => {
-  const driver = new LockDriver({ strict: true });
+  const driver = new LockDriver();
   const warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
   await driver.locks.acquire('sync', { ttl: '5s', ...options });
 
@@ -59,7 +59,7 @@ test('a guard runs before the lock is acquired', async () => {
       note('handler');
     }
   }
-  const imports = [LockModule.forRoot({ strict: true })];
+  const imports = [LockModule.forRoot()];
   const module = await Test.createTestingModule({ imports, controllers: [Quota] }).compile();
   const app = module.createNestApplication();
   try {
@@ -81,7 +81,7 @@ test('a root module without LockModule starts, refuses locked calls and elects n
 });
 
 test('a method that never throws rejects when its key is busy or the server is down', async () => {
-  const driver = new LockDriver({ strict: true });
+  const driver = new LockDriver();
   const worker = provideLocks(new Worker(), driver.locks);
 
   await driver.occupy('sync');
@@ -94,11 +94,10 @@ test('a method that never throws rejects when its key is busy or the server is d
 });
 
 test.each([
-  { strict: true, throws: true, calls: 2 },
-  { strict: true, throws: false, calls: 1 },
-  { strict: false, throws: true, calls: 1 },
-])('@OnElected is called again only if it throws under strict: %j', async ({ strict, throws, calls }) => {
-  const imports = [LockTestingModule.driven({ strict })];
+  { throws: true, calls: 2 },
+  { throws: false, calls: 1 },
+])('@OnElected is called again only if it throws: %j', async ({ throws, calls }) => {
+  const imports = [LockTestingModule.driven()];
   const app = await Test.createTestingModule({ imports, providers: [Worker] }).compile();
   app.useLogger(false);
   const { start } = app.get(Worker);

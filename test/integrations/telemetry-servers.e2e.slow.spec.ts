@@ -22,7 +22,7 @@ import { Reader } from '../support/apps/telemetry-ledger.js';
 async function telemetryOf(backend: LockBackend) {
   const reader = new Reader();
   const spans = new InMemorySpanExporter();
-  const locks = new LockService(backend, { startTimeout: '2s' });
+  const locks = new LockService(backend, { prefix: 'interlock', startTimeout: '2s' });
   instrumentLocks(locks, {
     meterProvider: new MeterProvider({ readers: [reader] }),
     tracerProvider: new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }),
@@ -66,7 +66,7 @@ const worlds: [string, () => Promise<World>][] = [
       const server = await PostgresServer.start();
       return {
         server,
-        backend: (credentials) => postgres(server.urlOf(credentials)),
+        backend: (credentials) => postgres(server.urlOf(credentials), { schema: 'public' }),
         admit: () => server.query(`CREATE ROLE ann LOGIN SUPERUSER PASSWORD 's3cret'`),
         refusal: /the user name or the password is wrong \(…\)/,
       };

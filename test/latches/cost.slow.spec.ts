@@ -7,7 +7,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 
 it('ten thousand waiters on a latch share one poller', async () => {
   await using server = await RedisServer.start();
-  const locks = new LockService(redis(server.url), { callTimeout: '20s' });
+  const locks = new LockService(redis(server.url), { prefix: 'interlock', callTimeout: '20s' });
   await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
   await locks.start();
   const latches = new LatchService(locks);

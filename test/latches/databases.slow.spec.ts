@@ -4,6 +4,7 @@ import { LockService, type LockBackend, type LockSettings } from 'nestjs-interlo
 import { CounterService, LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { SqlLink, SqlStep } from '../../lib/spi/server-link.js';
 import { failure } from '../support/failure.js';
@@ -31,7 +32,7 @@ const DATABASES: readonly Database[] = [
     name: 'PostgreSQL',
     line: PostgresProxyConnection,
     start: () => PostgresServer.start(),
-    backend: postgres,
+    backend: publicPostgres,
   },
   {
     name: 'MariaDB',
@@ -45,7 +46,7 @@ const open: LockService[] = [];
 afterEach(() => Promise.all(open.splice(0).map((locks) => locks.stop())));
 
 async function replica(by: LockBackend, settings: LockSettings = {}) {
-  const locks = new LockService(by, { callTimeout: '5s', ...settings });
+  const locks = new LockService(by, { prefix: 'interlock', callTimeout: '5s', ...settings });
   await locks.start();
   open.push(locks);
   const latches = new LatchService(locks);
@@ -197,8 +198,10 @@ it('a latch on PostgreSQL notifies listening waiters while other clients use a p
   await using server = await PostgresServer.start();
   await using bouncer = await Pgbouncer.start(server);
   // its clock is stopped, so it never polls
-  const { latches: listening } = await replica(postgres(server.url), { clock: new ManualClock() });
-  const { latches: pooled } = await replica(postgres(bouncer.url));
+  const { latches: listening } = await replica(postgres(server.url, { schema: 'public' }), {
+    clock: new ManualClock(),
+  });
+  const { latches: pooled } = await replica(postgres(bouncer.url, { schema: 'public' }));
   await pooled.open('import', { count: 1 });
   const waits = [listening.wait('import', { timeout: '60s' })];
   const ears = async (): Promise<unknown> => {

@@ -129,7 +129,7 @@ describe.each<[string, Read, Record<string, string | number | boolean>]>([
   ],
   [
     'postgres()',
-    (options) => ({ ...postgres.lockSettingsOf(options), names: null }),
+    (options) => ({ ...postgres.lockSettingsOf({ schema: 'locks', ...options }), names: null }),
     { create: false, lockDelay: '1s', listen: 'postgres://db.invalid' },
   ],
   [

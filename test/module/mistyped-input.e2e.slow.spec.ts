@@ -50,7 +50,7 @@ async function start(
   options: LockModuleOptions = {},
   prepare: () => unknown = nothing,
 ): Promise<LockService> {
-  const root = LockModule.forRoot({ strict: true, ...options });
+  const root = LockModule.forRoot(options);
   const module = await Test.createTestingModule({ ...metadata, imports: [root, ...imports] }).compile();
   app = module.createNestApplication({ logger: false });
   prepare();

@@ -418,16 +418,6 @@ const NESTING: Case[] = [
     },
   ],
   [
-    'parallel nested calls',
-    ["reentrant: 'serial' on them", 'on LockModule', 'strict: true'],
-    async (remedy) => {
-      const locks = await locksOf([{}, {}, { reentrant: 'serial' as const }, { strict: true }][remedy]);
-      const nested = (): Promise<string> =>
-        locks.using('k', remedy === 1 ? { reentrant: 'serial' } : {}, () => nextTurn(RAN));
-      return (await locks.using('k', () => Promise.all([nested(), nested()])))[0];
-    },
-  ],
-  [
     'a nested call that is not awaited',
     ['Await it', 'detached()'],
     async (remedy) => {
@@ -447,34 +437,10 @@ const NESTING: Case[] = [
     },
   ],
   [
-    'a listener that shares the lock',
-    ['strict: true'],
-    async (remedy) => {
-      const app = await start({ strict: remedy > 0 }, [], [EventEmitterModule.forRoot()]);
-      const [locks, events, done] = [app.get(LockService), app.get(EventEmitter2), new Gate<unknown>()];
-      events.on('paid', () => done.open(locks.using('k', ran)));
-      await locks.using('k', () => nextTurn(events.emit('paid')));
-      return done.opened;
-    },
-  ],
-  [
-    "a listener that holds a lock until its emitter's request ends",
-    ['locks.scope(', 'strict: true'],
-    async (remedy) => {
-      const app = await start({ strict: remedy === 2 }, [], [EventEmitterModule.forRoot()]);
-      const [locks, events, done] = [app.get(LockService), app.get(EventEmitter2), new Gate<unknown>()];
-      const work = (): Promise<string> => locks.using('k', { holdUntil: 'request' }, ran);
-      const listener = [work, () => locks.scope(work), () => transaction(work)][remedy] as typeof work;
-      events.on('paid', () => done.open(listener()));
-      await locks.scope(() => nextTurn(events.emit('paid')));
-      return done.opened;
-    },
-  ],
-  [
     'an awaited listener',
     ['use emit()', 'call the method directly'],
     async (remedy) => {
-      const app = await start({ strict: true, wait: remedy ? '1m' : 0 }, [], [EventEmitterModule.forRoot()]);
+      const app = await start({ wait: remedy ? '1m' : 0 }, [], [EventEmitterModule.forRoot()]);
       const [locks, events, done] = [app.get(LockService), app.get(EventEmitter2), new Gate<unknown>()];
       const listener = (): Promise<void> => locks.using('k', ran).catch(String).then(done.open);
       events.on('paid', listener as () => void);
@@ -487,18 +453,10 @@ const NESTING: Case[] = [
     },
   ],
   [
-    'a release before the commit',
-    ['strict: true', "holdUntil: 'return'"],
-    async (remedy) => {
-      const locks = await locksOf({ strict: remedy === 1 });
-      return transaction(() => locks.using('k', remedy === 2 ? { holdUntil: 'return' } : {}, ran));
-    },
-  ],
-  [
     'a suspended transaction',
     ['Join that transaction', 'make this call after it'],
     async (remedy) => {
-      const locks = await locksOf({ strict: true, wait: 0 });
+      const locks = await locksOf({ wait: 0 });
       const locked = (): Promise<string> => locks.using('k', ran);
       if (remedy === 2) return transaction(locked).then(() => transaction(locked));
       return transaction(() => locked().then(() => (remedy ? locked() : transaction(locked))));

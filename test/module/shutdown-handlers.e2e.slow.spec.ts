@@ -85,10 +85,7 @@ class Payments {
 async function start({ providers = [] }: ModuleMetadata = {}) {
   const clock = new ManualClock();
   const module = await Test.createTestingModule({
-    imports: [
-      ScheduleModule.forRoot(),
-      LockModule.forRoot({ strict: true, clock, shutdownTimeout: TIMEOUT_MS }),
-    ],
+    imports: [ScheduleModule.forRoot(), LockModule.forRoot({ clock, shutdownTimeout: TIMEOUT_MS })],
     controllers: [Payments],
     // a factory's instance gets its services later and loses them at shutdown
     providers: [{ provide: Audit, useFactory: () => new Audit() }, ...providers],

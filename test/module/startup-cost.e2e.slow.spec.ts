@@ -23,5 +23,5 @@ async function readsOf(imports: DynamicModule[]): Promise<number> {
 
 test('a start looks once at a class without decorators, and once at each of its methods', async () => {
   const ofNest = await readsOf([]);
-  expect((await readsOf([LockModule.forRoot({ strict: true })])) - ofNest).toBe(2);
+  expect((await readsOf([LockModule.forRoot()])) - ofNest).toBe(2);
 });

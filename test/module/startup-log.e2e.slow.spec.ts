@@ -39,11 +39,11 @@ async function start(...modules: readonly (LockModuleOptions & LockModuleExtras)
 describe('the startup line', () => {
   it('names what the instances of each lock service must agree on', async () => {
     const backend = remote({ describeServers: () => ({ addresses: ['a:1', '[::1]:2'], database: 'shop' }) });
-    await start({ identity: 'me' }, { name: 'billing', backend, prefix: 'eu', identity: 'me', strict: true });
+    await start({ identity: 'me' }, { name: 'billing', backend, prefix: 'eu', identity: 'me' });
 
     expect(startupLines().sort()).toEqual([
-      'Locks use custom at a:1, [::1]:2, database "shop"; prefix "eu"; identity "me"; strict: true; tracked transaction libraries: none.',
-      'Locks use memory (this process only); prefix "interlock"; identity "me"; strict: false; tracked transaction libraries: none.',
+      'Locks use custom at a:1, [::1]:2, database "shop"; prefix "eu"; identity "me"; tracked transaction libraries: none.',
+      'Locks use memory (this process only); prefix "interlock"; identity "me"; tracked transaction libraries: none.',
     ]);
   });
 
@@ -56,6 +56,7 @@ describe('the startup line', () => {
     'host=db password=s3cret',
   ])('withholds the address %s of a custom backend', async (address) => {
     await start({
+      prefix: 'shop',
       backend: remote({ describeServers: () => ({ addresses: [address], database: address }) }),
     });
     expect(startupLines()).toEqual([expect.stringContaining('Locks use custom at ***, database "***";')]);
@@ -66,7 +67,7 @@ describe('the startup line', () => {
       start: () => Promise.reject(new BackendError('refused', 'unknown')),
       describeServers: () => ({ addresses: ['a:1'] }),
     });
-    await start({ backend, startWithoutServer: true });
+    await start({ backend, prefix: 'shop', startWithoutServer: true });
     expect(startupLines()).toEqual([expect.stringContaining('Locks use custom (not connected yet);')]);
   });
 

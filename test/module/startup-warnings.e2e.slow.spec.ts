@@ -1,9 +1,10 @@
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { LockModule, memory, type LockBackend, type LockModuleOptions } from 'nestjs-interlock';
 
 const { pm_id } = process.env;
 afterEach(() => {
+  jest.restoreAllMocks();
   if (pm_id === undefined) delete process.env['pm_id'];
   else process.env['pm_id'] = pm_id;
 });
@@ -19,7 +20,9 @@ async function warningsOf(options: LockModuleOptions): Promise<string[]> {
   const warnings: string[] = [];
   const nothing = (): void => undefined;
   const logger = { log: nothing, error: nothing, warn: (message: string) => void warnings.push(message) };
-  const app = await NestFactory.createApplicationContext(LockModule.forRoot(options), { logger });
+  const app = await NestFactory.createApplicationContext(LockModule.forRoot({ prefix: 'shop', ...options }), {
+    logger,
+  });
   await app.close();
   return warnings;
 }
@@ -42,6 +45,11 @@ describe('application startup', () => {
       ),
     ]);
     expect(await warningsOf({ backend: remote(), ttl: '30s' })).toEqual([]);
+  });
+
+  it('does not warn of memory() in production', async () => {
+    jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV: 'production' });
+    expect(await warningsOf({ backend: memory() })).toEqual([]);
   });
 
   it('warns of process-local locks under PM2', async () => {

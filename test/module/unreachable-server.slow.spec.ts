@@ -24,7 +24,8 @@ test('each backend logs an error that names its stopped server while startup sti
   const addresses = await Promise.all([1, 2, 3].map(async () => `127.0.0.1:${await freePort()}`));
   const names = Object.keys(URLS) as (keyof typeof URLS)[];
   const services = names.map(
-    (name) => new LockService(BACKENDS[name](URLS[name](addresses)), { startTimeout: '5m' }),
+    (name) =>
+      new LockService(BACKENDS[name](URLS[name](addresses)), { prefix: 'interlock', startTimeout: '5m' }),
   );
   const starts = Promise.allSettled(services.map((locks) => locks.onModuleInit()));
   try {
@@ -50,7 +51,7 @@ test.each([
     const backend = changed(inner, {
       start: (context) => (clock.now() < absentMs ? Promise.reject(refusal) : inner.start(context)),
     });
-    const locks = new LockService(backend, { clock, startTimeout: '1m' });
+    const locks = new LockService(backend, { prefix: 'interlock', clock, startTimeout: '1m' });
     const starting = locks.onModuleInit();
     await clock.advance(4_000);
     expect(log.error).toHaveLength(errors);

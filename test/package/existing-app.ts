@@ -103,12 +103,7 @@ async function addLocks(folder: string): Promise<void> {
     "import { UseInterceptors } from '@nestjs/common';\nimport { LockInterceptor } from 'nestjs-interlock';",
   );
 
-  const [, filter = ''] =
-    /register `(\w+)` in its place/.exec(sectionOf(GUIDE, 'Keep your error format')) ?? [];
-  await writeFile(
-    src('locks.module.ts'),
-    replaced(blockOf('Backend selection'), /LockExceptionFilter/g, filter),
-  );
+  await writeFile(src('locks.module.ts'), blockOf('Backend selection'));
 }
 
 async function addSetupFile(folder: string): Promise<void> {

@@ -167,7 +167,7 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   await run('node', ['probe-exports.mjs'], { cwd: folder });
   const cli = join(folder, 'node_modules/.bin/nestjs-interlock');
   for (const variable of ['REDIS_URL', 'MONGODB_URL'])
-    await run(cli, ['doctor', '--url', env[variable] ?? ''], { cwd: folder });
+    await run(cli, ['doctor', '--url', env[variable] ?? '', '--prefix', 'interlock'], { cwd: folder });
   log(`${folder.slice(-7)}: both formats lock on every server, and agree; the command line works`);
 
   const aside = join(folder, 'aside');
@@ -176,7 +176,7 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
     await rename(join(folder, 'node_modules', client), join(aside, client));
   }
   for (const file of files) await run('node', [file], { cwd: folder, env });
-  await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
+  await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? '', '--prefix', 'interlock'], { cwd: folder });
   await compileWithoutDriver(folder);
   log(`${folder.slice(-7)}: without optional packages, Redis works and the others say what to install`);
 

@@ -3,6 +3,7 @@ import { Logger } from '@nestjs/common';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { SignalService } from 'nestjs-interlock/signals';
 import { failure } from '../support/failure.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
@@ -32,7 +33,7 @@ const DATABASES: readonly Database[] = [
     name: 'PostgreSQL',
     line: PostgresProxyConnection,
     start: () => PostgresServer.start(),
-    backend: postgres,
+    backend: publicPostgres,
     slowDown: (change, table) => `
       CREATE FUNCTION ${table}_slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.5); RETURN NULL; END';
       CREATE TRIGGER slow AFTER ${change} ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_slow()`,
@@ -215,8 +216,8 @@ describe('signals on PostgreSQL when some clients cannot LISTEN', () => {
 
   it('pass in both directions between direct and pooled clients', async () => {
     await using bouncer = await Pgbouncer.start(server);
-    const listening = await replica(postgres(server.url), 'mixed');
-    const asking = await replica(postgres(bouncer.url), 'mixed');
+    const listening = await replica(postgres(server.url, { schema: 'public' }), 'mixed');
+    const asking = await replica(postgres(bouncer.url, { schema: 'public' }), 'mixed');
     for (const [from, to] of [
       [listening, asking],
       [asking, listening],
@@ -237,8 +238,8 @@ describe('signals on PostgreSQL when some clients cannot LISTEN', () => {
     await using wire = await FaultProxy.to(server.port, Math.random, PostgresProxyConnection);
     await wire.refuse();
     const listen = server.url.replace(`:${server.port}/`, `:${wire.port}/`);
-    const deaf = await replica(postgres(server.url, { listen }), 'deaf');
-    const sender = await replica(postgres(server.url), 'deaf');
+    const deaf = await replica(postgres(server.url, { schema: 'public', listen }), 'deaf');
+    const sender = await replica(postgres(server.url, { schema: 'public' }), 'deaf');
     const first = deaf.wait('x');
     await settled(deaf);
     await sender.broadcast('x', 1);

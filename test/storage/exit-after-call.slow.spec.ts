@@ -54,7 +54,7 @@ async function startBoth(
   time: { clock?: ManualClock } = { clock: new ManualClock() },
 ) {
   prefixes++;
-  const receiver = await start({ backend: postgres(server.url), ...time }, providers);
+  const receiver = await start({ backend: postgres(server.url, { schema: 'public' }), ...time }, providers);
   const sockets: Socket[] = [];
   let hasExited = false;
   const stream = (): Socket => {
@@ -65,7 +65,7 @@ async function startBoth(
   };
   const pool = new pg.Pool({ connectionString: server.url, stream });
   cleanups.push(() => pool.end());
-  const caller = await start({ backend: postgres(pool) });
+  const caller = await start({ backend: postgres(pool, { schema: 'public' }) });
   cleanups.push(() => {
     hasExited = false;
     for (const socket of sockets) socket.uncork();

@@ -7,7 +7,7 @@ import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
 import { featureObjects } from '../../lib/storage/sql/schema/registry.js';
 import { queueDefinitions } from '../support/queue-schema.js';
 
-const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
+const postgres = (): string => `${postgresSchema.migrationOf(postgresNames('public'))}\n`;
 const mysql = (): string => mysqlSchema.scriptOf(mysqlSchema.migrationOf(mysqlNames()));
 const fingerprintOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 16);
 

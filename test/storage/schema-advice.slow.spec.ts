@@ -22,7 +22,7 @@ describe.each(SQL_DATABASES)('on $name', (database) => {
     const url = server.url.replace(`:${server.port}/`, `:${wire.port}/`);
     const open = async (create: boolean) => {
       const backend = database.backend(url, 10, { create, name: 'advice' });
-      const locks = new LockService(backend);
+      const locks = new LockService(backend, { prefix: 'interlock' });
       await locks.start();
       return { link: backend.link?.() as SqlLink, [Symbol.asyncDispose]: () => locks.stop() };
     };

@@ -8,9 +8,11 @@ import { failureOf } from '../../support/apps/guarded-app.js';
 
 type Make = (...given: never[]) => LockBackend;
 
+const SCHEMA = { schema: 'locks' };
+
 describe.each<[string, Make]>([
   ['redis', redis],
-  ['postgres', postgres],
+  ['postgres', (...given) => (given.length > 0 ? postgres(given[0]!, SCHEMA) : postgres(SCHEMA))],
   ['mysql', mysql],
 ])('the address of %s', (name, make) => {
   it.each([
@@ -28,7 +30,9 @@ describe.each<[string, Make]>([
   });
 
   it('is redacted when malformed, and the error shows the expected format', async () => {
-    const locks = new LockService(make(`${name}://app:se#cret@localhost:1/shop` as never));
+    const locks = new LockService(make(`${name}://app:se#cret@localhost:1/shop` as never), {
+      prefix: 'interlock',
+    });
     const error = await failureOf(locks.start());
     expect((error as Error).message).toMatch(
       new RegExp(
@@ -41,7 +45,9 @@ describe.each<[string, Make]>([
 });
 
 it('redacts a malformed cluster node address', async () => {
-  const locks = new LockService(redis({ cluster: ['redis://:se#cret@localhost:1'] }));
+  const locks = new LockService(redis({ cluster: ['redis://:se#cret@localhost:1'] }), {
+    prefix: 'interlock',
+  });
   const error = await failureOf(locks.start());
   expect((error as Error).message).toContain('Cannot parse the address given to redis()');
   expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/cret/);

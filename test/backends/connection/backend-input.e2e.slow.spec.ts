@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
-import { LockModule, memory, type LockBackend, type LockModuleOptions } from 'nestjs-interlock';
+import { LockModule, memory, type LockBackend } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
@@ -18,8 +18,13 @@ const url = (scheme: string, nth = 0): string =>
 beforeAll(() => Promise.all(servers.map((server) => once(server.listen(0, '127.0.0.1'), 'listening'))));
 afterAll(() => Promise.all(servers.map((server) => once(server.close(), 'close'))));
 
-async function warningsOf(backend: LockBackend, options?: LockModuleOptions): Promise<string[]> {
-  const root = LockModule.forRoot({ backend, startWithoutServer: true, startTimeout: '50ms', ...options });
+async function warningsOf(backend: LockBackend): Promise<string[]> {
+  const root = LockModule.forRoot({
+    backend,
+    prefix: 'interlock',
+    startWithoutServer: true,
+    startTimeout: '50ms',
+  });
   const app = await (await Test.createTestingModule({ imports: [root] }).compile()).init();
   await app.close();
   return lines.warn.splice(0).filter((line) => line.includes(' of the backend is '));
@@ -34,7 +39,7 @@ it.each<[string, string, (options: Record<string, string>) => LockBackend]>([
     'redlock',
     (options) => redlock({ nodes: servers.map((_, nth) => url('redis', nth)), ...options }),
   ],
-  ['lockDelay', 'postgres', (options) => postgres(url('postgres'), options)],
+  ['lockDelay', 'postgres', (options) => postgres(url('postgres'), { schema: 'public', ...options })],
   ['lockDelay', 'mysql', (options) => mysql(url('mysql'), options)],
   ['lockDelay', 'mongodb', (options) => mongodb(url('mongodb'), { requestTimeout: 100, ...options })],
 ])('names a capital M in the %s of %s()', async (name, _, create) => {
@@ -46,13 +51,4 @@ it.each<[string, string, (options: Record<string, string>) => LockBackend]>([
 
 it('accepts a short lockDelay that has its unit', async () => {
   expect(await warningsOf(memory({ lockDelay: '50ms' }))).toEqual([]);
-});
-
-it('names a blank keyPrefix, unless another prefix separates the locks', async () => {
-  const blank = { keyPrefix: '' };
-
-  expect(await warningsOf(redis(url('redis'), blank))).toEqual([expect.stringMatching(/keyPrefix .* blank/)]);
-  expect(await warningsOf(redis(url('redis'), blank), { prefix: 'shop' })).toEqual([]);
-  expect(await warningsOf(redis(`${url('redis')}?keyPrefix=shop`, blank))).toEqual([]);
-  expect(await warningsOf(redis(url('redis'), { keyPrefix: 'shop:' }))).toEqual([]);
 });

@@ -60,7 +60,7 @@ const clients = {
   },
   postgres: () => {
     const pool = new pg.Pool({ connectionString: urlOf('postgres') });
-    return { backend: postgres(pool), close: () => pool.end() };
+    return { backend: postgres(pool, { schema: 'public' }), close: () => pool.end() };
   },
   mysql: () => {
     const pool = createPool(urlOf('mysql'));
@@ -100,7 +100,7 @@ const withSettings = {
       user: 'shop',
       password,
     });
-    return { backend: postgres(pool), close: () => pool.end() };
+    return { backend: postgres(pool, { schema: 'public' }), close: () => pool.end() };
   },
   'the options of a Mongoose connection': async () => {
     const connection = await mongoose.createConnection(urlOf('mongodb'), { dbName: 'other' }).asPromise();
@@ -279,7 +279,10 @@ describe('a user-supplied client closed', () => {
       released = lease.release();
       await Promise.all([ended, released]);
     };
-    const { locks, close } = await startWithClient({ backend: postgres(pool), close: end });
+    const { locks, close } = await startWithClient({
+      backend: postgres(pool, { schema: 'public' }),
+      close: end,
+    });
     const lease = await locks.acquire('seat');
     await close();
     expect([await released, warnings]).toEqual([true, []]);
@@ -288,7 +291,7 @@ describe('a user-supplied client closed', () => {
   test('only after the application needs no new connection of its pg pool', async () => {
     const pool = new pg.Pool({ connectionString: urlOf('postgres') });
     const { locks, close } = await startWithClient({
-      backend: postgres(pool),
+      backend: postgres(pool, { schema: 'public' }),
       close: async () => refuseConnections(),
     });
     const lease = await locks.acquire('seat');

@@ -6,6 +6,7 @@ import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis, redlock } from '../../../lib/backends/redis/index.js';
 import { LockConfigurationError } from '../../../lib/common/errors/errors.js';
+import { withSchema } from './with-schema.js';
 
 const FACTORIES = { etcd, mongodb, mysql, postgres, redis };
 const DRIVERS = ['redis', 'postgres', 'mysql'] as const;
@@ -13,7 +14,8 @@ type Name = keyof typeof FACTORIES;
 type Row<T extends unknown[] = []> = [name: Name, url: string, options: object, ...T];
 
 function create(name: Name, ...args: unknown[]): () => unknown {
-  return () => (FACTORIES[name] as (...all: unknown[]) => unknown)(...args);
+  return () =>
+    (FACTORIES[name] as (...all: unknown[]) => unknown)(...(name === 'postgres' ? withSchema(args) : args));
 }
 
 describe('an option beside a URL', () => {

@@ -17,7 +17,7 @@ jest.unstable_mockModule('@grpc/grpc-js', () => ({}));
 jest.unstable_mockModule('@grpc/proto-loader', () => ({}));
 
 it('rejects a pg that would never connect', async () => {
-  expect(await startError(postgres('postgres://db.invalid/shop'))).toMatch(
+  expect(await startError(postgres('postgres://db.invalid/shop', { schema: 'public' }))).toMatch(
     /^denied: The installed pg is too old/,
   );
 });

@@ -1,13 +1,11 @@
 import { createHash } from 'node:crypto';
 import { chown, readFile, stat, writeFile } from 'node:fs/promises';
 import type { LockBackend } from 'nestjs-interlock';
-import { PassThrough } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Pool } from 'pg';
-import { postgres } from '../../../lib/backends/postgres/index.js';
+import { fenceGuard, migration, postgres } from '../../../lib/backends/postgres/index.js';
 import { provideTable } from '../../../lib/storage/sql/schema/feature-table.js';
-import { runCommandLine } from '../../../lib/cli/run.js';
+import { runCli } from '../../cli/run-cli.js';
 import { JOBS } from '../../../lib/storage/sql/schema/job-table.js';
 import { LATCH_TABLE } from '../../../lib/storage/sql/schema/latch-table.js';
 import type { SqlLink } from '../../../lib/spi/server-link.js';
@@ -48,7 +46,7 @@ afterAll(() => Promise.all([server.stop(), certificate.remove()]));
 
 /** Starts a backend and returns the database and table that hold its lock, and its warnings. */
 async function locate(url: string, options: Record<string, unknown>): Promise<[string, string]> {
-  const backend = postgres(url, options);
+  const backend = postgres(url, { schema: 'public', ...options });
   let location = '';
   const warnings = await useLock(backend, async () => {
     const link = backend.link?.() as SqlLink;
@@ -61,7 +59,11 @@ async function locate(url: string, options: Record<string, unknown>): Promise<[s
 describe('a PostgreSQL password', () => {
   it('is asked of a function for each new connection, also after it has changed', async () => {
     let password = 'right';
-    const backend = postgres(server.urlOf('ann'), { password: () => password, idleTimeoutMillis: 1 });
+    const backend = postgres(server.urlOf('ann'), {
+      schema: 'public',
+      password: () => password,
+      idleTimeoutMillis: 1,
+    });
     const change = async (next: string): Promise<void> => {
       await server.query(`ALTER ROLE ann PASSWORD '${next}'`);
       password = next;
@@ -80,7 +82,9 @@ describe('a PostgreSQL password', () => {
     [() => ({ token: 'right' }), /^denied: .* the `password` function returned no string/],
     [Promise.resolve('right'), /^denied: Cannot log in .* `password` is a promise/],
   ])('is named as the cause if it yields no string (%#)', async (password, message) => {
-    expect(await startError(postgres(server.urlOf('ann'), { password: password as never }))).toMatch(message);
+    expect(
+      await startError(postgres(server.urlOf('ann'), { schema: 'public', password: password as never })),
+    ).toMatch(message);
   });
 });
 
@@ -88,27 +92,33 @@ describe('options beside a PostgreSQL URL', () => {
   it('supply the password, also to the LISTEN connection', async () => {
     const url = server.urlOf('ann');
     const password = (): Promise<string> => Promise.resolve('right');
-    expect(await useLock(postgres(url, { password }))).toBe('');
-    expect(await useLock(postgres(url, { password, listen: url }))).toBe('');
-    expect(await useLock(postgres(server.urlOf('ann:stale'), { password: 'right' }))).toBe('');
+    expect(await useLock(postgres(url, { schema: 'public', password }))).toBe('');
+    expect(await useLock(postgres(url, { schema: 'public', password, listen: url }))).toBe('');
+    expect(await useLock(postgres(server.urlOf('ann:stale'), { schema: 'public', password: 'right' }))).toBe(
+      '',
+    );
   });
 
   it('supply the TLS settings, also to the LISTEN connection', async () => {
     const url = `${server.urlOf('secure')}?sslmode=verify-full`;
-    expect(await useLock(postgres(url, { ssl: { ca: await certificate.read() }, listen: url }))).toBe('');
+    expect(
+      await useLock(postgres(url, { schema: 'public', ssl: { ca: await certificate.read() }, listen: url })),
+    ).toBe('');
   });
 
   it("keep the URL's CA and the listen URL's own login", async () => {
     const url = `${server.urlOf('secure')}?sslrootcert=${certificate.file}`;
     expect(
-      await useLock(postgres(url, { ssl: true, password: 'x', listen: server.urlOf('ann:right') })),
+      await useLock(
+        postgres(url, { schema: 'public', ssl: true, password: 'x', listen: server.urlOf('ann:right') }),
+      ),
     ).toBe('');
   });
 
   it("fail the startup if their password is wrong, although the URL's is right", async () => {
-    expect(await startError(postgres(server.urlOf('ann:right'), { password: 'stale' }))).toMatch(
-      /^denied: .*password authentication failed/,
-    );
+    expect(
+      await startError(postgres(server.urlOf('ann:right'), { schema: 'public', password: 'stale' })),
+    ).toMatch(/^denied: .*password authentication failed/);
   });
 
   describe('that pg itself would read as another database', () => {
@@ -117,9 +127,9 @@ describe('options beside a PostgreSQL URL', () => {
     const login = () => ({ host, port: server.port, user: 'postgres' });
     const bare = (): string => `postgres://postgres@${host}:${server.port}`;
     const FORMS: [string, (name: string) => LockBackend][] = [
-      ['added', (name) => postgres(bare(), { database: 'other', name })],
-      ['beside_host', (name) => postgres({ url: other(), ...login(), name })],
-      ['beside_env', (name) => postgres(new URL(other()), { name })],
+      ['added', (name) => postgres(bare(), { schema: 'public', database: 'other', name })],
+      ['beside_host', (name) => postgres({ schema: 'public', url: other(), ...login(), name })],
+      ['beside_env', (name) => postgres(new URL(other()), { schema: 'public', name })],
     ];
     const { env } = process;
     beforeAll(
@@ -129,7 +139,7 @@ describe('options beside a PostgreSQL URL', () => {
 
     it.each(FORMS)('apply, and fail the startup only once that has lock tables: %s', async (name, create) => {
       for (let start = 0; start < 2; start++) expect(await useLock(create(name))).toBe('');
-      await useLock(postgres(server.url, { name }));
+      await useLock(postgres(server.url, { schema: 'public', name }));
       expect(await startError(create(name))).toMatch(
         /^denied: .*database "other", but pg itself would read "postgres", which has lock tables/,
       );
@@ -137,8 +147,8 @@ describe('options beside a PostgreSQL URL', () => {
 
     it('apply despite those tables only if 0.13 has recorded that very choice', async () => {
       const name = 'chosen';
-      await useLock(postgres(server.url, { name }));
-      await useLock(postgres(other(), { name }));
+      await useLock(postgres(server.url, { schema: 'public', name }));
+      await useLock(postgres(other(), { schema: 'public', name }));
       const preferTo = async (database: string): Promise<void> => {
         const hash = createHash('sha256').update(`"${database}" at ${host}:${server.port}`).digest('hex');
         const pool = new Pool({ connectionString: other() });
@@ -146,15 +156,17 @@ describe('options beside a PostgreSQL URL', () => {
         await pool.end();
       };
       await preferTo('neighbour');
-      expect(await startError(postgres(bare(), { database: 'other', name }))).toContain('has lock tables');
+      expect(await startError(postgres(bare(), { schema: 'public', database: 'other', name }))).toContain(
+        'has lock tables',
+      );
       await preferTo('postgres');
       expect(await locate(bare(), { database: 'other', name })).toEqual(['other "public"."chosen_lock"', '']);
     });
 
     it("fail the startup if only the URL's login can see those tables", async () => {
-      await useLock(postgres(server.url, { name: 'hidden' }));
+      await useLock(postgres(server.url, { schema: 'public', name: 'hidden' }));
       jest.replaceProperty(process, 'env', { ...process.env, PGUSER: 'barred', PGDATABASE: 'postgres' });
-      const error = await startError(postgres({ url: other(), name: 'hidden' }));
+      const error = await startError(postgres({ schema: 'public', url: other(), name: 'hidden' }));
       jest.restoreAllMocks();
       expect(error).toContain('has lock tables');
     });
@@ -185,34 +197,64 @@ describe('options beside a PostgreSQL URL', () => {
   );
 
   it.each([0, '', NaN])('use the default pool size for max: %p', async (max) => {
-    expect(await useLock(postgres(server.url, { max: max as number }))).toContain('default pool size');
+    expect(await useLock(postgres(server.url, { schema: 'public', max: max as number }))).toContain(
+      'default pool size',
+    );
   });
 
   it('reject a negative pool size', () => {
-    expect(() => postgres(server.url, { max: -1 })).toThrow('max is -1');
+    expect(() => postgres(server.url, { schema: 'public', max: -1 })).toThrow('max is -1');
   });
 });
 
-describe('?schema= in a PostgreSQL URL', () => {
-  it('is used if "public" cannot be, and stays in use', async () => {
-    for (const user of ['app', 'postgres'])
-      expect(await locate(`${server.urlOf(user)}?schema=tenant`, { name: 'own' })).toEqual([
-        'postgres "tenant"."own_lock"',
-        '',
-      ]);
+describe('the schema', () => {
+  const MISSING = /^schema is required on PostgreSQL, .* Use 'locks' .* 'public' keeps its existing data/;
+
+  it('is required wherever the tables are named', async () => {
+    const [url, pool, schema] = [server.url, new Pool({ connectionString: server.url }), undefined];
+    const lease = { key: 'k', serverKey: 'shop:k', fence: 1n };
+    for (const call of [
+      () => postgres(url, { schema }),
+      () => postgres(`${url}?schema=tenant`, undefined as never),
+      () => postgres({ url, schema }),
+      () => postgres(pool, undefined as never),
+      () => fenceGuard(lease, undefined as never),
+      () => migration(undefined as never),
+    ])
+      expect(call).toThrow(MISSING);
+    expect(() => postgres(url, { schema: '' })).toThrow('schema is ""');
+    await pool.end();
   });
 
-  it('is not used if the URL\'s login has tables in "public" that the user option cannot use', async () => {
-    await useLock(postgres(server.url, { name: 'two_logins' }));
-    const backend = postgres(`${server.url}?schema=tenant`, { user: 'app', name: 'two_logins' });
+  it.each([
+    'ls --url URL',
+    'lock k --url URL --for 0',
+    'console --url URL',
+    'sql postgres',
+    'sql postgres --url URL',
+  ])('is required by the command "%s"', async (line) => {
+    const { code, notes } = await runCli(...line.replace('URL', server.url).split(' '));
+    expect([code, notes]).toEqual([2, expect.stringMatching(/^--schema is required on PostgreSQL/)]);
+  });
+
+  it('is created in a fresh database, whatever ?schema= says', async () => {
+    expect(await locate(`${server.url}?schema=tenant`, { schema: 'locks' })).toEqual([
+      'postgres "locks"."interlock_lock"',
+      '',
+    ]);
+  });
+
+  it('is named in a statement for an administrator if the user may not create it', async () => {
+    const backend = (): LockBackend => postgres(server.urlOf('app'), { schema: 'granted' });
+    const [, statement = ''] = /^denied: .*administrator run: (.*)$/.exec(await startError(backend())) ?? [];
+    await server.query(statement.replace('<user>', 'app'));
+    expect(await useLock(backend())).toBe('');
+  });
+
+  it("is refused if the URL's login has tables there that the user option cannot use", async () => {
+    await useLock(postgres(server.url, { schema: 'public', name: 'two_logins' }));
+    const backend = postgres(server.url, { schema: 'public', user: 'app', name: 'two_logins' });
     expect(await startError(backend)).toMatch(/^denied: .*user "app", but pg itself would read "postgres"/);
-  });
-
-  it('does not move the locks out of "public", and warns until `schema` is set', async () => {
-    const url = `${server.url}?schema=tenant`;
-    const location = 'postgres "public"."interlock_lock"';
-    expect(await locate(url, { schema: 'public' })).toEqual([location, '']);
-    expect(await locate(url, {})).toEqual([location, expect.stringContaining('names the schema "tenant"')]);
   });
 });
 
@@ -223,23 +265,29 @@ it.each([
   ['barred', '', /may not log in/],
   ['app', '', /USAGE, CREATE on the schema "public"/],
 ])('PostgreSQL startup as %s%s fails at once with the cause', async (user, query, cause) => {
-  const error = await startError(postgres(server.urlOf(user) + query, { name: 'denied' }));
+  const error = await startError(postgres(server.urlOf(user) + query, { schema: 'public', name: 'denied' }));
   expect(error).toMatch(/^denied: /);
   expect(error).toMatch(cause);
 });
 
 it('connects without a CA in both ways that the error names', async () => {
   const url = server.urlOf('secure');
-  expect(await useLock(postgres(`${url}?sslmode=no-verify`))).toBe('');
-  expect(await useLock(postgres(`${url}?sslmode=verify-full`, { ssl: { rejectUnauthorized: false } }))).toBe(
-    '',
-  );
+  expect(await useLock(postgres(`${url}?sslmode=no-verify`, { schema: 'public' }))).toBe('');
+  expect(
+    await useLock(
+      postgres(`${url}?sslmode=verify-full`, { schema: 'public', ssl: { rejectUnauthorized: false } }),
+    ),
+  ).toBe('');
 });
 
 it('warns of an ignored option beside a URL or a pool', async () => {
   const [pool, options] = [new Pool({ connectionString: server.url }), { prefix: 'shop', create: true }];
-  expect(await useLock(postgres(pool, options)).finally(() => pool.end())).toMatch(/^.*ignores `prefix`.*$/);
-  expect(await useLock(postgres(server.url, options))).toMatch(/^.*ignores `prefix`.*$/);
+  expect(await useLock(postgres(pool, { schema: 'public', ...options })).finally(() => pool.end())).toMatch(
+    /^.*ignores `prefix`.*$/,
+  );
+  expect(await useLock(postgres(server.url, { schema: 'public', ...options }))).toMatch(
+    /^.*ignores `prefix`.*$/,
+  );
 });
 
 describe('default grants to API roles', () => {
@@ -285,18 +333,12 @@ describe('default grants to API roles', () => {
 });
 
 it('doctor warns of lock tables in "public" beside an ORM', async () => {
-  await useLock(postgres(server.url));
+  await useLock(postgres(server.url, { schema: 'public' }));
   await server.query('CREATE TABLE _prisma_migrations ()');
   expect(await doctor()).toContain('use a dedicated schema');
 });
 
 async function doctor(...flags: string[]): Promise<string> {
-  const output = new PassThrough();
-  await runCommandLine(['doctor', '--url', server.url, ...flags], {
-    input: new PassThrough(),
-    output,
-    notes: output,
-    environment: {},
-  });
-  return text(output.end());
+  const { output, notes } = await runCli('doctor', '--url', server.url, '--schema', 'public', ...flags);
+  return output + notes;
 }

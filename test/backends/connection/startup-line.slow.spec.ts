@@ -32,7 +32,9 @@ const lines = recordLog();
 
 /** Returns the part of the line that the backend supplies. */
 async function locationOf(backend: LockBackend): Promise<string> {
-  const app = await Test.createTestingModule({ imports: [LockModule.forRoot({ backend })] }).compile();
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ backend, prefix: 'interlock' })],
+  }).compile();
   await app.init();
   await app.close();
   const [line = ''] = lines.log.splice(0).filter((one) => one.startsWith('Locks use'));
@@ -89,10 +91,17 @@ it(
     const pool = new Pool({ connectionString: url });
 
     await expectLocations(`postgres at ${HOST}:${port}, database "${database}"`, [
-      postgres(url),
-      postgres(`${server.url}?password=hunter@s3cret`),
-      postgres({ host: HOST, port: Number(port), user: username, password: PASSWORD, database }),
-      postgres(pool),
+      postgres(url, { schema: 'public' }),
+      postgres(`${server.url}?password=hunter@s3cret`, { schema: 'public' }),
+      postgres({
+        schema: 'public',
+        host: HOST,
+        port: Number(port),
+        user: username,
+        password: PASSWORD,
+        database,
+      }),
+      postgres(pool, { schema: 'public' }),
     ]).finally(() => pool.end());
   },
   TIMEOUT_MS,

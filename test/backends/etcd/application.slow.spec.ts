@@ -17,7 +17,10 @@ it('three replicas on etcd run each tick of a job once', async () => {
     }
   }
   const start = async () => {
-    const imports = [LockModule.forRoot({ backend: etcd(server.url) }), ScheduleModule.forRoot()];
+    const imports = [
+      LockModule.forRoot({ backend: etcd(server.url), prefix: 'interlock' }),
+      ScheduleModule.forRoot(),
+    ];
     const module = await Test.createTestingModule({ imports, providers: [Jobs] }).compile();
     return module.createNestApplication({ logger: false }).init();
   };

@@ -28,7 +28,7 @@ beforeAll(async () => {
     );
     const app = await Test.createTestingModule({
       imports: [
-        LockModule.forRoot({ backend, callTimeout: '5s' }),
+        LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '5s' }),
         LatchModule.forRoot(),
         ScheduleModule.forRoot(),
       ],

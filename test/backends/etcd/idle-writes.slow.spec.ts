@@ -24,7 +24,7 @@ it('an idle application with a job, a latch and a counter writes only its heartb
   await using server = await EtcdServer.start();
   const app = await Test.createTestingModule({
     imports: [
-      LockModule.forRoot({ backend: etcd(server.url), callTimeout: '10s' }),
+      LockModule.forRoot({ backend: etcd(server.url), prefix: 'interlock', callTimeout: '10s' }),
       LatchModule.forRoot(),
       ScheduleModule.forRoot(),
     ],

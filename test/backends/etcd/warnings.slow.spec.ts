@@ -29,7 +29,12 @@ async function startupWarnings(url: string, folder = 'unused'): Promise<string[]
 
 async function cli(...args: string[]): Promise<{ code: number; output: string; notes: string }> {
   const [output, notes] = [new PassThrough(), new PassThrough()];
-  const code = await runCommandLine(args, { input: Readable.from(['']), output, notes, environment: {} });
+  const code = await runCommandLine(args, {
+    input: Readable.from(['']),
+    output,
+    notes,
+    environment: { INTERLOCK_PREFIX: 'interlock' },
+  });
   return { code, output: await text(output.end()), notes: await text(notes.end()) };
 }
 

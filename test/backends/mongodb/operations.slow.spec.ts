@@ -24,7 +24,7 @@ let warnings: unknown[];
 const services: LockService[] = [];
 
 async function start(backend: LockBackend = mongodb(server.url)): Promise<LockService> {
-  const locks = new LockService(backend, TIMEOUTS);
+  const locks = new LockService(backend, { prefix: 'interlock', ...TIMEOUTS });
   services.push(locks);
   await locks.start();
   return locks;
@@ -62,7 +62,7 @@ describe('shutdown', () => {
 
   const lockModule = LockModule.forRootAsync({
     inject: [CONNECTION],
-    useFactory: (injected: Connection) => ({ backend: mongodb(injected), ...TIMEOUTS }),
+    useFactory: (injected: Connection) => ({ backend: mongodb(injected), prefix: 'interlock', ...TIMEOUTS }),
   });
 
   it.each<[string, NonNullable<ModuleMetadata['imports']>]>([
@@ -94,31 +94,27 @@ describe('shutdown', () => {
 
 describe('a URL without a database', () => {
   const atlasUrl = () => `mongodb://${server.address}/?retryWrites=true&w=majority`;
-  const startStrictly = async (backend: LockBackend) => {
-    const locks = new LockService(backend, { ...TIMEOUTS, strict: true });
+  const startOn = async (backend: LockBackend) => {
+    const locks = new LockService(backend, { prefix: 'interlock', ...TIMEOUTS });
     services.push(locks);
     await locks.start();
   };
 
-  it('is refused under strict before anything is written, and otherwise causes a warning', async () => {
+  it('is refused before anything is written', async () => {
     const unnamed = await mongoose.createConnection(atlasUrl()).asPromise();
     try {
       for (const backend of [mongodb(atlasUrl()), mongodb(unnamed), mongodb(unnamed.getClient())])
-        await expect(startStrictly(backend)).rejects.toThrow('names no database');
+        await expect(startOn(backend)).rejects.toThrow('names no database');
       expect(await server.client.db('test').collections()).toEqual([]);
     } finally {
       await unnamed.close();
     }
-
-    await (await start(mongodb(atlasUrl()))).acquire('seat');
-
-    expect(warnings).toEqual([expect.stringContaining('names no database')]);
   });
 
   it('is accepted if the database is named elsewhere, as is a URL that names "test"', async () => {
-    await startStrictly(mongodb(atlasUrl(), { database: 'test' }));
-    await startStrictly(mongodb(atlasUrl(), { dbName: 'app' }));
-    await startStrictly(mongodb(`mongodb://${server.address}/test?w=majority`));
+    await startOn(mongodb(atlasUrl(), { database: 'test' }));
+    await startOn(mongodb(atlasUrl(), { dbName: 'app' }));
+    await startOn(mongodb(`mongodb://${server.address}/test?w=majority`));
 
     expect(warnings).toEqual([]);
   });

@@ -36,7 +36,7 @@ describe('the statements for MariaDB and MySQL', () => {
     listStatement(mysqlNames(), 'list'),
     listStatement(mysqlNames(), 'inspect'),
     ...Object.values(fastPathSql(mysqlNames())),
-    `SELECT ${fenceGuard({ key: 'k', fence: 1n })}`,
+    `SELECT ${fenceGuard({ key: 'k', serverKey: 'shop:k', fence: 1n })}`,
   ];
   const words = statements.flatMap((sql) => wordsOf(sql));
 

@@ -248,7 +248,10 @@ describe('MariaDB pools', () => {
   });
 
   it('rarely deadlock when waiters send heartbeats for many locks', async () => {
-    const services = Array.from({ length: 6 }, () => new Locks(mysql(trial.server.url)));
+    const services = Array.from(
+      { length: 6 },
+      () => new Locks(mysql(trial.server.url), { prefix: 'interlock' }),
+    );
     for (const locks of services) await locks.start();
     const deadlocks = async (): Promise<number> => {
       const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE 'Innodb_deadlocks'`);

@@ -236,7 +236,7 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
 
   it('guard a reader under READ COMMITTED without blocking adjacent keys', async () => {
     const pool = createPool({ uri: trial.server.url });
-    const locks = new Locks(mysql(trial.server.url));
+    const locks = new Locks(mysql(trial.server.url), { prefix: 'interlock' });
     await locks.start();
     const lease = await locks.acquire('m', { mode: 'shared' });
     const connection = await pool.getConnection();
@@ -255,7 +255,10 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     'admit and release shared holders while one is in a guarded transaction and one has expired: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
-      const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
+      const [locks, others] = [
+        new Locks(mysql(trial.server.url), { prefix: 'interlock' }),
+        new Locks(mysql(trial.server.url), { prefix: 'interlock' }),
+      ];
       for (const service of [locks, others]) await service.start();
       const lease = await locks.acquire('k', options);
       let other = await others.acquire('k', options);
@@ -345,7 +348,10 @@ describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
     'report the lock as held without waiting for a guarded transaction: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
-      const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
+      const [locks, others] = [
+        new Locks(mysql(trial.server.url), { prefix: 'interlock' }),
+        new Locks(mysql(trial.server.url), { prefix: 'interlock' }),
+      ];
       for (const service of [locks, others]) await service.start();
       await (await others.acquire('k')).release();
       const lease = await locks.acquire('k');

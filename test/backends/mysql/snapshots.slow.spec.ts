@@ -44,7 +44,7 @@ describe('MariaDB with innodb_snapshot_isolation', () => {
   });
 
   it('refuses the guard of a lease that was renewed after a REPEATABLE READ transaction had begun to read', async () => {
-    const locks = new Locks(mysql(trial.server.url));
+    const locks = new Locks(mysql(trial.server.url), { prefix: 'interlock' });
     await locks.start();
     const lease = await locks.acquire('k');
     const connection = await pool.getConnection();

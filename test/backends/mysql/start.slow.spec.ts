@@ -202,7 +202,7 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
 
   it('creates a missing schema, also concurrently and after it was dropped', async () => {
     const backend = (create = true): LockBackend => mysql(trial.server.url, { schema: SCHEMA, create });
-    const locks = new Locks(backend(), { ttl: 300, callTimeout: '5s' });
+    const locks = new Locks(backend(), { prefix: 'interlock', ttl: 300, callTimeout: '5s' });
     const work = (): Promise<boolean> => locks.using('a', { ttl: '30s', wait: 0 }, () => true);
     try {
       expect(await refusal(backend(false))).toMatch(/CREATE DATABASE .* Then run the migration/);
@@ -252,7 +252,7 @@ describe.each(MYSQL_FLAVORS)('startup on $name', ({ name: flavor, start }) => {
   // MariaDB has no such mode.
   if (flavor === 'MySQL')
     it('is retried until the offline mode ends', async () => {
-      const locks = new Locks(mysql((await createApp())('old')), { startTimeout: '2m' });
+      const locks = new Locks(mysql((await createApp())('old')), { prefix: 'interlock', startTimeout: '2m' });
       const errors: string[] = [];
       locks.events$.subscribe((event) => event.type === 'backend-error' && errors.push(event.error.message));
       await trial.server.query('SET GLOBAL offline_mode = ON');

@@ -57,7 +57,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
       database: 'postgres',
       user: 'first',
     });
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     await granted(backend, trial.claim({ key: 'trial:before' }));
 
@@ -72,7 +72,11 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
 
   it('are neither lost nor released late', async () => {
     const mine = pool({ max: 5 });
-    const locks = new Locks(postgres(mine), { prefix: 'busy', ttl: '6s', callTimeout: '3s' });
+    const locks = new Locks(postgres(mine, { schema: 'public' }), {
+      prefix: 'busy',
+      ttl: '6s',
+      callTimeout: '3s',
+    });
     const troubles: LockEvent[] = [];
     locks.events$.subscribe((event) => {
       if (['lost', 'unavailable', 'release-failed'].includes(event.type)) troubles.push(event);
@@ -93,7 +97,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
 
   it('open at most two spare connections and close them at shutdown', async () => {
     const mine = pool();
-    const { backend, reports } = await trial.connect(postgres(mine));
+    const { backend, reports } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     await thereAre(mine.totalCount + LISTENING);
     const grants = await Promise.all(
@@ -118,7 +122,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     };
     const open = (): number => sockets.filter(({ connecting, pending }) => connecting || !pending).length;
     const mine = pool({ stream });
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     await granted(backend, trial.claim());
     expect(open()).toBe(mine.totalCount + LISTENING + 1);
@@ -132,7 +136,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
 
   it('close idle spare connections', async () => {
     const mine = pool();
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     await granted(backend, trial.claim());
     await thereAre(mine.totalCount + LISTENING);
@@ -140,7 +144,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
 
   it('open no spare connection for a burst that fits the pool', async () => {
     const mine = pool({ max: 5 });
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     for (const client of loans.splice(0)) client.release();
     const keys = Array.from({ length: 5 }, (_, nth) => `trial:${nth}`);
@@ -151,7 +155,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
   it('run the connect listeners of the pool on spare connections', async () => {
     const mine = pool();
     mine.on('connect', (client) => void client.query(`SET application_name = 'shop'`));
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     await granted(backend, trial.claim());
     const [row] = await trial.server.query(
@@ -169,7 +173,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
       }
     }
     const mine = pool({ password: 'secret', Client });
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     passwords.length = 0;
     await granted(backend, trial.claim());
@@ -178,7 +182,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
 
   it('wait for the pool when the server refuses more connections', async () => {
     const mine = pool({ connectionString: trial.server.urlOf('few'), max: 1 });
-    const { backend } = await trial.connect(postgres(mine));
+    const { backend } = await trial.connect(postgres(mine, { schema: 'public' }));
     await exhaust(mine);
     const claim = granted(backend, trial.claim());
     await until(() => mine.waitingCount === 1, 'the wait for the pool');
@@ -192,7 +196,7 @@ describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
     const silent = new Proxy(mine, {
       get: (target, name) => (name === 'Client' ? undefined : valueOf(target, name)),
     });
-    const locks = new Locks(postgres(silent), { prefix: 'busy' });
+    const locks = new Locks(postgres(silent, { schema: 'public' }), { prefix: 'busy' });
     const failures: string[] = [];
     locks.events$.subscribe((event) => {
       if (event.type === 'release-failed') failures.push(event.error.message);

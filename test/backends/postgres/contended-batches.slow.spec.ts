@@ -149,7 +149,8 @@ describe('a PostgreSQL batch of contended keys', () => {
         await granted(other, claim('c', { ttlMs: 500 })),
       ] as const;
       const guards = grants.map(
-        ({ claim: { key }, fence }) => `SELECT ${fenceGuard({ key, serverKey: key, fence })}`,
+        ({ claim: { key }, fence }) =>
+          `SELECT ${fenceGuard({ key, serverKey: key, fence }, { schema: 'public' })}`,
       );
       return [...grants, await transaction(...guards)] as const;
     });
@@ -239,7 +240,9 @@ describe('a PostgreSQL batch of contended keys', () => {
   });
 
   it('applies lockDelay to the leases that it grants', async () => {
-    const { backend: delayed } = await fixture.connect(postgres(fixture.server.url, { lockDelay: '1m' }));
+    const { backend: delayed } = await fixture.connect(
+      postgres(fixture.server.url, { schema: 'public', lockDelay: '1m' }),
+    );
     const held = await granted(delayed, claim('used'));
     await contendedBatch(delayed, [held, claim('used', { ttlMs: 1 }), claim('new', { ttlMs: 1 })]);
     await sleep(5);
@@ -288,7 +291,7 @@ describe('a PostgreSQL batch of contended keys', () => {
   }
 
   it('carries nearly all claims and releases of services that compete for their keys', async () => {
-    const backends = times(2, () => postgres(fixture.server.url, { max: 2 }));
+    const backends = times(2, () => postgres(fixture.server.url, { schema: 'public', max: 2 }));
     const counts = backends.map(countBatches);
     const locks = await compete(await Promise.all(backends.map(service)));
     // Each lock takes a claim and a release.
@@ -300,7 +303,9 @@ describe('a PostgreSQL batch of contended keys', () => {
     const proxy = await FaultProxy.to(fixture.server.port, Math.random, PostgresProxyConnection);
     closers.push(() => proxy.stop());
     const url = Object.assign(new URL(fixture.server.url), { hostname: '127.0.0.1', port: proxy.port });
-    const backends = [url.href, fixture.server.url].map((address) => postgres(address, { max: 2 }));
+    const backends = [url.href, fixture.server.url].map((address) =>
+      postgres(address, { schema: 'public', max: 2 }),
+    );
     const counts = countBatches(backends[0]!);
     const services = await Promise.all(backends.map(service));
     let locks = 0;
@@ -316,7 +321,7 @@ describe('a PostgreSQL batch of contended keys', () => {
     const held = await Promise.all(keys.map((key) => granted(other, claim(key))));
     await fixture.server.query(`ALTER TABLE interlock_waiter ADD CONSTRAINT bad CHECK (key <> 'trial:k7')`);
     closers.push(() => fixture.server.query('ALTER TABLE interlock_waiter DROP CONSTRAINT bad'));
-    const locks = await service(postgres(fixture.server.url, { max: 1 }));
+    const locks = await service(postgres(fixture.server.url, { schema: 'public', max: 1 }));
     const options = {
       k5: { signal: AbortSignal.timeout(1) },
       k6: { wait: '5ms' },

@@ -16,7 +16,7 @@ describe('on PostgreSQL', () => {
     const fixture = await PostgresFixture.open();
     return {
       fixture,
-      make: (options = {}) => postgres(fixture.server.url, options),
+      make: (options = {}) => postgres(fixture.server.url, { schema: 'public', ...options }),
       close: () => fixture.close(),
     };
   });

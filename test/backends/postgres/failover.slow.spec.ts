@@ -22,8 +22,11 @@ describe('PostgreSQL with a synchronous standby that has become unreachable', ()
     fixture = await PostgresFixture.open();
     const { server } = fixture;
     other = (await fixture.connect()).backend;
-    limited = (await fixture.connect(postgres(server.url, { statement_timeout: 2_000 }))).backend;
-    cancelled = (await fixture.connect(postgres(server.url, { application_name: 'cancelled' }))).backend;
+    limited = (await fixture.connect(postgres(server.url, { schema: 'public', statement_timeout: 2_000 })))
+      .backend;
+    cancelled = (
+      await fixture.connect(postgres(server.url, { schema: 'public', application_name: 'cancelled' }))
+    ).backend;
     standby = await server.startStandby();
     await server.query(`ALTER SYSTEM SET synchronous_standby_names = '*'`);
     await server.query('SELECT pg_reload_conf()');
@@ -75,7 +78,7 @@ describe('PostgreSQL with a synchronous standby that has become unreachable', ()
     await fixture.server.stop();
     await standby.restart();
     await standby.query('SELECT pg_promote()');
-    const { backend } = await fixture.connect(postgres(standby.url));
+    const { backend } = await fixture.connect(postgres(standby.url, { schema: 'public' }));
     expect(await backend.renew(grants)).toEqual(['renewed', 'renewed']);
     expect(await backend.inspect('trial:c')).toBeNull();
   });

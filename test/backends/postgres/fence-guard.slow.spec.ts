@@ -19,7 +19,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     server = await PostgresServer.start();
     pool = new pg.Pool({ connectionString: server.url });
     builder = knex({ client: 'pg', connection: server.url });
-    locks = new Locks(postgres(server.url), { prefix: 'shop' });
+    locks = new Locks(postgres(server.url, { schema: 'public' }), { prefix: 'shop' });
     await locks.start();
     await pool.query(`CREATE TABLE orders (id integer PRIMARY KEY, state text, seen integer DEFAULT 0)`);
   });
@@ -45,20 +45,26 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     ['by permits', { permits: 3, take: 2 }],
   ] as const)('succeeds while the lock is held %s, and not after its release', async (_, options) => {
     const lease = await locks.acquire('order:1', options);
-    expect(await pay(1, fenceGuard(lease))).toBe(1);
+    expect(await pay(1, fenceGuard(lease, { schema: 'public' }))).toBe(1);
     await lease.release();
-    expect(await pay(1, fenceGuard(lease))).toBe(0);
+    expect(await pay(1, fenceGuard(lease, { schema: 'public' }))).toBe(0);
   });
 
   it('succeeds for the current holder and not for a stale one', async () => {
     const stale = await locks.acquire('order:2', { ttl: 1_000, renew: false });
     await sleep(1_030);
-    expect(await pay(2, fenceGuard(stale))).toBe(0);
+    expect(await pay(2, fenceGuard(stale, { schema: 'public' }))).toBe(0);
     const next = await locks.acquire('order:2');
-    expect(await pay(2, fenceGuard(stale))).toBe(0);
-    expect(await pay(2, fenceGuard(next))).toBe(1);
-    expect(await pay(2, fenceGuard({ key: 'order:3', fence: next.fence }, { prefix: 'shop' }))).toBe(0);
+    expect(await pay(2, fenceGuard(stale, { schema: 'public' }))).toBe(0);
+    expect(await pay(2, fenceGuard(next, { schema: 'public' }))).toBe(1);
+    expect(
+      await pay(2, fenceGuard({ key: 'order:3', fence: next.fence }, { schema: 'public', prefix: 'shop' })),
+    ).toBe(0);
     await next.release();
+  });
+
+  it('needs the prefix if the lease has no server key', () => {
+    expect(() => fenceGuard({ key: 'k', fence: 1n }, { schema: 'public' })).toThrow("the module's prefix");
   });
 
   it('keeps the lock from being taken over until its transaction has ended', async () => {
@@ -66,7 +72,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     const client = await pool.connect();
     await client.query('BEGIN');
     const lease = await locks.acquire('order:4', { ttl: 2_000, renew: false });
-    const guarded = `UPDATE orders SET seen = 1 WHERE id = 4 AND ${fenceGuard(lease)}`;
+    const guarded = `UPDATE orders SET seen = 1 WHERE id = 4 AND ${fenceGuard(lease, { schema: 'public' })}`;
     expect((await client.query(guarded)).rowCount).toBe(1);
     const next = locks.acquire('order:4', { wait: '30s' });
     await sleep(2_200);
@@ -89,7 +95,9 @@ describe('a write with fenceGuard on PostgreSQL', () => {
       await pay(6, 'true');
       const client = await pool.connect();
       await client.query('BEGIN');
-      await client.query(`UPDATE orders SET seen = 1 WHERE id = 6 AND ${fenceGuard(lease)}`);
+      await client.query(
+        `UPDATE orders SET seen = 1 WHERE id = 6 AND ${fenceGuard(lease, { schema: 'public' })}`,
+      );
       expect(await locks.tryAcquire('order:6', options)).toBeNull();
       await client.query('COMMIT');
       client.release();
@@ -104,7 +112,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
       let other = await locks.acquire('order:8', options);
       const client = await pool.connect();
       await client.query('BEGIN');
-      await client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+      await client.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`);
       const comesAndGoes = async (): Promise<boolean> => {
         const startMs = performance.now();
         expect(await other.release()).toBe(true);
@@ -142,7 +150,9 @@ describe('a write with fenceGuard on PostgreSQL', () => {
       using client = await snapshot();
       for (const ttl of ['20s', '25s'] as const) {
         await lease.extend(ttl);
-        expect((await client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`)).rowCount).toBe(1);
+        expect(
+          (await client.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`)).rowCount,
+        ).toBe(1);
       }
       await client.query('COMMIT');
     }
@@ -158,7 +168,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
       {},
       async (lease: Lease) => {
         using other = await snapshot();
-        await other.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+        await other.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`);
         const takeover = pool.query(
           `UPDATE interlock_lock SET owner = 'next', fence = fence + 1 WHERE key = $1`,
           [lease.serverKey],
@@ -173,7 +183,9 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     using client = await snapshot();
     await lease.extend('20s');
     await end(lease);
-    await expect(client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`)).rejects.toThrow('could not serialize');
+    await expect(client.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`)).rejects.toThrow(
+      'could not serialize',
+    );
   });
 
   it('blocks every update while the trigger is disabled, without making waiters wait for the row', async () => {
@@ -181,7 +193,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     await pool.query('ALTER TABLE interlock_lock DISABLE TRIGGER interlock_guards');
     try {
       using client = await snapshot();
-      await client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+      await client.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`);
       const row = 'SELECT FROM interlock_lock WHERE key = $1 FOR NO KEY UPDATE NOWAIT';
       await expect(pool.query(row, [lease.serverKey])).rejects.toThrow('could not obtain lock');
       const claim = `SELECT interlock_claim_v8($1, 'other', 'e', 1, 1, 1000, 0, true, '') AS reply`;
@@ -201,7 +213,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     ['a permit by its fence', { permits: 1 }, true],
   ] as const)('cannot keep forceRelease from revoking %s', async (key, options, byFence) => {
     const lease = await locks.acquire(key, options);
-    const guard = `SELECT 1 WHERE ${fenceGuard(lease)}`;
+    const guard = `SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`;
     using open = await snapshot();
     expect((await open.query(guard)).rowCount).toBe(1);
     expect(await locks.forceRelease(key, byFence ? { fence: lease.fence } : {})).toBe(true);
@@ -216,7 +228,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
   it('delays a release until its transaction has ended', async () => {
     const lease = await locks.acquire('order:10');
     using client = await snapshot();
-    await client.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+    await client.query(`SELECT 1 WHERE ${fenceGuard(lease, { schema: 'public' })}`);
     await beforeExpiry(800, async () => {
       const release = lease.release();
       await waitsForRow();
@@ -230,13 +242,19 @@ describe('a write with fenceGuard on PostgreSQL', () => {
     for (const key of ["it's:id?", 'order:id', 'a:b::c', 'é'.repeat(300)]) {
       const lease = await locks.acquire(key);
       const changed = await builder.transaction((trx) =>
-        trx('orders').where({ id: 5 }).whereRaw(fenceGuard(lease)).update({ state: 'paid' }),
+        trx('orders')
+          .where({ id: 5 })
+          .whereRaw(fenceGuard(lease, { schema: 'public' }))
+          .update({ state: 'paid' }),
       );
       expect(changed).toBe(1);
       await lease.release();
-      expect(await builder('orders').where('id', 5).whereRaw(fenceGuard(lease)).update({ state: 'x' })).toBe(
-        0,
-      );
+      expect(
+        await builder('orders')
+          .where('id', 5)
+          .whereRaw(fenceGuard(lease, { schema: 'public' }))
+          .update({ state: 'x' }),
+      ).toBe(0);
     }
   });
 
@@ -253,7 +271,7 @@ describe('a write with fenceGuard on PostgreSQL', () => {
 
   it('uses the key index', async () => {
     const { rows } = await pool.query<Record<string, string>>(
-      `EXPLAIN SELECT ${fenceGuard({ key: 'k', fence: 1n })}`,
+      `EXPLAIN SELECT ${fenceGuard({ key: 'k', serverKey: 'shop:k', fence: 1n }, { schema: 'public' })}`,
     );
     const plan = rows.map((row) => row['QUERY PLAN']).join('\n');
     expect(plan).toMatch(/Index Scan using interlock_lock_\S+ on interlock_lock .*\n +Index Cond: \(key = /);

@@ -17,7 +17,7 @@ describe('a PostgreSQL linger period of more than 24 days', () => {
 
   it.each(['exclusive', 'shared'] as const)('applies only to its own %s lease', async (mode) => {
     const pool = new pg.Pool({ connectionString: fixture.server.url });
-    const { backend } = await fixture.connect(postgres(pool));
+    const { backend } = await fixture.connect(postgres(pool, { schema: 'public' }));
     const claim = () => fixture.claim({ key: `trial:${mode}`, mode, ttlMs: 60_000 });
     const days = async () =>
       (await backend.inspect(`trial:${mode}`))?.holders.map(({ expiresInMs }) =>
@@ -36,7 +36,10 @@ describe('a PostgreSQL linger period of more than 24 days', () => {
   });
 
   it('is completed in the background if its second statement fails', async () => {
-    const locks = new LockService(postgres(fixture.server.url), { callTimeout: '20s' });
+    const locks = new LockService(postgres(fixture.server.url, { schema: 'public' }), {
+      prefix: 'interlock',
+      callTimeout: '20s',
+    });
     try {
       await locks.start();
       await fixture.server.query(`CREATE SEQUENCE attempts;

@@ -42,7 +42,7 @@ describe('PostgreSQL tables from an older release', () => {
     await granted((await trial.connect()).backend, trial.claim({ mode: 'shared' }));
     expect(await hasColumn()).toBe(true);
     await trial.server.query(COLUMN);
-    await trial.server.query(migration());
+    await trial.server.query(migration({ schema: 'public' }));
     expect(await hasColumn()).toBe(true);
   });
 
@@ -83,12 +83,14 @@ describe('PostgreSQL tables from an older release', () => {
     await trial.connect();
     await trial.server.query(COLUMN);
     await trial.server.query('GRANT ALL ON ALL TABLES IN SCHEMA public TO ann');
-    const { message } = await failureOf(trial.connect(postgres(trial.server.urlOf('ann'))));
+    const { message } = await failureOf(
+      trial.connect(postgres(trial.server.urlOf('ann'), { schema: 'public' })),
+    );
     expect(message).toContain(
       'the table "public"."interlock_holder" is from an older release and lacks a column: have its owner, "postgres", run the migration, or this: ALTER TABLE "public"."interlock_holder" ADD COLUMN lingers boolean NOT NULL DEFAULT false',
     );
     await trial.server.query(message.slice(message.indexOf('ALTER TABLE'), -1));
-    await trial.connect(postgres(trial.server.urlOf('ann')));
+    await trial.connect(postgres(trial.server.urlOf('ann'), { schema: 'public' }));
   });
 
   it('lose their foreign keys once no transaction uses them', async () => {
@@ -135,12 +137,12 @@ describe('PostgreSQL tables from an older release', () => {
       const warnings: string[] = [];
       const client = await open(url);
       client.on('notice', ({ severity, message = '' }) => severity === 'WARNING' && warnings.push(message));
-      await client.query(migration());
+      await client.query(migration({ schema: 'public' }));
       return warnings;
     };
     const warningsOf = ({ reports }: Client): string[] => reports.map(({ message }) => message);
     beforeEach(async () => {
-      await trial.server.query(migration());
+      await trial.server.query(migration({ schema: 'public' }));
       await trial.server.query('DROP TRIGGER interlock_guards ON interlock_lock');
     });
     afterEach(() => Promise.all(clients.splice(0).map((client) => client.end())));
@@ -175,8 +177,12 @@ describe('PostgreSQL tables from an older release', () => {
           /skipped the trigger interlock_guards .* cost a holder its lock.* run the migration again/,
         ),
       ]);
-      expect(warningsOf(await trial.connect(postgres(trial.server.url, { create: false })))).toEqual([
-        expect.stringMatching(/lack the trigger interlock_guards, .* `npx nestjs-interlock sql postgres`\.$/),
+      expect(
+        warningsOf(await trial.connect(postgres(trial.server.url, { schema: 'public', create: false }))),
+      ).toEqual([
+        expect.stringMatching(
+          /lack the trigger interlock_guards, .* `npx nestjs-interlock sql postgres --schema public`\.$/,
+        ),
       ]);
     });
 
@@ -191,7 +197,9 @@ describe('PostgreSQL tables from an older release', () => {
 
     it('are reported with their owner to a role that may not alter them', async () => {
       await trial.server.query('GRANT ALL ON ALL TABLES IN SCHEMA public TO ann');
-      expect(warningsOf(await trial.connect(postgres(trial.server.urlOf('ann'))))).toEqual([
+      expect(
+        warningsOf(await trial.connect(postgres(trial.server.urlOf('ann'), { schema: 'public' }))),
+      ).toEqual([
         expect.stringMatching(/lack the trigger interlock_guards, .* as their owner, "postgres"\.$/),
       ]);
     });

@@ -11,7 +11,7 @@ import { busy, granted, listenTo, until, untilWoken } from '../../support/backen
 
 /** Expects a notification long before the waiter would poll. */
 async function wakesAtOnce(trial: PostgresFixture, url: string, settings = {}): Promise<void> {
-  const { backend, reports } = await trial.connect(postgres(url, settings));
+  const { backend, reports } = await trial.connect(postgres(url, { schema: 'public', ...settings }));
   const grant = await granted(backend, trial.claim());
   const place = await busy(backend, trial.claim({ queue: true }));
   const ear = listenTo(place);
@@ -49,7 +49,7 @@ describe('behind a transaction pooler', () => {
   });
 
   it('locks work, and the fallback to polling is reported once', async () => {
-    const { backend, reports } = await trial.connect(postgres(bouncer.url));
+    const { backend, reports } = await trial.connect(postgres(bouncer.url, { schema: 'public' }));
     expect(reports.map(String)).toEqual([
       `BackendError: Cannot LISTEN on PostgreSQL at 127.0.0.1:${bouncer.port}, so waiting falls back to polling: the connection goes through a transaction pooler (set \`listen\` to a direct URL).`,
     ]);
@@ -85,7 +85,10 @@ describe('behind a transaction pooler', () => {
   });
 
   it('mutual exclusion holds, and a waiter acquires soon after the release', async () => {
-    const services = [new Locks(postgres(bouncer.url)), new Locks(postgres(trial.server.url))];
+    const services = [
+      new Locks(postgres(bouncer.url, { schema: 'public' }), { prefix: 'interlock' }),
+      new Locks(postgres(trial.server.url, { schema: 'public' }), { prefix: 'interlock' }),
+    ];
     for (const locks of services) await locks.start();
     let inside = 0;
     const turn = async (n: number): Promise<void> => {

@@ -282,7 +282,7 @@ describe('lock rows on PostgreSQL', () => {
     });
 
     it('cost one statement per thousand renewals', async () => {
-      const { backend } = await trial.connect(postgres(pools[0]!));
+      const { backend } = await trial.connect(postgres(pools[0]!, { schema: 'public' }));
       const grants: Grant[] = [];
       // In groups, to avoid long waits for a connection.
       while (grants.length < 1_000) {
@@ -290,7 +290,7 @@ describe('lock rows on PostgreSQL', () => {
         grants.push(...(await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))))));
       }
       // On a pool of its own, because a sweep may still be running.
-      const { backend: renewer } = await trial.connect(postgres(pools[1]!));
+      const { backend: renewer } = await trial.connect(postgres(pools[1]!, { schema: 'public' }));
       let renewals = 0;
       pools[1]!.on('acquire', () => renewals++);
       expect(new Set(await renewer.renew(grants))).toEqual(new Set(['renewed']));
@@ -298,7 +298,9 @@ describe('lock rows on PostgreSQL', () => {
     });
 
     it('cost three statements per contended acquisition', async () => {
-      const services = pools.map((pool) => new Locks(postgres(pool)));
+      const services = pools.map(
+        (pool) => new Locks(postgres(pool, { schema: 'public' }), { prefix: 'interlock' }),
+      );
       for (const locks of services) await locks.start();
       statements = 0;
       const startMs = performance.now();

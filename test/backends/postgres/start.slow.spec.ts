@@ -40,20 +40,20 @@ describe('startup on PostgreSQL', () => {
 
   it('reports an unreachable server', async () => {
     const address = `127.0.0.1:${await freePort()}`;
-    expect(await refusal(postgres(`postgres://${address}/none`))).toBe(
+    expect(await refusal(postgres(`postgres://${address}/none`, { schema: 'public' }))).toBe(
       `PostgreSQL at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to postgres().`,
     );
   });
 
   it('reports a failed login without revealing the password', async () => {
-    const backend = postgres(trial.server.urlOf('nobody:wr0ng'));
+    const backend = postgres(trial.server.urlOf('nobody:wr0ng'), { schema: 'public' });
     const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
     expect(String(failure)).toContain('cannot be used: the user name or the password is wrong (');
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
   it('reports a missing database', async () => {
-    const backend = postgres(trial.server.urlOf('postgres', 'none'));
+    const backend = postgres(trial.server.urlOf('postgres', 'none'), { schema: 'public' });
     expect(await refusal(backend)).toContain('cannot be used: there is no such database (');
   });
 
@@ -92,11 +92,13 @@ describe('startup on PostgreSQL', () => {
   });
 
   it('tells missing functions from missing tables', async () => {
-    const { backend } = await trial.connect(postgres(trial.server.url, { name: 'dumped' }));
+    const { backend } = await trial.connect(postgres(trial.server.url, { schema: 'public', name: 'dumped' }));
     await trial.server.query('DROP FUNCTION dumped_sweep_v8, dumped_renew_v8');
     const grant = await granted(backend, trial.claim());
     await expect(backend.renew([grant])).rejects.toThrow('the lock routines are missing');
-    expect(await refusal(postgres(trial.server.url, { name: 'dumped', create: false }))).toContain(
+    expect(
+      await refusal(postgres(trial.server.url, { schema: 'public', name: 'dumped', create: false })),
+    ).toContain(
       'the lock routines are missing in the schema "public", as after an upgrade of this library: run the migration',
     );
   });
@@ -129,36 +131,37 @@ describe('startup on PostgreSQL', () => {
     expect(await refusal(postgres(ann, { schema: 'closed' }))).toContain(
       'the user lacks a required privilege (',
     );
-    await trial.connect(postgres(trial.server.url, { name: 'others' }));
-    expect(await refusal(postgres(ann, { name: 'others' }))).toContain(
+    await trial.connect(postgres(trial.server.url, { schema: 'public', name: 'others' }));
+    expect(await refusal(postgres(ann, { schema: 'public', name: 'others' }))).toContain(
       'the user is not allowed to read and write "public"."others_floor", "public"."others_gone", "public"."others_holder", "public"."others_line", "public"."others_lock", "public"."others_waiter": GRANT',
     );
   });
 
   it('reports a missing EXECUTE privilege', async () => {
-    await trial.connect(postgres(trial.server.url, { name: 'barred' }));
+    await trial.connect(postgres(trial.server.url, { schema: 'public', name: 'barred' }));
     await trial.server.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON barred_floor, barred_gone, barred_holder, barred_line, barred_lock, barred_waiter TO ann;
       REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM public`);
-    expect(await refusal(postgres(trial.server.urlOf('ann'), { name: 'barred' }))).toContain(
-      'the user is not allowed to execute the functions "public"."barred_*": GRANT EXECUTE',
-    );
+    expect(
+      await refusal(postgres(trial.server.urlOf('ann'), { schema: 'public', name: 'barred' })),
+    ).toContain('the user is not allowed to execute the functions "public"."barred_*": GRANT EXECUTE');
   });
 
   it('reports missing tables with create: false, and succeeds after the migration', async () => {
-    const backend = (): LockBackend => postgres(trial.server.url, { name: 'migrated', create: false });
+    const backend = (): LockBackend =>
+      postgres(trial.server.url, { schema: 'public', name: 'migrated', create: false });
     expect(await refusal(backend())).toContain('run the migration');
-    await trial.server.query(migration({ name: 'migrated' }));
+    await trial.server.query(migration({ schema: 'public', name: 'migrated' }));
     await granted((await trial.connect(backend())).backend, trial.claim());
     // Again, on tables that are in use.
-    await trial.server.query(migration({ name: 'migrated' }));
+    await trial.server.query(migration({ schema: 'public', name: 'migrated' }));
     await busy((await trial.connect(backend())).backend, trial.claim());
   });
 
   it('reports a read-only server', async () => {
     await trial.connect();
     const readOnly = { options: '-c default_transaction_read_only=on' };
-    const start = await failureOf(trial.connect(postgres(pool(readOnly))));
+    const start = await failureOf(trial.connect(postgres(pool(readOnly), { schema: 'public' })));
     // Retryable, since a failover may be in progress.
     expect(start).toMatchObject({
       certainty: 'unknown',
@@ -168,7 +171,7 @@ describe('startup on PostgreSQL', () => {
     });
 
     const turning = pool({ idleTimeoutMillis: 1 });
-    const { backend } = await trial.connect(postgres(turning));
+    const { backend } = await trial.connect(postgres(turning, { schema: 'public' }));
     Object.assign(turning.options, readOnly);
     await until(() => turning.totalCount === 0, 'new connections');
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
@@ -181,7 +184,10 @@ describe('startup on PostgreSQL', () => {
       await trial.server.query(`ALTER SYSTEM SET default_transaction_read_only = ${does ? 'off' : 'on'}`);
       await trial.server.query('SELECT pg_reload_conf()');
     };
-    const locks = new Locks(postgres(trial.server.url), { startTimeout: '2m' });
+    const locks = new Locks(postgres(trial.server.url, { schema: 'public' }), {
+      prefix: 'interlock',
+      startTimeout: '2m',
+    });
     const seen: string[] = [];
     locks.events$.subscribe(({ type }) => seen.push(type));
     await takesWrites(false);
@@ -207,14 +213,16 @@ describe('startup on PostgreSQL', () => {
 
   it('rejects another default isolation level', async () => {
     const strict = pool({ options: '-c default_transaction_isolation=serializable' });
-    expect(await refusal(postgres(strict))).toContain('its default_transaction_isolation is serializable');
+    expect(await refusal(postgres(strict, { schema: 'public' }))).toContain(
+      'its default_transaction_isolation is serializable',
+    );
   });
 
   it('reports the connection limit', async () => {
     const many = pool({ max: 45 });
     const taken = await Promise.allSettled(Array.from({ length: 45 }, () => many.connect()));
     try {
-      expect(await refusal(postgres(trial.server.url))).toContain(
+      expect(await refusal(postgres(trial.server.url, { schema: 'public' }))).toContain(
         'it has reached its connection limit: raise the limit, or reduce the pool sizes (',
       );
     } finally {
@@ -254,7 +262,9 @@ describe('startup on PostgreSQL', () => {
   });
 
   it('creates the tables once when twelve processes start concurrently', async () => {
-    const backends = Array.from({ length: 12 }, () => postgres(trial.server.url, { name: 'herd', max: 2 }));
+    const backends = Array.from({ length: 12 }, () =>
+      postgres(trial.server.url, { schema: 'public', name: 'herd', max: 2 }),
+    );
     const clients = await Promise.all(backends.map((backend) => trial.connect(backend)));
     const [first, ...others] = clients;
     await granted(first!.backend, trial.claim());
@@ -269,8 +279,10 @@ describe('startup on PostgreSQL', () => {
   it('succeeds while other processes run the migration', async () => {
     const replicas = pool({ max: 8 });
     await Promise.all([
-      ...Array.from({ length: 8 }, () => replicas.query(migration({ name: 'boot' }))),
-      ...Array.from({ length: 4 }, () => trial.connect(postgres(trial.server.url, { name: 'boot', max: 2 }))),
+      ...Array.from({ length: 8 }, () => replicas.query(migration({ schema: 'public', name: 'boot' }))),
+      ...Array.from({ length: 4 }, () =>
+        trial.connect(postgres(trial.server.url, { schema: 'public', name: 'boot', max: 2 })),
+      ),
     ]);
   });
 
@@ -283,10 +295,13 @@ describe('startup on PostgreSQL', () => {
     { what: 'than a server may take to answer', takesMs: 5_500, options: { name: 'slower' } },
   ])('waits for a concurrent migration that takes longer $what', async ({ takesMs, options }) => {
     const other = await pool().connect();
-    await other.query(`BEGIN; ${migration({ name: options.name })}`);
+    await other.query(`BEGIN; ${migration({ schema: 'public', name: options.name })}`);
     const made = sleep(takesMs).then(() => other.query('COMMIT'));
     try {
-      await granted((await trial.connect(postgres(trial.server.url, options))).backend, trial.claim());
+      await granted(
+        (await trial.connect(postgres(trial.server.url, { schema: 'public', ...options }))).backend,
+        trial.claim(),
+      );
     } finally {
       await made;
       other.release();
@@ -301,7 +316,7 @@ describe('startup on PostgreSQL', () => {
     const other = await pool().connect();
     await other.query('BEGIN; LOCK TABLE interlock_waiter IN EXCLUSIVE MODE');
     try {
-      const { backend } = await trial.connect(postgres(trial.server.url, options));
+      const { backend } = await trial.connect(postgres(trial.server.url, { schema: 'public', ...options }));
       await granted(backend, trial.claim({ key }));
     } finally {
       await other.query('ROLLBACK');
@@ -313,7 +328,7 @@ describe('startup on PostgreSQL', () => {
     { what: 'fails', name: 'sick', body: "RAISE 'no'" },
     { what: 'takes for ever', name: 'lame', body: 'PERFORM pg_sleep(60)' },
   ])('skips the warm-up when one of its calls $what', async ({ name, body }) => {
-    const backend = (): LockBackend => postgres(trial.server.url, { name });
+    const backend = (): LockBackend => postgres(trial.server.url, { schema: 'public', name });
     await trial.connect(backend());
     // Fails if the signature has changed, where the replacement would be an overload that nothing calls.
     await trial.server.query(`DROP FUNCTION ${postgresNames('public', name).stay}(text[], text[], integer)`);
@@ -326,7 +341,8 @@ describe('startup on PostgreSQL', () => {
   });
 
   it('recreates dropped tables whose functions remain', async () => {
-    const backend = (create = true): LockBackend => postgres(trial.server.url, { name: 'dropped', create });
+    const backend = (create = true): LockBackend =>
+      postgres(trial.server.url, { schema: 'public', name: 'dropped', create });
     await trial.connect(backend());
     await trial.stopAll();
     await trial.server.query(
@@ -337,7 +353,7 @@ describe('startup on PostgreSQL', () => {
   });
 
   it('warns of dropped tables if only the trigger functions remain, as after MikroORM', async () => {
-    const backend = (): LockBackend => postgres(trial.server.url, { name: 'updated' });
+    const backend = (): LockBackend => postgres(trial.server.url, { schema: 'public', name: 'updated' });
     await trial.connect(backend());
     await trial.server.query('DROP TABLE updated_lock CASCADE; DROP FUNCTION updated_sweep_v8');
     expect((await trial.connect(backend())).reports).toMatchObject([{ code: 'SQL_SCHEMA_RECREATED' }]);
@@ -350,7 +366,7 @@ describe('startup on PostgreSQL', () => {
     await other.query('BEGIN; LOCK TABLE interlock_gone IN SHARE MODE');
     const moment = sleep(400).then(() => other.query('ROLLBACK'));
     try {
-      await trial.connect(postgres(trial.server.url, { max: 1 }));
+      await trial.connect(postgres(trial.server.url, { schema: 'public', max: 1 }));
       const rows = await trial.server.query(
         `SELECT query FROM pg_stat_activity WHERE application_name = 'nestjs-interlock' AND query LIKE 'BEGIN; %'`,
       );
@@ -362,19 +378,21 @@ describe('startup on PostgreSQL', () => {
   });
 
   it('names the driver to install when it gets a client of postgres.js, which is a function', () => {
-    expect(() => postgres(String.raw as never)).toThrow(
+    expect(() => postgres(String.raw as never, { schema: 'public' })).toThrow(
       'Install pg, and pass a URL, options or a pool of pg.',
     );
   });
 
   it('rejects invalid settings before connecting', () => {
     expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
-    expect(() => postgres(new pg.Client() as never)).toThrow(
+    expect(() => postgres(new pg.Client() as never, { schema: 'public' })).toThrow(
       'postgres() received a single Client, but locks need a pool',
     );
-    expect(() => postgres({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
-    expect(() => postgres({ create: 'yes' as never })).toThrow('create is "yes"');
-    expect(() => postgres({ lockDelay: -1 })).toThrow('lockDelay is -1');
+    expect(() => postgres({ schema: 'public', name: 'Locks' })).toThrow(
+      'name is "Locks"; use 1 to 40 lowercase letters',
+    );
+    expect(() => postgres({ schema: 'public', create: 'yes' as never })).toThrow('create is "yes"');
+    expect(() => postgres({ schema: 'public', lockDelay: -1 })).toThrow('lockDelay is -1');
     expect(() => migration({ schema: '' })).toThrow('schema is ""');
   });
 });

@@ -28,7 +28,7 @@ afterAll(() => Promise.all([demoted.stop(), promoted.stop()]));
 async function start({ supply }: Omit<ClientKind, 'name'>) {
   const target = { host: '127.0.0.1', port: address.port };
   const supplied = supply?.(target);
-  const locks = new LockService(supplied ? redis(supplied.client) : redis(target));
+  const locks = new LockService(supplied ? redis(supplied.client) : redis(target), { prefix: 'interlock' });
   cleanUps.push(
     () => supplied?.close(),
     () => locks.stop(),

@@ -132,7 +132,7 @@ describe('Redis server errors', () => {
       // retryable, because old instances may still hold their connections
       expect((await failureOf(fixture.connect())).certainty).toBe('unknown');
       await expect(
-        new LockService(redis(fixture.server.url), { startTimeout: '3s' }).start(),
+        new LockService(redis(fixture.server.url), { prefix: 'interlock', startTimeout: '3s' }).start(),
       ).rejects.toThrow('it has reached its connection limit: raise maxclients');
     } finally {
       await set('maxclients', String(before[1]));

@@ -7,7 +7,7 @@ let server: RedisServer;
 let locks: LockService;
 beforeEach(async () => {
   server = await RedisServer.start();
-  locks = new LockService(redis(server.url));
+  locks = new LockService(redis(server.url), { prefix: 'interlock' });
   await locks.start();
 });
 afterEach(async () => {

@@ -12,7 +12,7 @@ it('a server whose INFO has no role is healthy', async () => {
     const at = chunk.indexOf('role:master');
     if (at >= 0) hidden += chunk.write('note:hidden', at);
   };
-  const locks = new LockService(redis(proxy.url));
+  const locks = new LockService(redis(proxy.url), { prefix: 'interlock' });
   await using _ = { [Symbol.asyncDispose]: () => locks.stop().finally(() => proxy.stop()) };
   await locks.start();
   hidden = 0;

@@ -16,7 +16,7 @@ it.each(['ioredis', 'node-redis'])(
   async (driver) => {
     await using server = await RedisServer.start();
     const client = driver === 'node-redis' ? await createClient({ url: server.url }).connect() : undefined;
-    const locks = new LockService(client ? redis(client) : redis(server.url));
+    const locks = new LockService(client ? redis(client) : redis(server.url), { prefix: 'interlock' });
     const health = () => locks.health({ maxAge: 0, timeout: '30s' });
     const save = async (status: string): Promise<void> => {
       await server.call('BGSAVE');
@@ -72,7 +72,7 @@ it('names the loading of data as the cause of a failed start, but not for a serv
   );
 
   const errorOf = async (backend: LockBackend): Promise<string> => {
-    const locks = new LockService(backend, { startTimeout: '7s' });
+    const locks = new LockService(backend, { prefix: 'interlock', startTimeout: '7s' });
     return locks
       .start()
       .then(() => 'started', String)

@@ -138,7 +138,7 @@ describe('the RESP fault proxy', () => {
   describe('under locks', () => {
     let locks: Locks;
     beforeEach(() => {
-      locks = new Locks(redis(wire.url), { ttl: 1_500 });
+      locks = new Locks(redis(wire.url), { prefix: 'interlock', ttl: 1_500 });
     });
     afterEach(async () => {
       await locks.stop();
@@ -203,7 +203,7 @@ describe('the RESP fault proxy', () => {
       });
       client.on('error', () => undefined);
       try {
-        locks = new Locks(redis(client), { ttl: 1_500 });
+        locks = new Locks(redis(client), { prefix: 'interlock', ttl: 1_500 });
         await locks.start();
         for (let round = 0; round < 3; round++) {
           const lost = wire.loseReply(([name]) => name === 'subscribe');

@@ -22,7 +22,11 @@ describe('the Redis backend at scale', () => {
   afterAll(() => fixture.close());
 
   async function service(): Promise<Locks> {
-    const locks = new Locks(redis(fixture.server.url), { callTimeout: '20s', ttl: '60s' });
+    const locks = new Locks(redis(fixture.server.url), {
+      prefix: 'interlock',
+      callTimeout: '20s',
+      ttl: '60s',
+    });
     services.push(locks);
     await locks.start();
     return locks;

@@ -50,7 +50,7 @@ class Bookings {
     LockModule.forRootAsync({
       imports: [RedisModule],
       inject: [CLIENT],
-      useFactory: (client: Client) => ({ backend: redis(client) }),
+      useFactory: (client: Client) => ({ backend: redis(client), prefix: 'interlock' }),
     }),
   ],
   providers: [Bookings],

@@ -298,7 +298,7 @@ describe('starting on a Redis server', () => {
   it("waits for a replica's promotion, and otherwise reports its role", async () => {
     await fixture.admin.call('REPLICAOF', '127.0.0.1', '1');
     const start = async (startTimeout: '300ms' | '60s'): Promise<boolean> => {
-      const locks = new Locks(redis(fixture.server.url), { startTimeout });
+      const locks = new Locks(redis(fixture.server.url), { prefix: 'interlock', startTimeout });
       try {
         return await locks.using('key', () => true);
       } finally {

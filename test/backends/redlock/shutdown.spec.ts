@@ -10,7 +10,13 @@ Logger.overrideLogger(false);
 async function shutDownAfterReleases(unreachable: readonly number[], minHold = 0, count = 1) {
   const clock = new ManualClock();
   const { backend, connections } = await new SimulatedQuorum(clock, 3).connect(false);
-  const locks = new LockService(backend, { clock, ttl: '30s', callTimeout: '1s', shutdownTimeout: '5s' });
+  const locks = new LockService(backend, {
+    prefix: 'interlock',
+    clock,
+    ttl: '30s',
+    callTimeout: '1s',
+    shutdownTimeout: '5s',
+  });
   const left: number[] = [];
   locks.events$.subscribe((event) => event.type === 'cleanups-left' && left.push(event.count));
   await locks.start();

@@ -149,7 +149,7 @@ describe.each(SQL_DATABASES)('an owned pool on $name', (database) => {
   it('serves a burst with its open connections until requests have waited', async () => {
     const backend = database.backend(trial.server.url, SIZE);
     // No time passes on this clock.
-    const locks = new Locks(backend, { clock: new ManualClock() });
+    const locks = new Locks(backend, { prefix: 'interlock', clock: new ManualClock() });
     await locks.start();
     await Promise.all(times(SIZE, (nth) => locks.inspect(`key-${nth}`)));
     expect(await trial.connections()).toBeLessThanOrEqual(3);
@@ -159,7 +159,7 @@ describe.each(SQL_DATABASES)('an owned pool on $name', (database) => {
   it.each([0, 50])('grants a cold burst that does not wait, at %i ms of latency', async (latencyMs) => {
     const wire = await FaultProxy.to(trial.server.port, Math.random, admin.protocol);
     const url = trial.server.url.replace(`:${trial.server.port}`, `:${wire.port}`);
-    const locks = new Locks(database.backend(url, SIZE));
+    const locks = new Locks(database.backend(url, SIZE), { prefix: 'interlock' });
     try {
       await locks.start();
       wire.latencyMs = latencyMs;

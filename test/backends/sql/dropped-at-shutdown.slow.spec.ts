@@ -22,7 +22,7 @@ const DATABASES = [
     start: () => PostgresServer.start(),
     poolTo: (connectionString: string): Pool =>
       new pg.Pool({ connectionString }).on('error', () => undefined),
-    backendOf: (pool: Pool) => postgres(pool as pg.Pool),
+    backendOf: (pool: Pool) => postgres(pool as pg.Pool, { schema: 'public' }),
     force: 'WITH (FORCE)',
   },
   {
@@ -43,7 +43,7 @@ async function startHolder(backend: LockBackend, hooks: object) {
     {
       module: class AppModule {},
       imports: [
-        LockModule.forRoot({ backend, callTimeout: '3s', shutdownTimeout: '20s' }),
+        LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '3s', shutdownTimeout: '20s' }),
         LatchModule.forRoot(),
       ],
       providers: [{ provide: 'hooks', useValue: hooks }],
@@ -117,7 +117,7 @@ describe.each(DATABASES)(
         const backend = backendOf(current);
         await (await startHolder(backend, { onModuleDestroy: end })).app.close();
         pool = poolTo(url);
-        const locks = new LockService(backend, { callTimeout: '3s' });
+        const locks = new LockService(backend, { prefix: 'interlock', callTimeout: '3s' });
         await locks.start();
         await pool.query(HIDE_TABLE);
         const failure = await locks.inspect('seat').catch((error: Error) => error.cause);

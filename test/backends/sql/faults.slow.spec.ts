@@ -17,7 +17,11 @@ interface Database {
 }
 
 const DATABASES: readonly Database[] = [
-  { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: (url) => postgres(url) },
+  {
+    name: 'PostgreSQL',
+    start: () => PostgresServer.start(),
+    backend: (url) => postgres(url, { schema: 'public' }),
+  },
   { name: 'MariaDB', start: () => MariadbServer.start(), backend: (url) => mysql(url) },
 ];
 const TTL_MS = 1_500;
@@ -40,7 +44,7 @@ describe.each(DATABASES)('locks on $name under server faults', ({ start, backend
     await server.stop();
   });
   const service = async (): Promise<Locks> => {
-    const locks = new Locks(backend(server.url), { ttl: TTL_MS });
+    const locks = new Locks(backend(server.url), { prefix: 'interlock', ttl: TTL_MS });
     services.push(locks);
     await locks.start();
     return locks;

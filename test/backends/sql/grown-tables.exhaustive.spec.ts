@@ -104,7 +104,7 @@ function fillers({ key, now, later, extra }: (typeof DIALECTS)[keyof typeof DIAL
 
 function locks(backend: LockBackend, link: SqlLink, trial: BackendFixture): Workload {
   const sweep = {
-    postgres: `SELECT ${postgresNames().sweep}('', 5)`,
+    postgres: `SELECT ${postgresNames('public').sweep}('', 5)`,
     mysql: `CALL ${procedureName(mysqlNames(), 'sweep')}('', 5)`,
   }[link.kind];
   let round = 0;

@@ -112,7 +112,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     ['a renewal of a thousand leases', renewAThousand],
   ])('%s uses the key index', async (_, work) => {
     plans.length = 0;
-    const { backend } = await trial.connect(postgres(pool));
+    const { backend } = await trial.connect(postgres(pool, { schema: 'public' }));
     await work(trial, backend);
     await backend.stop();
     expect(planned('interlock_lock_pkey').length).toBeGreaterThan(10);
@@ -137,7 +137,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
 
   it('renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend =>
-      postgres(`postgres://postgres@127.0.0.1:${port}/postgres`);
+      postgres(`postgres://postgres@127.0.0.1:${port}/postgres`, { schema: 'public' });
     const statements = await statementsOfATick(trial.server.port, PostgresProxyConnection, backendAt);
     expect(statements).toBeGreaterThan(0);
     expect(statements).toBeLessThanOrEqual(10);

@@ -209,7 +209,7 @@ interface Database {
 
 const POSTGRES = {
   open: () => PostgresFixture.open(),
-  statements: (name: string) => [migration({ name })],
+  statements: (name: string) => [migration({ schema: 'public', name })],
   sweep: (name: string) => `SELECT ${name}_sweep_v8('', 100)`,
 };
 const MARIADB = {
@@ -224,13 +224,14 @@ const DATABASES: readonly Database[] = [
     kind: 'postgres',
     ...POSTGRES,
     // A user-defined lock_timeout disables the fast path.
-    backend: (url, name) => postgres(url, { name, create: false, max: 2, lock_timeout: 5_000 }),
+    backend: (url, name) =>
+      postgres(url, { schema: 'public', name, create: false, max: 2, lock_timeout: 5_000 }),
   },
   {
     name: 'the fast path in PostgreSQL',
     kind: 'fastPostgres',
     ...POSTGRES,
-    backend: (url, name) => postgres(url, { name, create: false, max: 2 }),
+    backend: (url, name) => postgres(url, { schema: 'public', name, create: false, max: 2 }),
   },
   {
     name: 'the procedures in MariaDB',

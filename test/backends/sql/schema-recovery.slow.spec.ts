@@ -5,6 +5,7 @@ import { LockService, type LockBackend } from 'nestjs-interlock';
 import { LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { QueueService } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
@@ -24,7 +25,7 @@ const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
     start: () => PostgresServer.start(),
-    backend: postgres,
+    backend: publicPostgres,
     dropAll: 'DROP SCHEMA public CASCADE; CREATE SCHEMA public',
   },
   {
@@ -52,7 +53,11 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
   afterAll(() => server.stop());
 
   async function service(ttl: number, create = true): Promise<LockService> {
-    const locks = new LockService(backend(server.url, { create }), { ttl, callTimeout: '5s' });
+    const locks = new LockService(backend(server.url, { create }), {
+      prefix: 'interlock',
+      ttl,
+      callTimeout: '5s',
+    });
     closers.push(() => locks.stop());
     await locks.start();
     return locks;
@@ -103,7 +108,10 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
 
   it('warns at startup of dropped tables, but not at a first start or a restart', async () => {
     const warningsOfStart = async (): Promise<string[]> => {
-      const locks = new LockService(backend(server.url, { name: 'pushed' }), { callTimeout: '5s' });
+      const locks = new LockService(backend(server.url, { name: 'pushed' }), {
+        prefix: 'interlock',
+        callTimeout: '5s',
+      });
       closers.push(() => locks.stop());
       const logged: string[] = [];
       locks.events$.subscribe((event) => event.type === 'backend-error' && logged.push(event.error.message));
@@ -135,7 +143,11 @@ describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAl
 
 it('recreates a dropped PostgreSQL schema', async () => {
   await using server = await PostgresServer.start();
-  const locks = new LockService(postgres(server.url, { schema: 'locks' }), { ttl: 300, callTimeout: '5s' });
+  const locks = new LockService(postgres(server.url, { schema: 'locks' }), {
+    prefix: 'interlock',
+    ttl: 300,
+    callTimeout: '5s',
+  });
   try {
     await locks.start();
     await server.query('DROP SCHEMA locks CASCADE');

@@ -20,7 +20,7 @@ describe('a supplied pool', () => {
     const trial = await PostgresFixture.open();
     const pool = new pg.Pool({ connectionString: trial.server.url, max: 1 });
     try {
-      const ask = askOn((await trial.connect(postgres(pool))).backend);
+      const ask = askOn((await trial.connect(postgres(pool, { schema: 'public' }))).backend);
       for (const [own, applied] of [
         ['0', '800ms'],
         ['2s', '2s'],

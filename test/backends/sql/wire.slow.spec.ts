@@ -27,7 +27,7 @@ const POSTGRES: Database = {
   name: 'PostgreSQL',
   kind: PostgresProxyConnection,
   open: () => PostgresFixture.open(),
-  backend: (port) => postgres(`postgres://postgres@127.0.0.1:${port}/postgres`),
+  backend: (port) => postgres(`postgres://postgres@127.0.0.1:${port}/postgres`, { schema: 'public' }),
 };
 const MARIADB: Database = {
   name: 'MariaDB',

@@ -33,7 +33,8 @@ const BACKENDS = {
   redis: async () => (await import('nestjs-interlock/redis')).redis(url),
   redlock: async () =>
     (await import('nestjs-interlock/redis')).redlock({ nodes: url.split(','), durable: true }),
-  postgres: async () => (await import('nestjs-interlock/postgres')).postgres(url, { name, create }),
+  postgres: async () =>
+    (await import('nestjs-interlock/postgres')).postgres(url, { schema: 'public', name, create }),
   mysql: async () => (await import('nestjs-interlock/mysql')).mysql(url, { name, create }),
   mongodb: async () => (await import('nestjs-interlock/mongodb')).mongodb(url),
   zookeeper: async () => (await import('nestjs-interlock/zookeeper')).zookeeper(url),

@@ -79,7 +79,10 @@ async function cli(line: string): Promise<{ readonly code: number; readonly outp
   const stream = new PassThrough();
   const output = text(stream);
   const io = { input: Readable.from([]), output: stream, notes: stream };
-  const code = await runCommandLine(line.split(' '), { ...io, environment: { INTERLOCK_URL: server.url } });
+  const code = await runCommandLine(line.split(' '), {
+    ...io,
+    environment: { INTERLOCK_URL: server.url, INTERLOCK_PREFIX: 'interlock' },
+  });
   stream.end();
   return { code, output: await output };
 }

@@ -64,7 +64,7 @@ class Orders {
 
 @Module({
   imports: [
-    LockModule.forRoot({ strict: true, backend: redis(url), identity, ttl: '6s' }),
+    LockModule.forRoot({ backend: redis(url), prefix: 'interlock', identity, ttl: '6s' }),
     QueueModule.forRoot(),
     LockConsoleModule.forRoot({ open: true, write: true, by: () => 'anna' }),
   ],

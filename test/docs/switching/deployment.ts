@@ -21,7 +21,6 @@ export function lockModule(
 ): ReturnType<typeof LockModule.forRoot> {
   return LockModule.forRoot({
     ...(name && { name }),
-    strict: true,
     backend: redis(url),
     prefix,
     wait: '1m',

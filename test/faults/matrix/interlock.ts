@@ -27,7 +27,8 @@ const BACKENDS: Readonly<Record<string, (target: never) => Promise<LockBackend>>
   memory: async () => (await import('../../../lib/backends/memory/index.js')).memory(),
   redis: async (target) => (await import('../../../lib/backends/redis/index.js')).redis(target),
   redlock: async (target) => (await import('../../../lib/backends/redis/index.js')).redlock(target),
-  postgres: async (target) => (await import('../../../lib/backends/postgres/index.js')).postgres(target),
+  postgres: async (target) =>
+    (await import('../../../lib/backends/postgres/index.js')).postgres(target, { schema: 'public' }),
   mysql: async (target) => (await import('../../../lib/backends/mysql/index.js')).mysql(target),
   mongodb: async (target) => (await import('../../../lib/backends/mongodb/index.js')).mongodb(target),
   etcd: async (target) => (await import('../../../lib/backends/etcd/index.js')).etcd(target),

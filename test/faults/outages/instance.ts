@@ -39,7 +39,6 @@ export async function startInstance(
   onWarning: (line: string) => void,
 ): Promise<Instance> {
   const options = {
-    strict: true,
     prefix: 'outages',
     identity: role.name,
     startTimeout: '2m',

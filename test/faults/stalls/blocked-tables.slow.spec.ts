@@ -97,7 +97,12 @@ describe.each(SETUPS)('on $database.name through $through', ({ database, isSuppl
   }
 
   async function start(): Promise<TestingModule> {
-    const locks = LockModule.forRoot({ backend: connect(), startTimeout: '1m', leadership: { ttl: TTL } });
+    const locks = LockModule.forRoot({
+      backend: connect(),
+      prefix: 'interlock',
+      startTimeout: '1m',
+      leadership: { ttl: TTL },
+    });
     const imports = [locks, QueueModule.forRoot(), SignalModule.forRoot(), LatchModule.forRoot()];
     const started = await Test.createTestingModule({ imports }).compile();
     cleanups.push(() => started.close());
@@ -190,7 +195,7 @@ it(
     await using server = await MariadbServer.start();
     const compile = (...features: DynamicModule[]): Promise<TestingModule> => {
       const backend = MARIADB_DATABASE.backend(server.url, POOL_SIZE);
-      const locks = LockModule.forRoot({ backend, startTimeout: '1m' });
+      const locks = LockModule.forRoot({ backend, prefix: 'interlock', startTimeout: '1m' });
       return Test.createTestingModule({ imports: [locks, ...features] }).compile();
     };
     await (await (await compile()).init()).close();

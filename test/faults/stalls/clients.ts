@@ -28,10 +28,10 @@ export const CLIENTS = {
     return redis(await createClient({ url, socket, pingInterval: 1_000 }).on('error', ignore).connect());
   },
   'Redlock URLs': (...nodes) => redlock({ nodes, durable: true }),
-  'a PostgreSQL URL': (url) => postgres(url),
+  'a PostgreSQL URL': (url) => postgres(url, { schema: 'public' }),
   'a pg pool': async (connectionString) => {
     const { Pool } = await import('pg');
-    return postgres(new Pool({ connectionString, connectionTimeoutMillis: 5_000 }));
+    return postgres(new Pool({ connectionString, connectionTimeoutMillis: 5_000 }), { schema: 'public' });
   },
   'a MySQL URL': (url) => mysql(url),
   'a mysql2 pool': async (url) => mysql((await import('mysql2/promise')).createPool(url)),

@@ -24,7 +24,11 @@ it.each(SQL_DATABASES)(
     await using _server = { [Symbol.asyncDispose]: () => server.stop() };
     const start = async (create: boolean) => {
       const locks = LockModule.forRoot({
-        backend: database.kind === 'mysql' ? mysql(server.url, { create }) : postgres(server.url, { create }),
+        backend:
+          database.kind === 'mysql'
+            ? mysql(server.url, { create })
+            : postgres(server.url, { schema: 'public', create }),
+        prefix: 'interlock',
         callTimeout: '5s',
         startTimeout: '1m',
       });

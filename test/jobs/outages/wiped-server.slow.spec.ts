@@ -4,7 +4,7 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { JobService, LockModule, type LockBackend } from 'nestjs-interlock';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { redis } from 'nestjs-interlock/redis';
 import pg from 'pg';
 import { closeLater } from '../../support/apps/http-app.js';
@@ -27,7 +27,7 @@ async function truncate(url: string): Promise<void> {
 
 const SERVERS = [
   { name: 'Redis', Server: RedisServer, backend: redis, wipe: flush },
-  { name: 'PostgreSQL', Server: PostgresServer, backend: postgres, wipe: truncate },
+  { name: 'PostgreSQL', Server: PostgresServer, backend: publicPostgres, wipe: truncate },
 ];
 
 async function start(backend: LockBackend, prefix: string): Promise<JobService> {

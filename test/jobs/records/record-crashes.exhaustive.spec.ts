@@ -24,7 +24,11 @@ const SETTLED_LIMIT_MS = 60_000;
 
 const WORLDS: readonly JobServer[] = [
   { name: 'Redis', Server: RedisServer, backend: (url: string): LockBackend => redis(url) },
-  { name: 'PostgreSQL', Server: PostgresServer, backend: (url: string): LockBackend => postgres(url) },
+  {
+    name: 'PostgreSQL',
+    Server: PostgresServer,
+    backend: (url: string): LockBackend => postgres(url, { schema: 'public' }),
+  },
   ...DOCUMENT_SERVERS,
 ];
 

@@ -12,7 +12,10 @@ const log = recordLog();
 test('an application with two jobs of one name starts on a server, and logs the clash', async () => {
   await using server = await RedisServer.start();
   const module = await Test.createTestingModule({
-    imports: [LockModule.forRoot({ backend: redis(server.url) }), ScheduleModule.forRoot()],
+    imports: [
+      LockModule.forRoot({ backend: redis(server.url), prefix: 'interlock' }),
+      ScheduleModule.forRoot(),
+    ],
     providers: [1, 2].map(() => providerWith([Cron('0 3 * * *'), LeaderOnly()], () => undefined)),
   }).compile();
   await (await module.init()).close();

@@ -17,7 +17,7 @@ import {
   type LockBackend,
 } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { OutboxWriter } from '../../../lib/jobs/changes/outbox-writer.js';
 import { SqlScheduleOutbox } from '../../../lib/jobs/stored/stores/sql/sql-schedule-outbox.js';
 import { Gate } from '../../support/gate.js';
@@ -44,7 +44,7 @@ const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
     start: () => PostgresServer.start(),
-    backend: postgres,
+    backend: publicPostgres,
     connect: async (url) => {
       const client = new pg.Client(url);
       await client.connect();

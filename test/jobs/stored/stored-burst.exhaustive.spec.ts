@@ -88,7 +88,9 @@ test.each(SERVERS)(
         ([, name = '']) => name,
       );
 
-    const imports = [LockModule.forRoot({ backend: await backendOf(server.url), callTimeout: '30s' })];
+    const imports = [
+      LockModule.forRoot({ backend: await backendOf(server.url), prefix: 'interlock', callTimeout: '30s' }),
+    ];
     const app = await (await Test.createTestingModule({ imports }).compile()).init();
     cleanups.push(() => app.close());
     const jobs = app.get(JobService);

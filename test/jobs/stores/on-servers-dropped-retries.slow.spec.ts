@@ -19,7 +19,7 @@ describe.each(variants(WORLDS, 1))('on $name', (world) => {
   });
 
   async function start(...providers: Provider[]): Promise<JobService> {
-    const locks = LockModule.forRoot({ backend: server.connect(), callTimeout: '10s' });
+    const locks = LockModule.forRoot({ backend: server.connect(), prefix: 'interlock', callTimeout: '10s' });
     const app = await Test.createTestingModule({ imports: [locks], providers }).compile();
     app.useLogger(false);
     apps.push(await app.init());

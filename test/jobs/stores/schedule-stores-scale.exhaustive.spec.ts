@@ -66,7 +66,10 @@ describe('the cost of a schedule store does not grow with its idle rows, even if
     );
     await server.query('CREATE EXTENSION pg_stat_statements');
     const pool = new pg.Pool({ connectionString: server.url, max: 1 });
-    const target = source === 'its own connections' ? postgres(server.url, { max: 1 }) : postgres(pool);
+    const target =
+      source === 'its own connections'
+        ? postgres(server.url, { schema: 'public', max: 1 })
+        : postgres(pool, { schema: 'public' });
     try {
       const store = await storeOf((await fixture.start(target)).backend, 'app');
       await store.read([]);

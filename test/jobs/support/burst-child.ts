@@ -31,7 +31,10 @@ class Handlers {
   }
 }
 
-@Module({ imports: [LockModule.forRoot({ backend: await backendOf(url) })], providers: [Handlers] })
+@Module({
+  imports: [LockModule.forRoot({ backend: await backendOf(url), prefix: 'interlock' })],
+  providers: [Handlers],
+})
 class AppModule {}
 
 const input = createInterface(process.stdin);

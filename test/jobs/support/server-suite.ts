@@ -142,7 +142,11 @@ export function serverSuite({ Server, backend }: Omit<JobServer, 'name'>): void 
       }
     }
     const startApp = async () => {
-      const locks = LockModule.forRoot({ backend: backend(server.url), callTimeout: '10s' });
+      const locks = LockModule.forRoot({
+        backend: backend(server.url),
+        prefix: 'interlock',
+        callTimeout: '10s',
+      });
       const app = await Test.createTestingModule({
         imports: [locks, ScheduleModule.forRoot()],
         providers: [Alerts],

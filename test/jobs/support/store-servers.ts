@@ -62,7 +62,7 @@ export const WORLDS: readonly World[] = [
     kind: 'postgres',
     start: async () => {
       const server = await PostgresServer.start();
-      return { connect: () => postgres(server.url), stop: () => server.stop() };
+      return { connect: () => postgres(server.url, { schema: 'public' }), stop: () => server.stop() };
     },
   },
   ...MYSQL_FLAVORS.map(({ name, start }): World => ({

@@ -94,7 +94,7 @@ function unsupportedFeatures({ backend, server, create }: DocumentServerOptions)
     ['Queues', () => QueueModule.forRoot()],
     ['Signals', () => SignalModule.forRoot()],
   ])('%s are refused at startup', async (feature, module) => {
-    const imports = [LockModule.forRoot({ backend: create() }), module()];
+    const imports = [LockModule.forRoot({ backend: create(), prefix: 'interlock' }), module()];
     const app = await Test.createTestingModule({ imports }).compile();
     await expect(app.init()).rejects.toThrow(`${feature} ${refusal}`);
     await app.close();
@@ -103,13 +103,22 @@ function unsupportedFeatures({ backend, server, create }: DocumentServerOptions)
   it('the command line refuses queue commands', async () => {
     const url = backend === 'mongodb' ? server().url : `${backend}://${server().address}`;
     const output = new PassThrough();
-    const terminal = { input: Readable.from(['']), output, notes: output, environment: {} };
+    const terminal = {
+      input: Readable.from(['']),
+      output,
+      notes: output,
+      environment: { INTERLOCK_PREFIX: 'interlock' },
+    };
     expect(await runCommandLine(['dead', 'mails', '--url', url], terminal)).not.toBe(0);
     expect(await text(output.end())).toContain(`Queues ${refusal}`);
   });
 
   it('the console shows no queues and refuses queue requests', async () => {
-    const served = await serveStandalone(create(), { callTimeout: '20s' }, { port: 0, write: true });
+    const served = await serveStandalone(
+      create(),
+      { prefix: 'interlock', callTimeout: '20s' },
+      { port: 0, write: true },
+    );
     const headers = { ...OWN_PAGE, 'content-type': 'application/json' };
     const request = async (path: string, init?: RequestInit): Promise<unknown> =>
       (await fetch(served.url + path, { headers, ...init })).json();

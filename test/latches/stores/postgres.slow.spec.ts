@@ -9,6 +9,6 @@ describeLatches('PostgreSQL', {
     server = await PostgresServer.start();
   },
   close: () => server.stop(),
-  create: () => postgres(server.url, { max: 3 }),
+  create: () => postgres(server.url, { schema: 'public', max: 3 }),
   processes: () => ['postgres', server.url],
 });

@@ -20,7 +20,8 @@ const BACKENDS: Readonly<Record<string, (target: string) => Promise<LockBackend>
   mongodb: async (url) =>
     (await import('../../../lib/backends/mongodb/index.js')).mongodb(url, { requestTimeout: '30s' }),
   mysql: async (url) => (await import('../../../lib/backends/mysql/index.js')).mysql(url),
-  postgres: async (url) => (await import('../../../lib/backends/postgres/index.js')).postgres(url),
+  postgres: async (url) =>
+    (await import('../../../lib/backends/postgres/index.js')).postgres(url, { schema: 'public' }),
   zookeeper: async (url) => (await import('../../../lib/backends/zookeeper/index.js')).zookeeper(url),
   redis: async (url) => (await import('../../../lib/backends/redis/index.js')).redis(url),
   'redis-by': async (options) =>

@@ -29,7 +29,12 @@ export class ObservedReplica implements AsyncDisposable {
     const link = (): DocumentLink => ({ kind: 'documents', collection: (name) => this.observe(name) });
     const observed = Object.assign(Object.create(backend) as LockBackend, { link });
     this.link = () => backend.link?.call(observed) as DocumentLink;
-    this.locks = new LockService(observed, { callTimeout: '20s', wait: '60s', ...settings });
+    this.locks = new LockService(observed, {
+      prefix: 'interlock',
+      callTimeout: '20s',
+      wait: '60s',
+      ...settings,
+    });
     this.latches = new LatchService(this.locks);
     this.barriers = new BarrierService(this.locks);
     this.counters = new CounterService(this.locks);

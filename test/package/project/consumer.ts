@@ -31,21 +31,31 @@ export class Seats {
 }
 
 @Module({
-  imports: [LockModule.forRoot({ backend: redis('redis://localhost:6379') })],
+  imports: [LockModule.forRoot({ backend: redis('redis://localhost:6379'), prefix: 'interlock' })],
   providers: [Seats],
 })
 export class AppModule {}
 
 export const elsewhere = [
-  LockModule.forRoot({ name: 'url', backend: postgres('postgres://localhost/shop', { schema: 'locks' }) }),
-  LockModule.forRoot({ name: 'mysql', backend: mysql('mysql://localhost/shop') }),
-  LockModule.forRoot({ name: 'client', backend: redis(createClient()) }),
-  LockModule.forRoot({ name: 'cluster', backend: redis(createCluster({ rootNodes: [] })) }),
+  LockModule.forRoot({
+    name: 'url',
+    backend: postgres('postgres://localhost/shop', { schema: 'locks' }),
+    prefix: 'interlock',
+  }),
+  LockModule.forRoot({ name: 'mysql', backend: mysql('mysql://localhost/shop'), prefix: 'interlock' }),
+  LockModule.forRoot({ name: 'client', backend: redis(createClient()), prefix: 'interlock' }),
+  LockModule.forRoot({
+    name: 'cluster',
+    backend: redis(createCluster({ rootNodes: [] })),
+    prefix: 'interlock',
+  }),
   LockModule.forRoot({
     name: 'mongodb',
     backend: mongodb(new MongoClient('mongodb://localhost'), { database: 'shop' }),
+    prefix: 'interlock',
   }),
-  (pool: PostgresPool) => LockModule.forRoot({ name: 'pool', backend: postgres(pool) }),
+  (pool: PostgresPool) =>
+    LockModule.forRoot({ name: 'pool', backend: postgres(pool, { schema: 'public' }), prefix: 'interlock' }),
 ];
 
 export const sql: string = migration({ schema: 'locks' });

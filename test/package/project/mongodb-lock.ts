@@ -2,7 +2,9 @@
 import { LockService } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 
-const locks = new LockService(mongodb(process.env['MONGODB_URL'] ?? '', { collection: 'bundled' }));
+const locks = new LockService(mongodb(process.env['MONGODB_URL'] ?? '', { collection: 'bundled' }), {
+  prefix: 'interlock',
+});
 void locks
   .using(`process:${process.pid}`, async ({ fence }) => console.log(`fencing token ${fence}`))
   .finally(() => locks.stop());

@@ -29,12 +29,12 @@ exports.probe = async function probe({ NestFactory, entry, mongodb, mysql, postg
     ioredis: () => redis.redis(REDIS_URL),
     mongodb: () => mongodb.mongodb(MONGODB_URL),
     mysql2: () => mysql.mysql(MYSQL_URL),
-    pg: () => postgres.postgres(POSTGRES_URL),
+    pg: () => postgres.postgres(POSTGRES_URL, { schema: 'public' }),
   };
   const installed = process.argv.includes('--with-clients');
   for (const [client, backend] of Object.entries(backends)) {
     if (installed || client === 'memory' || client === 'ioredis') {
-      const app = await boot({ backend: backend() });
+      const app = await boot({ backend: backend(), prefix: 'interlock' });
       const locks = app.get(entry.LockService);
       assert.equal(await locks.using('k', async ({ fence }) => typeof fence), 'bigint');
       // The stack must show the library's own names, which lie deeper than the default ten frames.
@@ -48,7 +48,7 @@ exports.probe = async function probe({ NestFactory, entry, mongodb, mysql, postg
       await app.close();
     } else {
       await assert.rejects(
-        async () => boot({ backend: backend() }),
+        async () => boot({ backend: backend(), prefix: 'interlock' }),
         (error) => new RegExp(`npm install.*${client}`).test(String(error)),
       );
     }
@@ -74,7 +74,7 @@ async function probeNodeRedis({ entry, redis, load }) {
   const { createClient } = await load('redis');
   const client = createClient({ url: process.env['REDIS_URL'] });
   client.on('error', () => undefined);
-  const locks = new entry.LockService(redis.redis(client));
+  const locks = new entry.LockService(redis.redis(client), { prefix: 'interlock' });
   assert.equal(await locks.using('k', async ({ fence }) => typeof fence), 'bigint');
   await locks.stop();
   client.destroy();

@@ -18,7 +18,7 @@ describeSignals('PostgreSQL', {
     server = await PostgresServer.start();
   },
   close: () => server.stop(),
-  create: () => postgres(server.url, { max: 3 }),
+  create: () => postgres(server.url, { schema: 'public', max: 3 }),
   entries,
   settings,
   processes: () => ({ url: server.url }),
@@ -35,7 +35,7 @@ if (!IS_SAMPLED)
       await bouncer.stop();
       await server.stop();
     },
-    create: () => postgres(bouncer.url, { max: 3 }),
+    create: () => postgres(bouncer.url, { schema: 'public', max: 3 }),
     entries,
     settings,
     processes: () => ({ url: bouncer.url }),

@@ -25,7 +25,7 @@ const locks = new LockService(backend(JSON.parse(target) as RedisOptions & { url
 const signals = new SignalService(locks);
 
 function backend({ url, ...options }: RedisOptions & { url?: string }): LockBackend {
-  if (url?.startsWith('postgres:')) return postgres(url, { max: 3 });
+  if (url?.startsWith('postgres:')) return postgres(url, { schema: 'public', max: 3 });
   if (url?.startsWith('mysql:')) return mysql(url, { connectionLimit: 3 });
   return url === undefined ? redis(options) : redis(url, options);
 }

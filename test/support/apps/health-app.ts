@@ -86,7 +86,7 @@ function application(
 ): ModuleMetadata {
   return {
     imports: [
-      LockModule.forRoot({ backend, callTimeout: TIMEOUT_MS, ...options }),
+      LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: TIMEOUT_MS, ...options }),
       TerminusModule.forRoot({ logger: false }),
       LockHealthModule,
     ],

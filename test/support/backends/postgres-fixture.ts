@@ -13,7 +13,7 @@ export class PostgresFixture extends BackendFixture {
     return new PostgresFixture(await PostgresServer.start(...settings));
   }
 
-  connect(backend: LockBackend = postgres(this.server.url)): Promise<Client> {
+  connect(backend: LockBackend = postgres(this.server.url, { schema: 'public' })): Promise<Client> {
     return this.start(backend);
   }
 

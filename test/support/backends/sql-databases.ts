@@ -1,7 +1,11 @@
 import { createConnection, createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { fenceGuard as mysqlGuard, mysql } from '../../../lib/backends/mysql/index.js';
-import { fenceGuard as postgresGuard, postgres } from '../../../lib/backends/postgres/index.js';
+import {
+  fenceGuard as postgresGuard,
+  postgres,
+  type GuardedLease,
+} from '../../../lib/backends/postgres/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { MARIADB, MYSQL_FLAVORS, type MysqlFlavor } from '../servers/mysql-by-url.js';
 import { MysqlFixture } from './mysql-fixture.js';
@@ -20,17 +24,17 @@ export interface SqlDatabase {
   backend(url: string, poolSize: number, settings?: { name?: string; create?: boolean }): LockBackend;
   onUserPool(url: string, poolSize: number): { backend: LockBackend; end(): Promise<void> };
   connect(url: string): Promise<SqlConnection>;
-  readonly guard: typeof postgresGuard;
+  guard(lease: GuardedLease, settings?: { name?: string }): string;
 }
 
 export const POSTGRES: SqlDatabase = {
   name: 'PostgreSQL',
   kind: 'postgres',
   open: () => PostgresFixture.open(),
-  backend: (url, max, settings) => postgres(url, { max, ...settings }),
+  backend: (url, max, settings) => postgres(url, { schema: 'public', max, ...settings }),
   onUserPool(connectionString, max) {
     const pool = new pg.Pool({ connectionString, max });
-    return { backend: postgres(pool), end: () => pool.end() };
+    return { backend: postgres(pool, { schema: 'public' }), end: () => pool.end() };
   },
   async connect(url) {
     const client = new pg.Client(url);
@@ -40,7 +44,7 @@ export const POSTGRES: SqlDatabase = {
       end: () => client.end(),
     };
   },
-  guard: postgresGuard,
+  guard: (lease, settings) => postgresGuard(lease, { schema: 'public', ...settings }),
 };
 
 function mysqlDatabase({ name, start }: MysqlFlavor): SqlDatabase {

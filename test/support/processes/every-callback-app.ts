@@ -73,7 +73,12 @@ export function startApplication(
 ): Promise<INestApplicationContext> {
   @Module({
     imports: [
-      LockModule.forRoot({ strict: true, backend: redis(url), ttl: TTL, leadership: { ttl: TTL } }),
+      LockModule.forRoot({
+        backend: redis(url),
+        prefix: 'interlock',
+        ttl: TTL,
+        leadership: { ttl: TTL },
+      }),
       QueueModule.forRoot({ visibility: TTL, maxDeliveries: 2 }),
       SignalModule.forRoot(),
       LatchModule.forRoot(),

@@ -267,7 +267,7 @@ function onPostgres(): HealthTopology {
       server = await PostgresServer.start();
       await server.query(`CREATE ROLE ${USER.username} SUPERUSER LOGIN PASSWORD '${SECRET}'`);
     },
-    backend: () => postgres(server.urlOf(USER.username)),
+    backend: () => postgres(server.urlOf(USER.username), { schema: 'public' }),
     scenarios: {
       ...singleServerScenarios(() => server),
       'the password is not right any more': {

@@ -25,8 +25,11 @@ it('documents the fenced write that is tested', async () => {
 });
 
 it('rejects the write of a holder that lost its lock after reading', async () => {
-  const stale = new LockService(mongodb(connection), { callTimeout: '5s' });
-  const current = new LockService(mongodb(connection.getClient()), { callTimeout: '5s' });
+  const stale = new LockService(mongodb(connection), { prefix: 'interlock', callTimeout: '5s' });
+  const current = new LockService(mongodb(connection.getClient()), {
+    prefix: 'interlock',
+    callTimeout: '5s',
+  });
   const seats = connection.model('Seat', seatSchema, 'seats');
   const pausing = seatSchema.clone().pre('updateOne', async () => {
     await current.forceRelease('seat:12');

@@ -32,7 +32,9 @@ describe('a call with the default wait', () => {
     async ({ start, backend }) => {
       await using server = await start();
       await using tunnel = await Tunnel.to(server.port);
-      const locks = new LockService(backend(server.url.replace(`:${server.port}`, `:${tunnel.port}`)));
+      const locks = new LockService(backend(server.url.replace(`:${server.port}`, `:${tunnel.port}`)), {
+        prefix: 'interlock',
+      });
       await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
       for (const calls of [1, BURST]) {
         for (let round = 0; round < 3; round++) await lockAll(locks, `warm-${calls}-${round}`, BURST, '30s');
@@ -46,7 +48,7 @@ describe('a call with the default wait', () => {
     await using demoted = await RedisServer.start();
     await using promoted = await RedisServer.start();
     await using tunnel = await Tunnel.to(demoted.port);
-    const locks = new LockService(redis(`redis://127.0.0.1:${tunnel.port}`));
+    const locks = new LockService(redis(`redis://127.0.0.1:${tunnel.port}`), { prefix: 'interlock' });
     await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
     await locks.start();
     await demoted.call('REPLICAOF', '127.0.0.1', promoted.port);
@@ -60,7 +62,7 @@ it.each(
     {
       name: 'PostgreSQL',
       start: () => PostgresServer.start(),
-      backend: (url: string) => postgres(url, { max: 1 }),
+      backend: (url: string) => postgres(url, { schema: 'public', max: 1 }),
     },
     {
       name: 'MariaDB',
@@ -76,7 +78,9 @@ it.each(
     await once(silent.listen(0, '127.0.0.1'), 'listening');
     using _silent = { [Symbol.dispose]: () => void silent.close() };
     await using tunnel = await Tunnel.to(server.port);
-    const locks = new LockService(backend(server.url.replace(`:${server.port}`, `:${tunnel.port}`)));
+    const locks = new LockService(backend(server.url.replace(`:${server.port}`, `:${tunnel.port}`)), {
+      prefix: 'interlock',
+    });
     await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
     await locks.start();
     tunnel.redirectTo((silent.address() as AddressInfo).port);

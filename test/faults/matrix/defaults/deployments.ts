@@ -165,7 +165,7 @@ export const DEPLOYMENTS: readonly DeploymentPlan[] = [
     failures: ['crash'],
     async start() {
       const server = await PostgresServer.start();
-      return single(server, () => postgres(server.url));
+      return single(server, () => postgres(server.url, { schema: 'public' }));
     },
   },
   {

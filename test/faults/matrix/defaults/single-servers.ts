@@ -34,7 +34,7 @@ export const SINGLE_SERVERS: readonly SingleServer[] = [
     name: 'PostgreSQL',
     support: 'all',
     start: () => PostgresServer.start(),
-    backend: (url) => postgres(url),
+    backend: (url) => postgres(url, { schema: 'public' }),
   },
   { name: 'MariaDB', support: 'all', start: () => MariadbServer.start(), backend: (url) => mysql(url) },
   {

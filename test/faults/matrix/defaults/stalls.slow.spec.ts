@@ -20,7 +20,7 @@ afterAll(() => Promise.all(started.map(async (server) => server[Symbol.asyncDisp
 /** Returns the errors that the service has reported until its first lock. */
 async function errorsOfStartup(backend: LockBackend): Promise<string[]> {
   const errors: string[] = [];
-  const locks = new LockService(backend, { startTimeout: '1m' });
+  const locks = new LockService(backend, { prefix: 'interlock', startTimeout: '1m' });
   locks.events$.subscribe((event) => event.type === 'backend-error' && errors.push(event.error.message));
   try {
     await locks.start();

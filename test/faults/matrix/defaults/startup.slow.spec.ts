@@ -39,14 +39,14 @@ describe('startup retries', () => {
     await using node = await RedisServer.launch({ port: await freeClusterPort(), settings: flags });
     const slots = Array.from({ length: 16_383 }, (_, nth) => nth + 1);
     await node.call('CLUSTER', 'ADDSLOTS', ...slots);
-    const locks = new LockService(redis({ cluster: [node.url] }), settings);
+    const locks = new LockService(redis({ cluster: [node.url] }), { prefix: 'interlock', ...settings });
     await expectRetry(locks, /16383 of its 16384 slots/, () => node.call('CLUSTER', 'ADDSLOTS', 0));
   });
 
   it('while the replicas of Redis are not connected yet', async () => {
     await using primary = await RedisServer.start('--repl-diskless-sync', 'no');
     await using replica = await RedisServer.start();
-    const locks = new LockService(redis(primary.url, { replicas: 1 }), settings);
+    const locks = new LockService(redis(primary.url, { replicas: 1 }), { prefix: 'interlock', ...settings });
     await expectRetry(locks, /0 connected replica/, () =>
       replica.call('REPLICAOF', '127.0.0.1', primary.port),
     );
@@ -56,7 +56,10 @@ describe('startup retries', () => {
     await using server = await PostgresServer.start();
     await server.query('CREATE ROLE app LOGIN CONNECTION LIMIT 0');
     await server.query('GRANT ALL ON SCHEMA public TO app');
-    const locks = new LockService(postgres(server.urlOf('app')), settings);
+    const locks = new LockService(postgres(server.urlOf('app'), { schema: 'public' }), {
+      prefix: 'interlock',
+      ...settings,
+    });
     await expectRetry(locks, /connection limit/, () => server.query('ALTER ROLE app CONNECTION LIMIT -1'));
   });
 });
@@ -127,7 +130,10 @@ describe('startWithoutServer', () => {
   it('still fails startup for a wrong password, and reports one that it meets later in health', async () => {
     await using server = await RedisServer.start('--requirepass', 'right');
     const create = (): LockService =>
-      new LockService(redis(server.url, { password: 'wrong' }), { startWithoutServer: true });
+      new LockService(redis(server.url, { password: 'wrong' }), {
+        prefix: 'interlock',
+        startWithoutServer: true,
+      });
     await expect(create().onModuleInit()).rejects.toThrow('the password is wrong');
 
     await server.kill();

@@ -43,7 +43,7 @@ export class MariadbTopology extends SqlTopology<Connection> {
   async demote(): Promise<Successors> {
     const successor = await startServer();
     // Creates the tables and routines, which replication would have copied.
-    const locks = new LockService(mysql(successor.urlOf(USER)), { startTimeout: '1m' });
+    const locks = new LockService(mysql(successor.urlOf(USER)), { prefix: 'interlock', startTimeout: '1m' });
     await locks.start().finally(() => locks.stop());
     await this.database.query('SET GLOBAL read_only = ON');
     const restore = async (): Promise<void> => {
