@@ -32,5 +32,5 @@ body:
     id: doctor
     attributes:
       label: Output of doctor
-      description: Run `npx nestjs-interlock doctor --url URL` with the URL of your lock server, if you use one.
+      description: Run `npx nestjs-interlock doctor --url URL --prefix PREFIX` with the settings of your lock server, if you use one.
       render: text

@@ -17,9 +17,8 @@ const ATTEMPTS = 500;
 const requirePeer = createRequire(new URL('../nest-peers/', import.meta.url));
 
 export const DECORATORS = {
-  interlock: (url: string) => interlock(url, false),
-  'interlock, strict': (url: string) => interlock(url, true),
-  'interlock, strict, LockService': interlockWithService,
+  interlock,
+  'interlock, LockService': interlockWithService,
   murlock,
   'nest-redlock': nestRedlock,
   'no lock': async (): Promise<LockDecorator> => ({ imports: [], decorator: () => undefined }),
@@ -27,19 +26,20 @@ export const DECORATORS = {
 
 export type DecoratorName = keyof typeof DECORATORS;
 
-async function interlock(url: string, strict: boolean): Promise<LockDecorator> {
+async function interlock(url: string): Promise<LockDecorator> {
   const { Locked, LockModule } = await import('nestjs-interlock');
   const { redis } = await import('nestjs-interlock/redis');
   return {
-    imports: [LockModule.forRoot({ strict, prefix: `p${process.pid}`, backend: redis(url) })],
+    // `bench:against` also runs this on releases that behave differently without `strict`.
+    imports: [LockModule.forRoot({ strict: true, prefix: `p${process.pid}`, backend: redis(url) })],
     decorator: Locked('seat:<id>'),
   };
 }
 
-/** The usual application: its controller can reach `LockService`, so its requests are tracked even with `strict`. */
+/** The usual application: its controller can reach `LockService`, so its requests are tracked. */
 async function interlockWithService(url: string): Promise<LockDecorator> {
   const { LockService } = await import('nestjs-interlock');
-  return { ...(await interlock(url, true)), injected: LockService };
+  return { ...(await interlock(url)), injected: LockService };
 }
 
 async function murlock(url: string): Promise<LockDecorator> {

@@ -12,7 +12,12 @@ export function through(
   options?: LockOptions,
 ): OpenLocks {
   return async (url, ttlMs) => {
-    const locks = new LockService(backendAt(url), { ttl: ttlMs, wait: Infinity, ...settings });
+    const locks = new LockService(backendAt(url), {
+      prefix: 'interlock',
+      ttl: ttlMs,
+      wait: Infinity,
+      ...settings,
+    });
     await locks.start();
     return {
       async acquire(key) {

@@ -12,7 +12,7 @@ export interface Signals {
 }
 
 function openInterlock(url: string): Signals {
-  const service = new SignalService(new LockService(redis(url)));
+  const service = new SignalService(new LockService(redis(url), { prefix: 'interlock' }));
   return {
     wait: (name) => service.wait(name, { timeout: '10s' }),
     // subscriptions are registered in order

@@ -32,7 +32,7 @@ const features = Array.from({ length: Number(providers) / PROVIDERS_PER_MODULE }
   createModule({ providers: Array.from({ length: PROVIDERS_PER_MODULE }, createProvider) }),
 );
 const before = process.cpuUsage();
-const imports = withLocks ? [...features, LockModule.forRoot({ strict: true })] : features;
+const imports = withLocks ? [...features, LockModule.forRoot()] : features;
 await NestFactory.createApplicationContext(createModule({ imports }), { logger: false });
 const { user, system } = process.cpuUsage(before);
 process.stdout.write(String((user + system) / 1000), () => process.exit());

@@ -4,8 +4,7 @@ import { ensure } from '../../scripts/servers/prerequisites.mjs';
 import { startWorker } from '../harness/replica.js';
 import { DECORATORS, type DecoratorName } from '../libraries/decorators.js';
 import { httpLoad } from '../meters/http-load.js';
-import { ratio } from '../meters/stats.js';
-import { extraColumn, extraOf, ratioTo, spreadColumns } from './columns.js';
+import { extraColumn, ratioTo, spreadColumns } from './columns.js';
 import type { Entry, Results, Scenario, Target } from './scenario.js';
 
 const CONNECTIONS = 32;
@@ -16,16 +15,8 @@ const CPU = 'CPU µs/request';
 const P99 = 'p99 ms';
 const PEERS: readonly DecoratorName[] = ['murlock', 'nest-redlock'];
 
-const sameCostWithoutStrict: Target = {
-  title: 'CPU without strict, × with it',
-  digits: 2,
-  figure: (results) => ratio(extraOf(CPU, 'interlock', results), extraOf(CPU, 'interlock, strict', results)),
-  side: 'at most',
-  limit: 1,
-};
-
 const ROUTES = [
-  { route: 'free', title: 'a new key for each request', targets: [leadOf(1.15), sameCostWithoutStrict] },
+  { route: 'free', title: 'a new key for each request', targets: [leadOf(1.15)] },
   { route: 'busy', title: 'four keys and 2 ms of work', targets: [leadOf(1.2)] },
   { route: 'unlocked', title: 'no lock and 100 awaits', targets: [] },
 ];
@@ -51,8 +42,8 @@ function timesBetterPeer(name: string, results: Results): number {
 }
 
 function leadOf(limit: number): Target {
-  const figure = (results: Results): number => timesBetterPeer('interlock, strict', results);
-  return { title: 'requests/s with strict, × the better peer', digits: 2, figure, side: 'at least', limit };
+  const figure = (results: Results): number => timesBetterPeer('interlock', results);
+  return { title: 'requests/s, × the better peer', digits: 2, figure, side: 'at least', limit };
 }
 
 function entry(name: DecoratorName, route: string, onNode24: boolean): Entry {

@@ -23,8 +23,9 @@ let services: readonly [LockService, LockService] | undefined;
 /** Opens two services with their own connections, outside the measurement. */
 export async function openTwo({ server }: { readonly server: 'redis' | 'postgres' }): Promise<void> {
   const open = async (): Promise<LockService> => {
-    const backend: LockBackend = server === 'redis' ? redis(serverUrl()) : postgres(serverUrl());
-    const locks = new LockService(backend, { ttl: TTL_MS, wait: '1m' });
+    const backend: LockBackend =
+      server === 'redis' ? redis(serverUrl()) : postgres(serverUrl(), { schema: 'public' });
+    const locks = new LockService(backend, { prefix: 'interlock', ttl: TTL_MS, wait: '1m' });
     await locks.using('warm-up', () => undefined);
     return locks;
   };

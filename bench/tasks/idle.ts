@@ -42,7 +42,7 @@ export async function startIdle({ url, features, queues, jobs }: IdleTerms): Pro
   const root = {
     module: Idle,
     imports: [
-      LockModule.forRoot({ backend: await backendAt(url) }),
+      LockModule.forRoot({ backend: await backendAt(url), prefix: 'interlock' }),
       ...used.flatMap(({ imports = [] }) => imports),
     ],
     providers: used.flatMap(({ providers }) => providers),
@@ -88,5 +88,5 @@ async function backendAt(url: string): Promise<LockBackend> {
   if (url.startsWith('http:')) return (await import('nestjs-interlock/etcd')).etcd(url);
   if (url.startsWith('zookeeper:'))
     return (await import('nestjs-interlock/zookeeper')).zookeeper(new URL(url).host);
-  return (await import('nestjs-interlock/postgres')).postgres(url);
+  return (await import('nestjs-interlock/postgres')).postgres(url, { schema: 'public' });
 }

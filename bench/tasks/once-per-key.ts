@@ -35,7 +35,7 @@ async function openWarm(terms: OnceTerms): Promise<LockService> {
   // Printing the debug line of each duplicate would be measured too.
   (await import('@nestjs/common')).Logger.overrideLogger(['error', 'warn']);
   const interlock = await import('nestjs-interlock');
-  const locks = new interlock.LockService(await backendOf(terms));
+  const locks = new interlock.LockService(await backendOf(terms), { prefix: 'interlock' });
   await locks.start();
   for (const kind of ['first call', 'duplicate'] as const)
     await callEach(locks, { ...terms, kind, prefix: `${terms.prefix}:warm-up`, keys: terms.warmUpKeys });
@@ -46,7 +46,7 @@ async function openWarm(terms: OnceTerms): Promise<LockService> {
 async function backendOf({ server }: OnceTerms): Promise<LockBackend> {
   if (server === 'redis') return (await import('nestjs-interlock/redis')).redis(serverUrl());
   await import('../libraries/postgres/count.js');
-  return (await import('nestjs-interlock/postgres')).postgres(serverUrl());
+  return (await import('nestjs-interlock/postgres')).postgres(serverUrl(), { schema: 'public' });
 }
 
 async function callEach(locks: LockService, { kind, prefix, keys }: OnceTerms): Promise<OnceCost> {

@@ -18,7 +18,7 @@ async function start(): Promise<LockService> {
     await import('nestjs-interlock'),
     await import('nestjs-interlock/redis'),
   ];
-  const locks = new LockService(redis(serverUrl()), { wait: Infinity });
+  const locks = new LockService(redis(serverUrl()), { prefix: 'interlock', wait: Infinity });
   await locks.start();
   return locks;
 }

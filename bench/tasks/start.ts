@@ -23,7 +23,7 @@ export async function startNest({ locking }: { readonly locking: Locking }): Pro
   const { LockModule } = await import('nestjs-interlock');
   const { redis } = await import('nestjs-interlock/redis');
   const startedAt = performance.now();
-  const withBackend = (backend?: LockBackend) => LockModule.forRoot(backend ? { backend } : {});
+  const withBackend = (backend?: LockBackend) => LockModule.forRoot({ backend, prefix: 'interlock' });
   const imports = {
     none: () => [],
     memory: () => [withBackend()],

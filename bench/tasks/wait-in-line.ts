@@ -25,7 +25,12 @@ export interface WaitInLine {
 export async function waitInLine({ recipe, key, waiters }: WaitInLineTerms): Promise<WaitInLine> {
   const replicas = Array.from(
     { length: waiters + 1 },
-    () => new LockService(zookeeper(serverUrl(), { recipe }), { ttl: TTL_MS, wait: Infinity }),
+    () =>
+      new LockService(zookeeper(serverUrl(), { recipe }), {
+        prefix: 'interlock',
+        ttl: TTL_MS,
+        wait: Infinity,
+      }),
   );
   for (const replica of replicas) await replica.start();
   const [holder, ...others] = replicas;

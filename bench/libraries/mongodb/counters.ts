@@ -9,7 +9,7 @@ export type Increment = (name: string) => Promise<unknown>;
 
 export const counters = {
   async interlock(url: string): Promise<Increment> {
-    const service = new CounterService(new LockService(mongodb(url)));
+    const service = new CounterService(new LockService(mongodb(url), { prefix: 'interlock' }));
     await service.onModuleInit();
     return (name) => service.add(name);
   },

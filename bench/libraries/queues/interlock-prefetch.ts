@@ -23,7 +23,10 @@ export const openPrefetching: OpenQueues = async (url) => ({
       }
     }
     @Module({
-      imports: [LockModule.forRoot({ backend: postgres(url) }), QueueModule.forRoot()],
+      imports: [
+        LockModule.forRoot({ backend: postgres(url, { schema: 'public' }), prefix: 'interlock' }),
+        QueueModule.forRoot(),
+      ],
       providers: [Worker],
     })
     class Consumer {}

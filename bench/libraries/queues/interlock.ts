@@ -6,7 +6,11 @@ import type { OpenQueues } from './queue-client.js';
 
 /** Uses `QueueService` without a Nest application. */
 export async function openService(url: string): Promise<QueueService> {
-  const queues = new QueueService(new LockService(url.startsWith('postgres') ? postgres(url) : redis(url)));
+  const queues = new QueueService(
+    new LockService(url.startsWith('postgres') ? postgres(url, { schema: 'public' }) : redis(url), {
+      prefix: 'interlock',
+    }),
+  );
   await queues.onModuleInit();
   return queues;
 }

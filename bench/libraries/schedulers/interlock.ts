@@ -12,7 +12,7 @@ export const openInterlock: OpenScheduler = async (url, prefix, onRun) => {
       onRun?.();
     }
   }
-  const backend = url.startsWith('postgres') ? postgres(url) : redis(url);
+  const backend = url.startsWith('postgres') ? postgres(url, { schema: 'public' }) : redis(url);
   const application = {
     module: class Shop {},
     imports: [LockModule.forRoot({ backend, prefix })],

@@ -1,9 +1,8 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
-import { APP_FILTER } from '@nestjs/core';
 import { ScheduleModule } from '@nestjs/schedule';
 import { TerminusModule } from '@nestjs/terminus';
-import { LockExceptionFilter, LockModule, memory } from 'nestjs-interlock';
+import { LockModule } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { LockHealthModule } from 'nestjs-interlock/terminus';
 import { AccountsController } from './accounts/accounts.controller';
@@ -22,9 +21,8 @@ import { ReportsController } from './reports/reports.controller';
       imports: [ConfigModule],
       inject: [ConfigService],
       useFactory: (config: ConfigService) => ({
-        strict: true,
-        // memory() locks within one process only. In production, remove this fallback.
-        backend: config.get('REDIS_URL') ? redis(config.getOrThrow<string>('REDIS_URL')) : memory(),
+        // Without a backend, locks cover this process only, and startup fails if NODE_ENV is production.
+        backend: config.get('REDIS_URL') ? redis(config.getOrThrow<string>('REDIS_URL')) : undefined,
         prefix: 'starter',
       }),
     }),
@@ -39,12 +37,6 @@ import { ReportsController } from './reports/reports.controller';
     HealthController,
     ReportsController,
   ],
-  providers: [
-    AccountsService,
-    CleanupService,
-    DigestsService,
-    // Responds with 409 when a lock is busy and 503 when the lock server is unreachable.
-    { provide: APP_FILTER, useClass: LockExceptionFilter },
-  ],
+  providers: [AccountsService, CleanupService, DigestsService],
 })
 export class AppModule {}

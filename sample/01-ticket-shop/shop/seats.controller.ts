@@ -1,10 +1,8 @@
-import { Body, Controller, Param, Post, UseFilters } from '@nestjs/common';
-import { LockExceptionFilter } from 'nestjs-interlock';
+import { Body, Controller, Param, Post } from '@nestjs/common';
 import { SeatsService } from './seats.service.js';
 import type { Order, Ticket } from './order.js';
 
 @Controller('seats')
-@UseFilters(LockExceptionFilter)
 export class SeatsController {
   constructor(private readonly seats: SeatsService) {}
 

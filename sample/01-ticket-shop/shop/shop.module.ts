@@ -23,7 +23,7 @@ export class ShopModule {
     return {
       module: ShopModule,
       imports: [
-        LockModule.forRoot({ strict: true, backend, prefix, identity: name, shutdownTimeout: '500ms' }),
+        LockModule.forRoot({ backend, prefix, identity: name, shutdownTimeout: '500ms' }),
         ObservabilityModule.register(),
       ],
       controllers: [SeatsController, LockEventsController],

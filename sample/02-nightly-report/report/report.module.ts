@@ -18,7 +18,6 @@ export class ReportModule {
       module: ReportModule,
       imports: [
         LockModule.forRoot({
-          strict: true,
           backend,
           prefix,
           identity: name,

@@ -12,7 +12,11 @@ export class OrdersModule {
     return {
       module: OrdersModule,
       imports: [
-        LockModule.forRoot({ strict: true, identity: replica, backend: postgres(pool, { schema: SCHEMA }) }),
+        LockModule.forRoot({
+          identity: replica,
+          backend: postgres(pool, { schema: SCHEMA }),
+          prefix: 'orders',
+        }),
       ],
       providers: [OrdersService, { provide: POOL, useValue: pool }, { provide: REPLICA, useValue: replica }],
     };

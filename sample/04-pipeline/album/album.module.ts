@@ -19,7 +19,6 @@ export class AlbumModule {
       module: AlbumModule,
       imports: [
         LockModule.forRoot({
-          strict: true,
           backend: redis(url),
           prefix,
           identity: name,

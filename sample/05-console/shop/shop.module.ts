@@ -20,7 +20,6 @@ export class ShopModule {
       module: ShopModule,
       imports: [
         LockModule.forRoot({
-          strict: true,
           backend: redis(url),
           prefix,
           identity: name,
