@@ -549,7 +549,7 @@ describe('the command line', () => {
 
   it('prints the migration for each URL scheme without a server', async () => {
     const sql = async (database: string): Promise<string> => {
-      const { code, output } = await runHere(['sql', database]);
+      const { code, output } = await runHere(['sql', database, '--schema', 'locks']);
       expect(code).toBe(0);
       return output;
     };

@@ -150,7 +150,12 @@ it.each(['memory', 'redis', 'zookeeper', 'etcd', 'mongodb'])('the locks suite is
 });
 
 it.each([
-  { database: 'PostgreSQL', file: 'postgres', plain: 'postgres(server.url)', slow: /lock_timeout: 800/g },
+  {
+    database: 'PostgreSQL',
+    file: 'postgres',
+    plain: "postgres(server.url, { schema: 'public' })",
+    slow: /lock_timeout: 800/g,
+  },
   { database: 'MySQL', file: 'mysql', plain: 'mysql(server.url)', slow: /resetOnRelease: true/g },
 ])('the contract is run on $database with and without the fast path', ({ file, plain, slow }) => {
   const contract = contractOn(file);

@@ -118,7 +118,7 @@ it.each<[string, Iterable<string>]>([
   ['Jobs', POLICY_OPTIONS],
 ])('lists every option under "%s" that is not deprecated', (heading, names) => {
   const listed = new Set([...rowsOf(heading).keys()].map((name) => name.split('.')[0]));
-  expect([...names].filter((name) => name !== 'turns' && !listed.has(name))).toEqual([]);
+  expect([...names].filter((name) => name !== 'strict' && !listed.has(name))).toEqual([]);
 });
 
 // Creating a backend does not connect it.
