@@ -30,7 +30,7 @@ async function interlock(url: string): Promise<LockDecorator> {
   const { Locked, LockModule } = await import('nestjs-interlock');
   const { redis } = await import('nestjs-interlock/redis');
   return {
-    // `bench:against` also runs this on releases that behave differently without `strict`.
+    // oxlint-disable-next-line typescript/no-deprecated -- `bench:against` also runs releases that need it
     imports: [LockModule.forRoot({ strict: true, prefix: `p${process.pid}`, backend: redis(url) })],
     decorator: Locked('seat:<id>'),
   };
