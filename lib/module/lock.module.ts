@@ -79,12 +79,12 @@ export class LockModule {
 
   /**
    * Registers the lock service and its leader, job and shard services. Import it once, in the root module; it is
-   * global. Without `backend`, locks are local to this process.
+   * global. Without `backend`, locks are local to this process, and startup fails if `NODE_ENV` is 'production'.
    *
    * @throws LockConfigurationError immediately if an option is invalid
    *
    * @example
-   * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
+   * LockModule.forRoot({ backend: redis('redis://localhost:6379'), prefix: 'shop' })
    */
   static forRoot(options: LockModuleOptions & LockModuleExtras = {}): DynamicModule {
     checkObject(options);
@@ -104,7 +104,10 @@ export class LockModule {
    * LockModule.forRootAsync({
    *   imports: [ConfigModule],
    *   inject: [ConfigService],
-   *   useFactory: (config: ConfigService) => ({ backend: redis(config.getOrThrow<string>('REDIS_URL')) }),
+   *   useFactory: (config: ConfigService) => ({
+   *     backend: redis(config.getOrThrow<string>('REDIS_URL')),
+   *     prefix: 'shop',
+   *   }),
    * })
    */
   static forRootAsync(options: LockModuleAsyncOptions): DynamicModule {

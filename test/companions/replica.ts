@@ -45,7 +45,7 @@ export async function startReplica(
   const root = {
     ...metadata,
     module: class Shop {},
-    imports: [LockModule.forRoot({ backend, wait: '1m', ...options }), ...imports],
+    imports: [LockModule.forRoot({ backend, prefix: 'interlock', wait: '1m', ...options }), ...imports],
     providers: [Work, ...providers],
   };
   const app = await NestFactory.create(root, adapter, {
@@ -75,7 +75,9 @@ export async function serveReplica(
   options?: LockModuleOptions,
   nestOptions?: NestApplicationOptions,
 ): Promise<void> {
-  const backend = serverUrl.startsWith('postgres') ? postgres(serverUrl) : redis(serverUrl);
+  const backend = serverUrl.startsWith('postgres')
+    ? postgres(serverUrl, { schema: 'public' })
+    : redis(serverUrl);
   const { url, finish } = await startReplica(backend, metadata, adapter, options, nestOptions);
   const input = createInterface(process.stdin);
   input.on('line', finish);

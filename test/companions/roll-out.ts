@@ -124,7 +124,7 @@ export function useServer<S extends Server>(start: () => Promise<S>, backend: (u
   let locks: LockService;
   beforeAll(async () => {
     server = await start();
-    locks = new LockService(backend(server.url));
+    locks = new LockService(backend(server.url), { prefix: 'interlock' });
   });
   afterAll(async () => {
     await locks.stop();

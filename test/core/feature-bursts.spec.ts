@@ -19,10 +19,10 @@ describe('on a pool of one connection', () => {
 
   beforeAll(async () => {
     server = await PostgresServer.start();
-    const backend = postgres(server.url, { max: 1 });
+    const backend = postgres(server.url, { schema: 'public', max: 1 });
     app = await Test.createTestingModule({
       imports: [
-        LockModule.forRoot({ backend, callTimeout: '20s', startTimeout: '1m' }),
+        LockModule.forRoot({ backend, prefix: 'interlock', callTimeout: '20s', startTimeout: '1m' }),
         QueueModule.forRoot(),
         SignalModule.forRoot(),
         LatchModule.forRoot(),

@@ -40,7 +40,12 @@ interface Backend {
 }
 
 const BACKENDS: readonly Backend[] = [
-  { name: 'PostgreSQL', calls: 40, start: () => PostgresServer.start(), connect: (url) => postgres(url) },
+  {
+    name: 'PostgreSQL',
+    calls: 40,
+    start: () => PostgresServer.start(),
+    connect: (url) => postgres(url, { schema: 'public' }),
+  },
   { name: 'MariaDB', calls: 40, start: () => MariadbServer.start(), connect: (url) => mysql(url) },
   { name: 'Redis', calls: 600, start: () => RedisServer.start(), connect: (url) => redis(url) },
 ];
@@ -72,7 +77,7 @@ describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect 
 
   it.each(CALLS)('completes the %s that were called before it', async (_, call) => {
     const timeouts = { callTimeout: '10s', shutdownTimeout: '30s', startTimeout: '1m' } as const;
-    const locks = LockModule.forRoot({ backend: connect(server.url), ...timeouts });
+    const locks = LockModule.forRoot({ backend: connect(server.url), prefix: 'interlock', ...timeouts });
     const imports = [locks, QueueModule.forRoot(), SignalModule.forRoot(), LatchModule.forRoot()];
     const app = await (await Test.createTestingModule({ imports }).compile()).init();
     await call(app, 'first');
@@ -86,7 +91,7 @@ describe.each(variants(BACKENDS))('shutdown on $name', ({ calls, start, connect 
     'refuses the further %s of a loop',
     async (_, call) => {
       const timeouts = { callTimeout: '10s', shutdownTimeout: '30s', startTimeout: '1m' } as const;
-      const locks = LockModule.forRoot({ backend: connect(server.url), ...timeouts });
+      const locks = LockModule.forRoot({ backend: connect(server.url), prefix: 'interlock', ...timeouts });
       const imports = [locks, QueueModule.forRoot(), SignalModule.forRoot(), LatchModule.forRoot()];
       const app = await (await Test.createTestingModule({ imports }).compile()).init();
       await call(app, 'first');
@@ -112,7 +117,7 @@ describe.each(BACKENDS)('a sender that shuts down on $name', ({ start, connect }
   const open = async (shutdownTimeout: number, ...providers: Type[]): Promise<TestingModule> => {
     const timeouts = { callTimeout: '1m', shutdownTimeout, startTimeout: '1m' } as const;
     const imports = [
-      LockModule.forRoot({ backend: connect(server.url), ...timeouts }),
+      LockModule.forRoot({ backend: connect(server.url), prefix: 'interlock', ...timeouts }),
       SignalModule.forRoot(),
     ];
     return (await Test.createTestingModule({ imports, providers }).compile()).init();
@@ -139,7 +144,7 @@ it('a shutdown neither withdraws nor rejects a unicast that is not acknowledged,
   const open = async (options = {}): Promise<TestingModule> => {
     const timeouts = { callTimeout: '3s', shutdownTimeout: '1m', startTimeout: '1m' } as const;
     const imports = [
-      LockModule.forRoot({ backend: mysql(server.url), ...timeouts, ...options }),
+      LockModule.forRoot({ backend: mysql(server.url), prefix: 'interlock', ...timeouts, ...options }),
       SignalModule.forRoot(),
     ];
     return (await Test.createTestingModule({ imports }).compile()).init();
@@ -171,7 +176,10 @@ it.each([
   async (elapsedMs, first) => {
     await using server = await RedisServer.start();
     const clock = new ManualClock();
-    const imports = [LockModule.forRoot({ backend: redis(server.url), clock }), SignalModule.forRoot()];
+    const imports = [
+      LockModule.forRoot({ backend: redis(server.url), prefix: 'interlock', clock }),
+      SignalModule.forRoot(),
+    ];
     const sender = await (await Test.createTestingModule({ imports }).compile()).init();
     const signals = sender.get(SignalService);
     await signals.onModuleDestroy();
@@ -192,8 +200,8 @@ it('a subscriber that shuts down returns the unicasts that it was claiming', asy
   await using server = await PostgresServer.start();
   await using wire = await FaultProxy.to(server.port, Math.random, PostgresProxyConnection);
   const open = async (port: number, ...providers: Type[]): Promise<TestingModule> => {
-    const backend = postgres(server.url.replace(`:${server.port}`, `:${port}`));
-    const imports = [LockModule.forRoot({ backend }), SignalModule.forRoot()];
+    const backend = postgres(server.url.replace(`:${server.port}`, `:${port}`), { schema: 'public' });
+    const imports = [LockModule.forRoot({ backend, prefix: 'interlock' }), SignalModule.forRoot()];
     return (await Test.createTestingModule({ imports, providers }).compile()).init();
   };
   let handled = 0;

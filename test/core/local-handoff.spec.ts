@@ -157,7 +157,7 @@ describe('local handoffs (turns)', () => {
     const passedOn = await next;
     const adopted = await rig.replica().locks.adopt(passedOn.handle());
     expect(adopted.fence).toBe(passedOn.fence);
-    expect(() => fenceGuard(adopted)).toThrow('uses `localHandoff`');
+    expect(() => fenceGuard(adopted, { schema: 'public' })).toThrow('uses `localHandoff`');
     await adopted.release();
     await passedOn.release();
   });
@@ -390,9 +390,9 @@ describe('a lock with local handoff', () => {
   it('is refused by fenceGuard, unlike a lock without the option and its handle', async () => {
     const rig = setUp();
     const [lease, plain] = [await rig.locks.acquire('k', terms), await rig.locks.acquire('plain')];
-    expect(() => fenceGuard(lease)).toThrow('localHandoff');
+    expect(() => fenceGuard(lease, { schema: 'public' })).toThrow('localHandoff');
     for (const one of [plain, await rig.replica().locks.adopt(plain.handle())])
-      expect(fenceGuard(one)).toContain(String(plain.fence));
+      expect(fenceGuard(one, { schema: 'public' })).toContain(String(plain.fence));
   });
 
   it.each([

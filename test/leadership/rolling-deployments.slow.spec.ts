@@ -54,7 +54,10 @@ describe.each(variants([...WORLDS, REDLOCK], 1))('on $name', (world) => {
     const identity = `instance-${++started}`;
     const settings = { identity, strict: true, callTimeout: '10s', shutdownTimeout: '5m' };
     const app: TestingModule = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ backend: server.connect(), ...settings }), ScheduleModule.forRoot()],
+      imports: [
+        LockModule.forRoot({ backend: server.connect(), prefix: 'interlock', ...settings }),
+        ScheduleModule.forRoot(),
+      ],
       providers: [
         providerWith([Cron('* * * * * *'), LeaderOnly()], () =>
           ran.push(secondOf(app.get(JobService).current?.tick.getTime())),

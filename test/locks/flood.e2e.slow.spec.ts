@@ -29,7 +29,7 @@ beforeEach(async () => {
   const warn = (text: unknown): void => void warnings.push(String(text));
   Logger.overrideLogger({ log: nothing, error: nothing, warn });
   reader = new Reader();
-  locks = new LockService(redis(server.url));
+  locks = new LockService(redis(server.url), { prefix: 'interlock' });
   await locks.start();
   instrumentLocks(locks, { meterProvider: new MeterProvider({ readers: [reader] }), nodes: false });
   locks.events$.subscribe((event) => void events.push(event));
@@ -81,7 +81,7 @@ it('distinguishes calls that timed out unsent from calls whose key was busy', as
   expect(unsent).toBeGreaterThan(CALLS / 2);
   const counted = await metric('interlock.acquisitions');
   expect([counted['unsent'], counted['busy']]).toEqual([unsent, 0]);
-  const other = new LockService(redis(server.url));
+  const other = new LockService(redis(server.url), { prefix: 'interlock' });
   const holder = await other.acquire('row:0');
   expect(await locks.tryAcquire('row:0')).toBeNull();
   expect(events.at(-1)).toMatchObject({ type: 'busy', holder: expect.any(String) });

@@ -177,23 +177,6 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('warns of process-local locks only in production', async () => {
-    const before = process.env['NODE_ENV'];
-    try {
-      for (const environment of ['development', 'production']) {
-        process.env['NODE_ENV'] = environment;
-        const locks = new LockService(memory());
-        await locks.onModuleInit();
-        await locks.stop();
-      }
-    } finally {
-      process.env['NODE_ENV'] = before;
-    }
-    expect(logged).toEqual([
-      expect.stringMatching(/^warn: The locks are stored in this process's memory.*redis/),
-    ]);
-  });
-
   it("logs a listener's error with its cause, and without a statement's parameters", async () => {
     const locks = new LockService(memory());
     await locks.onModuleInit();

@@ -31,7 +31,7 @@ afterEach(() => {
 it('each instance logs one line each for an outage, its recovery and the lost locks', async () => {
   await using server = await RedisServer.start();
   const replicas = ['a', 'b'].map((name) => {
-    const locks = new LockService(redis(server.url), {}, name);
+    const locks = new LockService(redis(server.url), { prefix: 'interlock' }, name);
     const shards = new ShardService(locks);
     const events: LockEvent[] = [];
     locks.events$.subscribe((event) => void events.push(event));

@@ -6,6 +6,7 @@ import pg from 'pg';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { QueueService } from 'nestjs-interlock/queues';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { failure } from '../support/failure.js';
@@ -25,7 +26,7 @@ interface Database {
 }
 
 const DATABASES: readonly Database[] = [
-  { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: postgres },
+  { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: publicPostgres },
   { name: 'MariaDB', start: () => MariadbServer.start(...AS_MYSQL), backend: mysql },
 ];
 
@@ -43,7 +44,7 @@ async function closeAll(): Promise<void> {
 afterEach(closeAll);
 
 async function replica(backend: LockBackend): Promise<QueueService> {
-  const locks = new LockService(backend, { callTimeout: '5s' });
+  const locks = new LockService(backend, { prefix: 'interlock', callTimeout: '5s' });
   const queues = new QueueService(locks, { maxDeliveries: 1 });
   services.push({ locks, queues });
   await queues.onModuleInit();
@@ -90,7 +91,7 @@ describe.each(variants(DATABASES))('queues on $name', ({ start, backend }) => {
   }
 
   async function createLockSchema(name: string): Promise<void> {
-    const locks = new LockService(backend(server.url, { name }));
+    const locks = new LockService(backend(server.url, { name }), { prefix: 'interlock' });
     await locks.start();
     await locks.stop();
   }
@@ -179,7 +180,7 @@ describe('a long queue on PostgreSQL', () => {
   };
 
   it('is read from its head while a long transaction retains dead rows', async () => {
-    const queues = await replica(postgres(server.url));
+    const queues = await replica(postgres(server.url, { schema: 'public' }));
     const report = new pg.Client({ connectionString: server.url, application_name: 'report' });
     await report.connect();
     try {
@@ -196,7 +197,7 @@ describe('a long queue on PostgreSQL', () => {
       };
       await work(4_000);
       const before = await entriesRead();
-      const others = await replica(postgres(server.url));
+      const others = await replica(postgres(server.url, { schema: 'public' }));
       for (let time = 0; time < 20; time++) expect(await (await others.take('long'))?.ack()).toBe(true);
       const each = ((await entriesRead()) - before) / 20;
       // scanning from the start would read 4,000 entries per message

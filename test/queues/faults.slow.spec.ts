@@ -56,7 +56,7 @@ const TARGETS: readonly FaultTarget[] = [
   {
     name: 'PostgreSQL',
     start: () => PostgresServer.start(),
-    create: (url) => postgres(url, { max: 3 }),
+    create: (url) => postgres(url, { schema: 'public', max: 3 }),
     target: (url) => ({ postgres: url }),
     line: PostgresProxyConnection,
     steps: isOfQueues,

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import mysql2 from 'mysql2';
 import pg from 'pg';
 import { mysql } from 'nestjs-interlock/mysql';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import type { NewMessage, QueueRules } from '../../lib/queues/queue-store.js';
 import type { QueueTransaction } from '../../lib/queues/input/queue-transaction.js';
 import { createQueueStore, type QueueLink } from '../../lib/queues/queue-runtime.js';
@@ -30,7 +30,7 @@ const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
     start: () => PostgresServer.start('max_prepared_transactions=1'),
-    backend: postgres,
+    backend: publicPostgres,
     pool: (connectionString) => new pg.Pool({ connectionString }),
     begin: async (url, isolation) => {
       const client = new pg.Client(url);

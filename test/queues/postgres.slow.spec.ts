@@ -30,7 +30,7 @@ describe('a PostgreSQL server', () => {
   });
 
   describeQueues('PostgreSQL', {
-    create: () => postgres(trial.server.url, { max: 3 }),
+    create: () => postgres(trial.server.url, { schema: 'public', max: 3 }),
     target: () => ({ postgres: trial.server.url }),
     wait,
   });

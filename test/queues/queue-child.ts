@@ -20,7 +20,7 @@ const given = JSON.parse(target) as {
 };
 const backend =
   given.postgres !== undefined
-    ? postgres(given.postgres, { max: 2 })
+    ? postgres(given.postgres, { schema: 'public', max: 2 })
     : given.mysql !== undefined
       ? mysql(given.mysql, { connectionLimit: 2 })
       : redis(given);

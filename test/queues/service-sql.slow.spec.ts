@@ -29,7 +29,7 @@ afterEach(async () => {
 });
 
 async function start(backend: LockBackend, providers: Provider[] = [], callTimeout = 5_000) {
-  const imports = [LockModule.forRoot({ backend, callTimeout }), QueueModule.forRoot()];
+  const imports = [LockModule.forRoot({ backend, prefix: 'interlock', callTimeout }), QueueModule.forRoot()];
   const app = await Test.createTestingModule({ imports, providers }).compile();
   apps.push(app);
   await app.init();
@@ -45,7 +45,7 @@ it('reports a consumer that lacks a privilege, until it is granted', async () =>
       runs++;
     }
   }
-  await (await start(postgres(postgresServer.url))).queues.push('mail', 1);
+  await (await start(postgres(postgresServer.url, { schema: 'public' }))).queues.push('mail', 1);
   for (const statement of [
     'CREATE ROLE worker LOGIN',
     'GRANT ALL ON ALL TABLES IN SCHEMA public TO worker',
@@ -53,7 +53,11 @@ it('reports a consumer that lacks a privilege, until it is granted', async () =>
     'REVOKE UPDATE ON interlock_queue_message_v1 FROM worker',
   ])
     await postgresServer.query(statement);
-  const { locks } = await start(postgres(postgresServer.urlOf('worker')), [Worker], 1_000);
+  const { locks } = await start(
+    postgres(postgresServer.urlOf('worker'), { schema: 'public' }),
+    [Worker],
+    1_000,
+  );
   const health = () => locks.health({ maxAge: 0, timeout: '10s' });
   await until(() => /queue mail.*permission denied/.test(warn.mock.calls.join('\n')), 'a warning', 20_000);
   expect((await health()).status).toBe('degraded');
@@ -66,7 +70,7 @@ describe('a push in a transaction', () => {
   it.each([
     {
       name: 'pg',
-      backend: () => postgres(postgresServer.url),
+      backend: () => postgres(postgresServer.url, { schema: 'public' }),
       connect: async () => {
         const client = new pg.Client(postgresServer.url);
         await client.connect();

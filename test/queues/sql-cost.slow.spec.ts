@@ -47,7 +47,7 @@ async function closeAll(): Promise<void> {
 afterEach(closeAll);
 
 async function open(backend: LockBackend, settings?: QueueSettings): Promise<QueueService> {
-  const locks = new LockService(backend, { callTimeout: '30s' });
+  const locks = new LockService(backend, { prefix: 'interlock', callTimeout: '30s' });
   const queues = new QueueService(locks, settings);
   cleanups.push(
     () => locks.stop(),
@@ -127,7 +127,7 @@ describe('statements that were planned on empty tables', () => {
       const pool = new pg.Pool({ connectionString: postgresServer.url, max: 1 });
       cleanups.push(() => pool.end());
       await postgresServer.query(`DROP TABLE IF EXISTS ${TABLES.join(', ')}`);
-      const queues = await open(postgres(pool));
+      const queues = await open(postgres(pool, { schema: 'public' }));
       if (state === 'analyzed') await postgresServer.query('VACUUM ANALYZE');
       const rows = await rowsPerRound(queues, await connect('postgres'), async () => {
         await pool.query('SELECT pg_stat_force_next_flush()');
@@ -169,7 +169,7 @@ const MEASURED = [
         );
         return Number(rows[0]?.n);
       };
-      return { queues: await open(postgres(pool), settings), work };
+      return { queues: await open(postgres(pool, { schema: 'public' }), settings), work };
     },
   },
   {
@@ -304,7 +304,7 @@ it.each(variants(MEASURED, 1))(
 );
 
 it('a request carries 1,000 plain messages, but only 200 that the server handles one by one', async () => {
-  const queues = await open(postgres(postgresServer.url));
+  const queues = await open(postgres(postgresServer.url, { schema: 'public' }));
   const push = jest.spyOn(SqlQueueStore.prototype, 'push');
   const receive = jest.spyOn(SqlQueueStore.prototype, 'receive');
   const sizesOf = async (count: number, hasKeys: boolean, end: 'ack' | 'nack') => {
@@ -330,7 +330,7 @@ it('a request carries 1,000 plain messages, but only 200 that the server handles
 
 describe('on PostgreSQL', () => {
   it('no routine sends a notification, which would make durable commits run one at a time', async () => {
-    await open(postgres(postgresServer.url));
+    await open(postgres(postgresServer.url, { schema: 'public' }));
     const routines = await postgresServer.query(
       `SELECT prosrc FROM pg_proc WHERE proname LIKE 'interlock_queue_%'`,
     );
@@ -340,8 +340,8 @@ describe('on PostgreSQL', () => {
 
   it('the process of a transactional push wakes a consumer, even if it shuts down right after the commit', async () => {
     const [consumer, producer] = [
-      await open(postgres(postgresServer.url)),
-      await open(postgres(postgresServer.url)),
+      await open(postgres(postgresServer.url, { schema: 'public' })),
+      await open(postgres(postgresServer.url, { schema: 'public' })),
     ];
     const transaction = await connect('postgres');
     const waiters = `SELECT FROM interlock_queue_v1 WHERE name LIKE '%:woken' AND ears <> ''`;
@@ -363,7 +363,7 @@ describe('on PostgreSQL', () => {
 
 it.each([
   { name: 'MariaDB', kind: 'mysql', backend: () => mysql(mariadbServer.url) },
-  { name: 'PgBouncer', kind: 'postgres', backend: () => postgres(bouncer.url) },
+  { name: 'PgBouncer', kind: 'postgres', backend: () => postgres(bouncer.url, { schema: 'public' }) },
 ] as const)(
   'ten idle consumers on $name share one polling statement, and miss nothing',
   async ({ kind, backend }) => {

@@ -3,7 +3,7 @@
  * scripts and statements, so tests need no sleeps and a seed reproduces a run.
  */
 import { mysql } from 'nestjs-interlock/mysql';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../support/backends/public-postgres.js';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore } from '../../lib/queues/queue-store.js';
 import type { QueueTransaction } from '../../lib/queues/input/queue-transaction.js';
@@ -106,7 +106,11 @@ export const VIRTUAL_TIME_STORES: readonly {
 }[] = [
   { name: 'memory', start: async () => new VirtualTimeStore(undefined, async () => undefined) },
   { name: 'Redis', start: async () => connect(await RedisServer.start(), redis) },
-  { name: 'PostgreSQL', isSql: true, start: async () => connect(await PostgresServer.start(), postgres) },
+  {
+    name: 'PostgreSQL',
+    isSql: true,
+    start: async () => connect(await PostgresServer.start(), publicPostgres),
+  },
   ...MYSQL_FLAVORS.map((world) => ({
     name: world.name,
     isSql: true as const,

@@ -22,7 +22,7 @@ const { ManualClock } = await import('../../lib/testing/manual-clock.js');
 const { realTimeClock } = await import('../../lib/testing/pass-through.js');
 
 for (const backend of [redis(String(process.argv[2])), memory()]) {
-  const locks = new LockService(backend);
+  const locks = new LockService(backend, { prefix: 'interlock' });
   await locks.start();
   await Promise.all(['a', 'b', 'c'].map((key) => locks.using(key, () => undefined)));
   console.log(backend.traits.name);

@@ -10,14 +10,18 @@ import type { PoolConfig } from 'pg';
 
 const port = process.env['DB_PORT'];
 
-export const withPortFromEnvironment = [mysql({ port }), postgres({ port }), redis({ port })];
+export const withPortFromEnvironment = [
+  mysql({ port }),
+  postgres({ schema: 'public', port }),
+  redis({ port }),
+];
 
 /** The compiler reports the error of the last overload, which is also the one that `Parameters` describes. */
 export const lastOverloadTakesOptions: [
   Parameters<typeof mysql>,
   Parameters<typeof postgres>,
   Parameters<typeof redis>,
-] = [[{ port }], [{ port }], [{ port }]];
+] = [[{ port }], [{ port, schema: 'locks' }], [{ port }]];
 
 /** Like `ConfigService.getOrThrow`, whose type the compiler infers from the first overload. */
 declare function setting<T>(name: string): T;
@@ -25,14 +29,18 @@ declare function setting<T>(name: string): T;
 export const withUrlFromConfig = [
   mongodb(setting('URL'), { tls: true }),
   mysql(setting('URL'), { connectionLimit: 2 }),
-  postgres(setting('URL'), { ssl: true }),
+  postgres(setting('URL'), { schema: 'public', ssl: true }),
   redis(setting('URL'), { password: 'secret' }),
 ];
 
 const url = process.env['DB_URL'];
 const options = { host: 'localhost', port };
 
-export const withUrlOrOptions = [mysql(url ?? options), postgres(url ?? options), redis(url ?? options)];
+export const withUrlOrOptions = [
+  mysql(url ?? options),
+  postgres({ url, ...options, schema: process.env['LOCK_SCHEMA'] }),
+  redis(url ?? options),
+];
 
 // @ts-expect-error -- a variable that is not set is no address
 export const withUnsetUrl = redis(url);
@@ -53,7 +61,11 @@ export const withTypedOptions = [
   [redis(typed.address), redis(typed.redis), redis('redis://', typed.redis), redis(url ?? typed.redis)],
   [redis({ cluster: [typed.address], redisOptions: typed.redis }), redis({ sentinels: [typed.address] })],
   [redlock({ nodes: [typed.address, typed.redis] })],
-  [postgres(typed.address), postgres(typed.postgres), postgres('postgres://', typed.postgres)],
+  [
+    postgres({ ...typed.address, schema: 'locks' }),
+    postgres({ ...typed.postgres, schema: 'locks' }),
+    postgres('postgres://', { schema: 'public', ...typed.postgres }),
+  ],
   [mysql(typed.address), mysql(typed.mysql), mysql('mysql://', typed.mysql)],
   [mongodb('mongodb://', typed.mongodb)],
 ];
@@ -63,6 +75,8 @@ export const withWrongOwnOption = [
   redis({ lockDelay: true }),
   // @ts-expect-error -- a string
   postgres({ schema: 1 }),
+  // @ts-expect-error -- the schema is required
+  postgres('postgres://'),
   // @ts-expect-error -- a string
   mysql({ schema: 1 }),
   // @ts-expect-error -- a string
@@ -77,7 +91,7 @@ export const withList = redis(['redis://']);
 
 export const withUntypedOptions = [
   redis(setting<Record<string, unknown>>('redis')),
-  postgres(setting<Record<string, string>>('postgres')),
+  postgres({ ...setting<Record<string, string>>('postgres'), schema: 'locks' }),
 ];
 
 interface Config {
@@ -101,9 +115,9 @@ export const withOtherObject = [
   // @ts-expect-error -- a ConfigService
   redis(setting<Config>('config')),
   // @ts-expect-error -- a Prisma client
-  postgres(setting<Prisma>('prisma')),
+  postgres(setting<Prisma>('prisma'), { schema: 'public' }),
   // @ts-expect-error -- a Drizzle database
-  postgres(setting<Drizzle>('drizzle')),
+  postgres(setting<Drizzle>('drizzle'), { schema: 'public' }),
   // @ts-expect-error -- a DataSource of TypeORM
   mysql(setting<DataSource>('typeorm')),
 ];

@@ -162,11 +162,11 @@ it.each(variants(FORMS))(
       shop: (endpoint.address() as AddressInfo).port,
     });
     await deployment.add();
-    const backend = name === 'Redis' ? redis(cache.url) : postgres(database.url);
+    const backend = name === 'Redis' ? redis(cache.url) : postgres(database.url, { schema: 'public' });
     const { ask } = await consoleApp(
       'Express',
       { open: true },
-      { imports: [LockModule.forRoot({ backend })] },
+      { imports: [LockModule.forRoot({ backend, prefix: 'interlock' })] },
     );
 
     async function collectAlarms(): Promise<void> {

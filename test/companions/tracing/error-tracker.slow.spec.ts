@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { compile } from '../../../scripts/ts-hooks.mjs';
 import { blocksOf, root, sectionOf } from '../../docs/pages.js';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
@@ -60,7 +60,7 @@ function sentrySetup(name: string): string {
 
 const servers = {
   Redis: useRedis(),
-  PostgreSQL: useServer(() => PostgresServer.start(), postgres),
+  PostgreSQL: useServer(() => PostgresServer.start(), publicPostgres),
   etcd: useServer(() => EtcdServer.start(), etcd),
 };
 type Server = keyof typeof servers;

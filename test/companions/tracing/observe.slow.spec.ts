@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { postgres } from 'nestjs-interlock/postgres';
+import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import type { Replica } from '../replica.js';
@@ -8,7 +8,7 @@ import { post, rollOut, useProgram, useRedis, useServer } from '../roll-out.js';
 const POLL_INTERVAL_MS = 100;
 
 const server = useRedis();
-const database = useServer(() => PostgresServer.start(), postgres);
+const database = useServer(() => PostgresServer.start(), publicPostgres);
 const start = useProgram('tracing/observe-app');
 
 /** The calls, or the batches of telemetry, of all the given instances. */

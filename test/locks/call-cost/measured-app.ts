@@ -21,7 +21,13 @@ class Shop {}
 export async function measureCalls(meter: CostMeter, url: string): Promise<Record<CallName, CallCost>> {
   // a stall of the machine must not fail a call
   const imports = [
-    LockModule.forRoot({ backend: redis(url), strict: true, callTimeout: '20s', wait: '20s' }),
+    LockModule.forRoot({
+      backend: redis(url),
+      prefix: 'interlock',
+      strict: true,
+      callTimeout: '20s',
+      wait: '20s',
+    }),
   ];
   const app = await NestFactory.createApplicationContext(
     { module: Shop, imports },

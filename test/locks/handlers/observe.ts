@@ -48,7 +48,12 @@ export async function observe(
   const routes = cells.map(({ route }) => route);
   const host = hostOf(transport, setup, cells, (route) => probes.get(route) as Probe);
   const { imports = [], ...metadata } = transport.declare(host, routes);
-  const options = { backend: withLatency(memory(), 1), ttl: '1h', ...setup.module } as const;
+  const options = {
+    backend: withLatency(memory(), 1),
+    prefix: 'interlock',
+    ttl: '1h',
+    ...setup.module,
+  } as const;
   const ours = setup.module ? [LockModule.forRoot(options)] : [];
   const module = await Test.createTestingModule({ ...metadata, imports: [...imports, ...ours] }).compile();
   const locks = setup.module && module.get(LockService);

@@ -32,7 +32,7 @@ test.each(['kill', 'freeze'] as const)(
     const rates = await loadExample();
     await using server = await RedisServer.start();
     const cache = new Redis(server.url, { maxRetriesPerRequest: null }).on('error', () => undefined);
-    const locks = new LockService(redis(server.url));
+    const locks = new LockService(redis(server.url), { prefix: 'interlock' });
     const query = jest.fn(async () => '1.08');
     try {
       await Promise.all([locks.start(), cache.ping()]);
