@@ -16,7 +16,7 @@ import { coerceOptions } from '../common/input/option-values.js';
 import { flag, readOptions } from '../common/input/option-checks.js';
 import { optionNames } from '../common/input/option-names.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
-import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
+import { LockErrorsModule } from '../locks/lock-errors.module.js';
 import type { LockService } from '../locks/lock.service.js';
 import {
   checkName,
@@ -70,7 +70,7 @@ const ASYNC_OPTIONS = optionNames<LockModuleAsyncOptions>({
 });
 
 /** Provides `LockService` to an application, and to the decorators of this package. */
-@Module({ imports: [DrainModule, FilterPrecedenceModule] })
+@Module({ imports: [DrainModule, LockErrorsModule] })
 export class LockModule {
   /** @internal */
   constructor(@Optional() @Inject(ModulesContainer) modules?: ModulesContainer) {

@@ -2,7 +2,7 @@
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
 import { resolveSettings } from '../core/input/settings.js';
 import { coerceOptions } from '../common/input/option-values.js';
-import { FilterPrecedenceModule } from '../locks/filter-precedence.module.js';
+import { LockErrorsModule } from '../locks/lock-errors.module.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { companionProviders, type CompanionSettings } from '../module/companion-providers.js';
@@ -22,7 +22,7 @@ export interface LockTestingOptions {
 }
 
 /** Replaces `LockModule` in tests, with no server and no real waiting. Global, like `LockModule`. */
-@Module({ imports: [DrainModule, FilterPrecedenceModule] })
+@Module({ imports: [DrainModule, LockErrorsModule] })
 export class LockTestingModule {
   /**
    * Grants every lock immediately, for testing the guarded code itself. Decorators and interceptors run the

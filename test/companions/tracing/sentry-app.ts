@@ -5,13 +5,7 @@ import { APP_FILTER } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
-import {
-  currentLease,
-  DelegatingLockExceptionFilter,
-  Locked,
-  LockUnavailableError,
-  OncePerTick,
-} from '../../../lib/index.js';
+import { currentLease, Locked, LockUnavailableError, OncePerTick } from '../../../lib/index.js';
 import { serveReplica, Work, type Outcome } from '../replica.js';
 
 interface Order {
@@ -64,9 +58,5 @@ class Orders {
 await serveReplica({
   imports: [SentryModule.forRoot(), EventEmitterModule.forRoot(), ScheduleModule.forRoot()],
   controllers: [Orders],
-  providers: [
-    Shipping,
-    { provide: APP_FILTER, useClass: DelegatingLockExceptionFilter },
-    { provide: APP_FILTER, useClass: SentryGlobalFilter },
-  ],
+  providers: [Shipping, { provide: APP_FILTER, useClass: SentryGlobalFilter }],
 });

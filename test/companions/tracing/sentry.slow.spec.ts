@@ -13,7 +13,7 @@ test('locked listeners work when instrumented by Sentry', async () => {
   );
 });
 
-test("Sentry's filter answers the lock errors that DelegatingLockExceptionFilter passes to it", async () => {
+test("Sentry's filter answers the lock errors that the module passes to it", async () => {
   const response = await fetch(`${(await start(server.url)).url}/orders/outage`);
   expect([response.status, response.headers.get('retry-after'), await response.json()]).toEqual([
     503,

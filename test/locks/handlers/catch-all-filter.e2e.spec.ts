@@ -90,10 +90,6 @@ describe('lock errors reach LockExceptionFilter, and other errors the catch-all'
   });
 });
 
-test('without LockExceptionFilter, the catch-all gets every error', async () => {
-  expect(await statusesWith(answering(423, LockError), CatchAll)).toEqual([418, 418, 418]);
-});
-
 test('a key that reads a cookie fails with 500 if the application has no cookie parser', async () => {
   @Controller()
   class Sessions {

@@ -146,10 +146,8 @@ describe('a gateway', () => {
     expect(await (await refuse([GLOBAL], undefined, Filtered)).reply).toBe('own');
   });
 
-  test('is left to Nest without a global filter, also after an application that had one', async () => {
-    const errors = capture('error');
-    await refuse([]);
-    await until(() => errors.length > 0, 'Nest logs the error');
-    expect(errors).toEqual([expect.stringContaining('"k"')]);
+  test('gets the response without a registered filter', async () => {
+    capture('warn');
+    expect(await (await refuse([])).reply).toMatchObject({ event: 'exception', data: { statusCode: 409 } });
   });
 });
