@@ -81,7 +81,7 @@ export function requestKeyMistakes(text: string, routes: readonly RouteParameter
 
 function remedyFor({ head, path }: Placeholder, { names }: RouteParameters): string | undefined {
   const [first] = path;
-  // a field of the request hides the route parameter of its name
+  // every request has a field of this name, which makes it ambiguous
   if (first === undefined)
     return names.includes(head) && PLATFORM_FIELDS.has(head) ? `write <params.${head}>` : undefined;
   const meant = MISTAKEN_HEADS.get(head);

@@ -22,8 +22,9 @@ export type { RequestKey };
  *
  * In a template, `<params.id>`, `<query.name>`, `<body.order.id>`, `<headers.name>` read the HTTP request,
  * `<data.id>` reads a message, `<args.id>` and `<parent.id>` read a GraphQL resolver's arguments and parent, and
- * `<user.id>` reads a value that a guard set on the request (or client). A bare name that an HTTP request lacks, such
- * as `<id>`, reads the route parameter. Values are encoded as for `@Locked`.
+ * `<user.id>` reads a value that a guard set on the request (or client). On HTTP, `<id>` and any bare name that the
+ * request lacks read the route parameter. A name that is both, with different values, throws `LockKeyError`.
+ * Values are encoded as for `@Locked`.
  *
  * >```ts
  * >@Post('orders/:id/pay')

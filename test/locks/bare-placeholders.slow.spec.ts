@@ -34,14 +34,10 @@ interface Platform {
   readonly fields?: object;
 }
 
-/** Sets the fields that pino-http does. */
-function pinoHttp(bindingsOf: (id: number) => object = (id) => ({ req: { id } })) {
+/** Numbers the requests, as pino-http does. */
+function pinoHttp() {
   let count = 0;
-  return (request: object): unknown => {
-    const id = ++count;
-    const logger = { bindings: () => bindingsOf(id) };
-    return Object.assign(request, { id, log: logger, allLogs: [logger] });
-  };
+  return (request: object): unknown => Object.assign(request, { id: ++count });
 }
 
 /** Returns a function that posts to a path, and resolves with the locked key or the error. */
@@ -92,12 +88,12 @@ describe.each(
   available<Platform>([
     { name: 'Express' },
     { name: 'Express with pino-http', middleware: pinoHttp() },
-    { name: 'Express with pino-http that logs no ID', middleware: pinoHttp(() => ({})) },
+    { name: 'Express with a guard that sets request.id', fields: { id: 'ada' } },
     { name: 'Node', isNode: true },
     { name: 'Node with pino-http', isNode: true, middleware: pinoHttp() },
     { name: 'Fastify', fastify: {} },
     { name: 'Fastify with pino-http', fastify: {}, middleware: pinoHttp() },
-    { name: 'Fastify whose ID header is absent', fastify: { requestIdHeader: 'x-other' } },
+    { name: 'Fastify with an ID from a header', fastify: { requestIdHeader: 'x-id' } },
   ]),
 )('on $name', (platform) => {
   test('bare names read the route parameters', async () => {
@@ -116,40 +112,21 @@ describe.each(
   });
 });
 
-test.each(
-  available<Platform & { id: string }>([
-    { name: 'a guard', fields: { id: 1 }, id: '1' },
-    { name: 'a guard after pino-http', middleware: pinoHttp(), fields: { id: 42 }, id: '42' },
-    { name: 'middleware', middleware: (request) => Object.assign(request, { id: 'req-1' }), id: 'req-1' },
-    { name: 'a guard on Fastify', fastify: {}, fields: { id: 'ada' }, id: 'ada' },
-    {
-      name: 'middleware on Fastify',
-      fastify: {},
-      middleware: (request) => Object.assign(request, { id: 'ada' }),
-      id: 'ada',
-    },
-    { name: "Fastify's requestIdHeader", fastify: { requestIdHeader: 'X-Id' }, id: 'req-1' },
-  ]),
-)('a request.id from $name is the key, with one warning', async (platform) => {
-  const post = await serve(platform, ':id', '<id>');
-  expect([await post('12'), await post('13')]).toEqual([platform.id, platform.id]);
-  expect(log.warn).toEqual([
-    expect.stringMatching(/^<id> in the key of Seats.buy .* a value per request excludes nothing/),
-  ]);
-});
-
-test("a guard's field precedes the route parameter, with one warning", async () => {
-  const post = await serve({ name: 'Express', fields: { tenant: 'ours' } }, ':tenant', '<tenant>');
-  expect([await post('theirs'), await post('others')]).toEqual(['ours', 'ours']);
-  expect(log.warn).toEqual([
-    expect.stringMatching(/^<tenant> in the key of Seats.buy reads request.tenant, .* Write <params.tenant>/),
-  ]);
+test.each([
+  ["a guard's field", 'tenant'],
+  ['a field of every request', 'query'],
+])('a route parameter that differs from %s fails the call', async (_name, name) => {
+  const post = await serve({ name: 'Express', fields: { tenant: 'ours' } }, `:${name}`, `<${name}>`);
+  expect(await post('theirs')).toMatch(
+    new RegExp(`^LockKeyError: <${name}> in the key of Seats.buy is ambiguous.* Write <params.${name}>`),
+  );
+  expect(log.warn).not.toContainEqual(expect.stringContaining('refused a request'));
 });
 
 test.each([
   ['equals the route parameter', ':tenant', 7],
   ['hides no route parameter', ':other', 8],
-])("a guard's field that %s causes no warning", async (_name, route, tenant) => {
+])("a guard's field that %s is the key", async (_name, route, tenant) => {
   const post = await serve({ name: 'Express', fields: { tenant } }, route, '<tenant>');
   expect([await post('7'), log.warn]).toEqual([String(tenant), []]);
 });

@@ -31,20 +31,26 @@ export function requestKeys(key: RequestKey, site: string): (context: ExecutionC
 }
 
 function fill(templates: readonly KeyTemplate[], context: ExecutionContext, warn: Warn): Keys {
-  const { lookup, input } = requestFields(context, ({ text }, problem) =>
-    warn(`${text} in the key of ${handlerName(context)} ${problem}`),
+  const handler = (): string => handlerName(context);
+  const { lookup, input } = requestFields(context, handler, ({ text }, problem) =>
+    warn(`${text} in the key of ${handler()} ${problem}`),
   );
+  // `current` stays undefined if the lookup itself throws, which is never the client's fault.
   let current: Placeholder | undefined;
+  const read = (placeholder: Placeholder): unknown => {
+    current = undefined;
+    const value = lookup(placeholder);
+    current = placeholder;
+    return value;
+  };
   try {
-    return templates.map((template) =>
-      template.fill((placeholder) => lookup((current = placeholder)), input),
-    );
+    return templates.map((template) => template.fill(read, input));
   } catch (error) {
     // The pipes that would have refused the request run only after the interceptors.
     if (error instanceof LockKeyError && current && isClientInput(current, lookup(current), input)) {
       markInvalidInput(error);
       warn(
-        `${handlerName(context)} refused a request without a valid ${current.text}. If valid requests are refused too, correct that placeholder of the key, or use a key function for an optional value.`,
+        `${handler()} refused a request without a valid ${current.text}. If valid requests are refused too, correct that placeholder of the key, or use a key function for an optional value.`,
       );
     }
     throw error;

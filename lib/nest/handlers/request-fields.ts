@@ -1,8 +1,8 @@
 /** Resolves the placeholders of a lock interceptor's key on each transport. */
 import type { ExecutionContext } from '@nestjs/common';
+import { LockKeyError } from '../../common/errors/errors.js';
 import type { Lookup, Placeholder } from '../../core/input/key-template.js';
 import { resolverCallOf } from '../internals/graphql.js';
-import { isRequestCounter } from '../internals/request-counter.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -27,8 +27,6 @@ export const PLATFORM_FIELDS: ReadonlySet<string> = new Set([
 /** Route parameters are absent, because a route that lacks one is the application's mistake. */
 const CLIENT_FIELDS: ReadonlySet<string> = new Set(['query', 'headers', 'cookies', 'signedCookies']);
 
-const REQUEST_ID_PROBLEM =
-  'reads request.id, and a value per request excludes nothing. Write <params.id> or <body.id> for the ID of a resource, or use a key function if request.id is intended.';
 const CLIENT_ID_PROBLEM =
   'reads the ID of the connection, so it does not exclude other clients. Write <data.id> for the ID in the message, or use a key function if the connection is intended.';
 
@@ -41,10 +39,11 @@ export interface RequestFields {
   readonly input: 'body' | 'args' | 'data';
 }
 
-export function requestFields(context: ExecutionContext, warn: Warn): RequestFields {
+/** @param handler its name in messages */
+export function requestFields(context: ExecutionContext, handler: () => string, warn: Warn): RequestFields {
   const kind = context.getType<string>();
   if (kind === 'graphql') return { input: 'args', lookup: resolverFields(context, warn) };
-  if (kind === 'http') return { input: 'body', lookup: httpFields(context, warn) };
+  if (kind === 'http') return { input: 'body', lookup: httpFields(context, handler) };
   return { input: 'data', lookup: messageFields(context, warn) };
 }
 
@@ -57,34 +56,32 @@ export function isClientInput({ head }: Placeholder, field: unknown, input: Requ
   return head === input || (input !== 'data' && field !== undefined && CLIENT_FIELDS.has(head));
 }
 
-/** A bare name that the request lacks reads the route parameter. A request counter counts as lacking. */
-function httpFields(context: ExecutionContext, warn: Warn): Lookup {
+/** A bare name that the request lacks reads the route parameter. The lookup throws if the two differ. */
+function httpFields(context: ExecutionContext, handler: () => string): Lookup {
   return (placeholder) => {
     const { head, path } = placeholder;
     const request = fieldsOf(context.switchToHttp().getRequest());
     if (path.length > 0) return fieldOf(request, head);
-    const field = head === 'id' ? chosenIdOf(request) : fieldOf(request, head);
     const parameter = fieldsOf(request['params'])[head];
-    if (head === 'id' && field !== undefined) warn(placeholder, REQUEST_ID_PROBLEM);
-    else if (hides(field, parameter)) warn(placeholder, hiddenParameterProblem(placeholder));
+    // Fastify and request loggers set a unique `id`, which would exclude nothing.
+    if (head === 'id') return parameter;
+    const field = fieldOf(request, head);
+    if (areDifferent(field, parameter)) throw ambiguousNameError(placeholder, handler());
     return field ?? parameter;
   };
 }
 
-/** Compares the values as a key contains them, so a field that holds the parsed parameter hides nothing. */
-function hides(field: unknown, parameter: unknown): boolean {
-  if (field === undefined || field === null || typeof parameter !== 'string') return false;
-  const value: { toString?: () => unknown } = field;
-  return value.toString?.() !== parameter;
+/** Compares the values as a key contains them, so a field that holds the parsed parameter is not different. */
+function areDifferent(field: unknown, parameter: unknown): boolean {
+  if (field === undefined || field === null || parameter === undefined || parameter === null) return false;
+  const textOf = (value: { toString?: () => unknown }): unknown => value.toString?.();
+  return textOf(field) !== textOf(parameter);
 }
 
-function hiddenParameterProblem({ head }: Placeholder): string {
-  return `reads request.${head}, which hides the route parameter of that name and has another value. Write <params.${head}> for the parameter, or use a key function if request.${head} is intended.`;
-}
-
-function chosenIdOf(request: Fields): unknown {
-  const ids = [request['id'], fieldsOf(request['raw'])['id']];
-  return ids.find((id) => id !== undefined && id !== null && !isRequestCounter(id, request));
+function ambiguousNameError({ head, text }: Placeholder, handler: string): LockKeyError {
+  return new LockKeyError(
+    `${text} in the key of ${handler} is ambiguous: request.${head} and the route parameter of that name have different values. Write <params.${head}> for the parameter, or use a key function if request.${head} is intended.`,
+  );
 }
 
 function messageFields(context: ExecutionContext, warn: Warn): Lookup {
