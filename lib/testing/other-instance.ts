@@ -21,11 +21,10 @@ export class OtherInstance extends Locks {
   async begin(
     namespace: KeyNamespace,
     key: string,
-    { ttlMs = this.settings.ttlMs, withinMs = 0 }: { readonly ttlMs?: number; readonly withinMs?: number },
+    withinMs: number,
     settle: () => Promise<void>,
   ): Promise<SimulatedCall> {
-    const ttl = Math.min(ttlMs, this.settings.ttlMs);
-    const options = this.terms({ ttl, wait: 0, reentrant: false, holdUntil: 'return' });
+    const options = this.terms({ wait: 0, reentrant: false, holdUntil: 'return' });
     const lease = leaseOf(await this.pipeline.acquire(key, options, { namespace }));
     const end = async (): Promise<void> => {
       await lease[Symbol.asyncDispose]();

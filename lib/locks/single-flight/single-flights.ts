@@ -46,21 +46,23 @@ export class SingleFlights {
   ): Promise<unknown> {
     checkKey(key);
     const options = coerceOptions(given);
-    const lockOptions = this.steps.resolve(flightLockOptions(options, load, this.context.server.settings));
-    const input = inputWarningsOf(this.context);
+    const { context } = this;
+    const { settings } = context.server;
+    const lockOptions = this.steps.resolve(
+      flightLockOptions(options, load, settings, context.traits.lockDelayMs),
+    );
+    const input = inputWarningsOf(context);
     input.checkDurations('singleFlight()', options);
     // a hit never reaches the check of the lock's key
     if (mayBeFlawed(key)) input.checkLockKeys(key, lockOptions.pattern, () => 'singleFlight()');
     const { cached } = options;
     lockOptions.signal?.throwIfAborted();
-    const { context } = this;
     const startMs = context.clock.now();
-    const hit = await this.read(
-      key,
-      cached,
-      lockOptions.signal,
-      readLimitMs(context, lockOptions.waitMs, startMs),
-    );
+    const limitMs = readLimitMs(context, lockOptions.waitMs, startMs);
+    // The default wait ends a read that hangs, so a hit does not pay for watching it.
+    const mayHang = (options.wait === undefined ? settings.waitMs : limitMs) > LONG_CALLBACK_MS;
+    const read = this.read(key, cached, lockOptions.signal, limitMs);
+    const hit = await (mayHang ? this.hangs.watch('cached of singleFlight', () => read) : read);
     const isCacheDown = hit === NO_RESPONSE;
     if (needsSubscriber(hit)) throw lazyReadError(key);
     if (hit !== undefined && hit !== null && !isCacheDown) return hit;
@@ -96,12 +98,11 @@ export class SingleFlights {
     signal: AbortSignal | undefined,
     limitMs: number,
   ): Promise<unknown> {
-    const read = readWithin(
+    return readWithin(
       this.context.clock,
       limitMs,
       unlessAborted(signal, this.reads.read(key, cached, signal)),
     );
-    return limitMs > LONG_CALLBACK_MS ? this.hangs.watch('cached of singleFlight', () => read) : read;
   }
 
   private watched(fallback: OnFlightUnavailable): OnFlightUnavailable {

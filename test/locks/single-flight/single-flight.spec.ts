@@ -80,17 +80,35 @@ describe('another instance', () => {
     expect([second.state, third.state, load.mock.calls.length]).toEqual(['quick', 'quick', 1]);
   });
 
-  test('replaces a killed loader within five seconds, while its callers keep waiting', async () => {
-    const [killed, { locks }] = [await world.start(), await world.start()];
-    await world.watch(killed.locks.singleFlight('k', { cached }, load));
+  test.each([
+    ["the module's ttl", {}, {}, 30_000],
+    ['a long ttl of the module', { ttl: 120_000 }, {}, 120_000],
+    ['the ttl of the call', {}, { ttl: 120_000 }, 120_000],
+  ])('replaces a killed loader after %s, while its callers keep waiting', async (_, settings, own, ttlMs) => {
+    const [killed, { locks }] = [await world.start(settings), await world.start(settings)];
+    await world.watch(killed.locks.singleFlight('k', { cached, ...own }, load));
     // To the server, an instance whose requests never arrive is dead: its lock is no longer renewed.
     killed.backend.plan = () => 'hang';
     const calls = await world.watch(
-      Promise.all(times(20, () => locks.singleFlight('k', { cached }, quickLoad))),
+      Promise.all(times(20, () => locks.singleFlight('k', { cached, ...own }, quickLoad))),
     );
-    await world.clock.advance(5_000);
+    await world.clock.advance(ttlMs - 1_000);
+    expect(stored).toBeUndefined();
+    await world.clock.advance(2_000);
     expect(calls.state).toEqual(times(20, () => 'quick'));
     expect(load.mock.calls[0]?.[0].signal.aborted).toBe(true);
+    gate.open('late');
+  });
+
+  test("waits longer by the backend's lockDelay", async () => {
+    const [loader, { locks, backend }] = [await world.start(), await world.start()];
+    Object.assign(backend.traits, { lockDelayMs: 60_000 });
+    await world.watch(loader.locks.singleFlight('k', { cached }, load));
+    const call = await world.watch(locks.singleFlight('k', { cached }, quickLoad));
+    await world.clock.advance(119_000);
+    expect(call.state).not.toBeInstanceOf(LockTimeoutError);
+    await world.clock.advance(2_000);
+    expect(call.state).toBeInstanceOf(LockTimeoutError);
     gate.open('late');
   });
 });
@@ -110,7 +128,7 @@ test('each caller has its own wait, and the one that loads has none', async () =
   expect(timeouts()).toBe(2);
   await world.clock.advance(1_000);
   expect(timeouts()).toBe(4);
-  await world.clock.advance(29_000);
+  await world.clock.advance(59_000);
   expect(timeouts()).toBe(6);
   gate.open('value');
   await world.clock.advance(0);
@@ -227,9 +245,9 @@ describe('a caller that aborts', () => {
   });
 });
 
-describe.each([true, false])('with strict: %s', (strict) => {
+describe('inside a transaction or a lock', () => {
   test('transactions that miss two keys in opposite orders both finish, and keep no lock', async () => {
-    const instances = [await world.start({ strict }), await world.start({ strict })];
+    const instances = [await world.start(), await world.start()];
     const orders = instances.map(({ locks }, nth) =>
       inTransaction(async () => {
         for (const key of nth === 0 ? ['mug', 'cap'] : ['cap', 'mug'])
@@ -241,7 +259,7 @@ describe.each([true, false])('with strict: %s', (strict) => {
   });
 
   test('a load reenters the locks of its caller, whatever their keys', async () => {
-    const { locks } = await world.start({ strict });
+    const { locks } = await world.start();
     const inner = (): Promise<string> => locks.using('k', quickLoad);
     expect(await locks.using('k', () => locks.singleFlight('k', { cached }, inner))).toBe('quick');
   });
@@ -348,7 +366,7 @@ describe('when the lock server is down', () => {
     const { locks, backend } = await world.start();
     const call = await world.watch(locks.singleFlight('k', { cached, onUnavailable: 'run' }, load));
     backend.plan = () => 'hang';
-    await world.clock.advance(10_000);
+    await world.clock.advance(40_000);
     expect(load.mock.calls[0]?.[0].signal.aborted).toBe(false);
     gate.open('value');
     await world.clock.settle();
