@@ -10,10 +10,11 @@ import { declarationsOf, type Declaration } from '../../nest/discovery/declared-
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
+import { runStartupStep } from '../../runtime/startup-failures.js';
 import { declaringPrototypes, routeParametersByInterceptor } from './declaring-classes.js';
-import { rivalListenerWarnings } from './rival-listeners.js';
+import { checkRivalListeners } from './rival-listeners.js';
 
-/** Only warns, because an application with such a mistake has always started. */
+/** Fails the startup if a listener can never run, and warns of the other mistakes. */
 export class DeclarationChecks implements OnModuleInit {
   private isDone = false;
 
@@ -30,9 +31,10 @@ export class DeclarationChecks implements OnModuleInit {
     this.isDone = true;
     const { context } = locks[RUNTIME];
     const found = [...this.declarations()];
+    if (found.length === 0) return;
+    await runStartupStep(context, async () => checkRivalListeners(this.providers, this.name));
     // some limits of a backend are known only once it runs
-    if (found.length === 0 || !(await context.server.hasBooted())) return;
-    for (const warning of rivalListenerWarnings(this.providers, this.name)) context.log.warn(warning);
+    if (!(await context.server.hasBooted())) return;
     const input = inputWarningsOf(context);
     const routes = routeParametersByInterceptor(this.providers);
     for (const [declaration, prototype] of found) {

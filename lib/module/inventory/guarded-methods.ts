@@ -7,6 +7,7 @@ import type { GuardKind } from '../../nest/discovery/guard-record.js';
 import { duplicateHandlerWarning, PROVIDE_ONCE } from './duplicate-handlers.js';
 import { admitsRuns, type Guard } from './guard.js';
 import { hasBundledName, hasUnstableName } from '../../nest/discovery/mangled-name.js';
+import { originalOf, type Method } from '../../nest/methods/method-wrapper.js';
 import { declaresObservable } from '../../nest/methods/observable-results.js';
 
 /** One guarded method of an application. */
@@ -71,7 +72,7 @@ function methodsOf(
     // a job's result is ignored, Nest awaits a handler's, and election listeners are not wrapped
     const isCalledByUsers = !schedule && !isHandlerMethod(method) && !kind.startsWith('on-');
     const value = isCalledByUsers && plainResultOf(type.prototype, property);
-    const unsubscribed = noSubscriberWarning(type, property, method);
+    const unsubscribed = !kind.startsWith('on-') && noSubscriberWarning(type, property, method);
     if (unsubscribed) warnings.push(unsubscribed);
     if (value) warnings.push(returnTypeWarning(site, value));
     if (subject.split(/[^\w$]+/).includes(type.name) && hasUnstableName(type, types))
@@ -84,7 +85,11 @@ function methodsOf(
   });
 }
 
-/** A guarded method that declares an Observable runs only on subscription, even if its work needs no subscriber. */
+/**
+ * A guarded method that declares an Observable runs only on subscription, even if its work needs no subscriber.
+ *
+ * @throws LockConfigurationError if it is certain that a listener or a hook gets none
+ */
 function noSubscriberWarning(
   type: GuardedClass['type'],
   property: string | symbol,
@@ -96,10 +101,11 @@ function noSubscriberWarning(
   if (scheduleOf(method))
     return `${site} is scheduled and returns an Observable, but the scheduler never subscribes to it. ${remedy}`;
   const caller = nonSubscribingCallerOf(type, String(property), method);
-  return (
-    caller &&
-    `${site} is guarded and returns an Observable, but ${caller} never subscribes to it, so the method does not run. ${remedy}`
-  );
+  if (caller === undefined) return undefined;
+  const problem = `${site} is guarded and returns an Observable, but ${caller} never subscribes to it, so the method does not run. ${remedy}`;
+  // Another decorator around the guard may subscribe.
+  if (originalOf(method as Method) === method) return problem;
+  throw new LockConfigurationError(problem);
 }
 
 /** Returns the declared return type if it is a primitive, for which a Promise is easily mistaken. */

@@ -1,15 +1,16 @@
 /** Finds listeners of one event that share a once-per-key key, so that only one of them runs. */
 import { MetadataScanner } from '@nestjs/core';
-import { quote } from '../../common/errors/errors.js';
+import { LockConfigurationError, quote } from '../../common/errors/errors.js';
+import { keyParamsOf } from '../../locks/key-param.decorator.js';
 import { keyedParametersOf, keyOfClass } from '../../locks/method-key.js';
 import { declarationsOf } from '../../nest/discovery/declared-options.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { recordsOf } from '../../nest/discovery/method-records.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
-import { interceptorsOf } from '../../nest/internals/enhancer-metadata.js';
-import { eventsOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
+import { interceptorsOf, nestGuardsOf } from '../../nest/internals/enhancer-metadata.js';
+import { eventsOf, messageArgumentOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
 import type { Method } from '../../nest/methods/method-wrapper.js';
-import { positionsOfProperty, type Parameters } from '../../locks/parameter-names.js';
+import { positionsOfProperty } from '../../locks/parameter-names.js';
 import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 
 /** The metadata key of `@OnSignal`, whose feature the root entry point must not load. */
@@ -27,21 +28,22 @@ interface Listener extends ListenedEvent {
   readonly keyId: string;
 }
 
-/** @param locks the name of the lock service */
-export function* rivalListenerWarnings(
-  providers: NestProviders,
-  locks: string | undefined,
-): Iterable<string> {
+/**
+ * @param locks the name of the lock service
+ * @throws LockConfigurationError if two listeners are certain to get one key for each event
+ */
+export function checkRivalListeners(providers: NestProviders, locks: string | undefined): void {
   const prototypes = new Set([...providers].flatMap(({ prototype }) => prototype ?? []));
   const listeners = [...prototypes].flatMap((prototype) => [...listenersOf(prototype, locks)]);
   for (const { site, template, keyId, source, event } of listeners) {
     const first = listeners.find(
-      (one) =>
-        (one.keyId === keyId || one.template === template) && one.source === source && one.event === event,
+      (one) => one.keyId === keyId && one.source === source && one.event === event,
     );
     if (!first || first.site === site) continue;
     const name = typeof event === 'function' ? event.name : String(event);
-    yield `${first.site} and ${site} both listen to ${quote(name)} with the once-per-key key ${quote(template)}, so one of them is skipped as a duplicate of the other. Start each listener's key differently.`;
+    throw new LockConfigurationError(
+      `${first.site} and ${site} both listen to ${quote(name)} with the once-per-key key ${quote(template)}, so one of them is skipped as a duplicate of the other. Start each listener's key differently.`,
+    );
   }
 }
 
@@ -53,7 +55,11 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
   if (declared.length === 0 && !Reflect.hasMetadata('path', type)) return;
   for (const property of new MetadataScanner().getAllMethodNames(prototype)) {
     const method = Reflect.get(prototype, property) as Method;
-    const events = [...eventsOf(type, property, method), ...signalsOf(prototype, property)];
+    // The guards of two message handlers may admit different events.
+    const isFiltered = [type, method].some((one) => nestGuardsOf(one).length > 0);
+    const events = [...eventsOf(type, property, method), ...signalsOf(prototype, property)].filter(
+      (event) => !isFiltered || !isMessage(event),
+    );
     if (events.length === 0) continue;
     const ofInterceptors = [type, method]
       .flatMap(interceptorsOf)
@@ -64,13 +70,18 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
       // The value of a function, or of a property of the instance, is not known yet.
       if (typeof key !== 'string' || key.includes('<this.')) continue;
       const template = keyOfClass(key, prototype, property)?.(prototype) ?? key;
-      const parameters = enhancer ? null : keyedParametersOf(prototype, property);
-      const keyId = withPositions(template, enhancer ? ['data'] : sourceNamesOf(parameters, key), parameters);
+      const keyId = enhancer
+        ? template.replace(/(?<=<)data(?=[.>])/g, '0')
+        : withPositions(template, key, prototype, property);
       for (const event of events)
-        if (!enhancer || event.source.startsWith('transport'))
+        if (!enhancer || isMessage(event))
           yield { ...event, site: methodLabel(prototype, property), template, keyId };
     }
   }
+}
+
+function isMessage({ source }: ListenedEvent): boolean {
+  return source.startsWith('transport');
 }
 
 function signalsOf(prototype: object, property: string): ListenedEvent[] {
@@ -79,11 +90,17 @@ function signalsOf(prototype: object, property: string): ListenedEvent[] {
     .map(([{ note }]) => ({ source: `signals ${note.locks}`, event: note.pattern }));
 }
 
-/** Two listeners may give the same argument different names, or destructure it. */
-function withPositions(template: string, names: Parameters['names'], parameters: Parameters | null): string {
+/** Two listeners may give the same argument different names, destructure it, or get different parts of a message. */
+function withPositions(template: string, key: string, prototype: object, property: string): string {
+  const parameters = keyedParametersOf(prototype, property);
+  const names = sourceNamesOf(parameters, key);
+  const marked = keyParamsOf(prototype, property);
+  const argumentAt = (position: number): string =>
+    messageArgumentOf(prototype.constructor, property, position) ?? String(position);
   return template.replace(/(?<=<)[^.>]+/g, (name) => {
-    if (names.includes(name)) return String(names.indexOf(name));
-    const [position] = parameters ? positionsOfProperty(parameters, name) : [];
-    return position === undefined ? name : `${position}.${name}`;
+    const position = /^\d+$/.test(name) ? Number(name) : (marked.get(name) ?? names.indexOf(name));
+    if (position >= 0) return argumentAt(position);
+    const [container] = parameters ? positionsOfProperty(parameters, name) : [];
+    return container === undefined ? name : `${argumentAt(container)}.${name}`;
   });
 }

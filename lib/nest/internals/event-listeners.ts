@@ -1,6 +1,12 @@
 /** Reads which events a method listens to from the private metadata of Nest's packages. */
 import { isEventHandler } from './handler-metadata.js';
 
+/** The kind of parameter that `@Payload` declares. */
+const PAYLOAD = '3';
+
+/** The decorated parameters of a handler, keyed by `kind:index`. */
+type Parameters = Readonly<Record<string, { readonly index: number; readonly data?: unknown }>>;
+
 /** Each listener of an event is called. */
 export interface ListenedEvent {
   /** Tells equal names of different emitters and transports apart. */
@@ -19,6 +25,21 @@ export function eventsOf(type: object, property: string, method: object): Listen
     ...patterns.map((pattern) => ({ source: `transport ${transport}`, event: comparable(pattern) })),
     ...classes.map((event) => ({ source: 'cqrs', event })),
   ];
+}
+
+/**
+ * Describes the value that a parameter decorator passes at a position: `0` for the payload, as in a handler without such
+ * decorators, and `0.id` for `@Payload('id')`. Undefined if the parameter has no decorator.
+ */
+export function messageArgumentOf(type: object, property: string, position: number): string | undefined {
+  const parameters = (Reflect.getMetadata('__routeArguments__', type, property) ?? {}) as Parameters;
+  const found = Object.entries(parameters).find(([, { index }]) => index === position);
+  if (!found) return undefined;
+  const [key, { data }] = found;
+  const [kind] = key.split(':');
+  const source = kind === PAYLOAD ? '0' : `parameter ${kind}`;
+  if (data === undefined) return source;
+  return `${source}.${typeof data === 'string' ? data : String(comparable(data))}`;
 }
 
 function listOf<T>(key: string, target: object): T[] {

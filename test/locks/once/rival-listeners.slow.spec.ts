@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import { applyDecorators, Controller, Post, UseInterceptors } from '@nestjs/common';
+import { applyDecorators, Controller, Post, UseGuards, UseInterceptors } from '@nestjs/common';
 import { OnEvent } from '@nestjs/event-emitter';
-import { EventPattern, Transport } from '@nestjs/microservices';
+import { EventPattern, Payload, Transport } from '@nestjs/microservices';
 import { Locked, OncePerKey, OncePerKeyInterceptor } from 'nestjs-interlock';
 import { OnSignal } from 'nestjs-interlock/signals';
 import { HandlerApps } from '../../support/apps/handler-app.js';
@@ -10,6 +10,10 @@ const apps = new HandlerApps();
 const once = (key = 'paid:<0.id>') => OncePerKey(key, { within: '1h' });
 const intercepted = UseInterceptors(OncePerKeyInterceptor.on('paid:<data.id>', { within: '1h' }));
 const pattern = (transport?: Transport) => EventPattern({ event: 'paid' }, transport);
+const payload =
+  (field?: string): MethodDecorator =>
+  (target, property) =>
+    Payload(field)(target, property, 0);
 
 interface Pair {
   readonly name: string;
@@ -40,10 +44,15 @@ test.each<Pair>([
     first: [once('paid:<_event.id>'), OnEvent('paid')],
     second: [once('paid:<_order.id>'), OnEvent('paid')],
   },
-])('two listeners of one event with one key are reported at startup: $name', async (pair) => {
-  expect(await warningsOf(pair)).toEqual([
-    expect.stringMatching(/^Mails.send and Stock.reserve both listen to .*paid.*duplicate/),
-  ]);
+  {
+    name: 'an interceptor and a decorator',
+    first: [intercepted, pattern()],
+    second: [once(), pattern(), payload()],
+  },
+])('two listeners of one event with one key fail the startup: $name', async (pair) => {
+  await expect(warningsOf(pair)).rejects.toThrow(
+    /^Mails.send and Stock.reserve both listen to .*paid.*duplicate/,
+  );
 });
 
 test.each<Pair>([
@@ -60,6 +69,15 @@ test.each<Pair>([
   },
   { name: 'a key per class', first: [once('<class>:<0.id>'), OnEvent('paid')] },
   { name: 'a route beside a listener', first: [once(), Post()], second: [once(), OnEvent('paid')] },
+  {
+    name: 'different fields of the payload',
+    first: [once('paid:<0>'), pattern(), payload('mailId')],
+    second: [once('paid:<0>'), pattern(), payload('orderId')],
+  },
+  {
+    name: 'guards that choose the events',
+    first: [once(), pattern(), UseGuards({ canActivate: () => true })],
+  },
   { name: 'locks', first: [Locked('paid:<0.id>'), OnEvent('paid')] },
 ])('nothing is reported for $name', async (pair) => {
   expect(await warningsOf(pair)).toEqual([]);
@@ -74,6 +92,20 @@ test('a destructured property counts as the property of its argument', async () 
   class Stock {
     @once('paid:<_order.id>') @OnEvent('paid') async reserve(_order: unknown): Promise<void> {}
   }
+  await expect(apps.start([Mails, Stock])).rejects.toThrow(/^Mails.send and Stock.reserve both listen/);
+});
+
+test('one name for different arguments is no shared key', async () => {
+  class Mails {
+    @once('paid:<id>') @OnEvent('paid') async send(id: string, _order: string): Promise<string> {
+      return id;
+    }
+  }
+  class Stock {
+    @once('paid:<id>') @OnEvent('paid') async reserve(_mail: string, id: string): Promise<string> {
+      return id;
+    }
+  }
   await apps.start([Mails, Stock]);
-  expect(apps.warnings).toEqual([expect.stringMatching(/^Mails.send and Stock.reserve both listen/)]);
+  expect(apps.warnings).toEqual([]);
 });

@@ -11,7 +11,7 @@ import { recordLog } from '../../support/apps/log-recorder.js';
 const log = recordLog();
 
 async function start(...providers: Type[]) {
-  const imports = [EventEmitterModule.forRoot(), LockModule.forRoot({ strict: true })];
+  const imports = [EventEmitterModule.forRoot(), LockModule.forRoot()];
   return closeLater(await Test.createTestingModule({ imports, providers }).compile()).init();
 }
 
@@ -20,20 +20,33 @@ describe.each([
   ['@OncePerKey', () => OncePerKey('k', { within: '1h' })],
   ['@LeaderOnly', () => LeaderOnly()],
 ])('an @OnEvent listener with %s', (_name, Guard) => {
-  test('that declares an Observable does not run, and startup warns', async () => {
-    let runs = 0;
+  test('that declares an Observable fails the startup', async () => {
     class Stock {
       @OnEvent('sold')
       @Guard()
       onSold(): Observable<number> {
-        return of(++runs);
+        return of(1);
       }
     }
-    await (await start(Stock)).get(EventEmitter2).emitAsync('sold');
-    expect([runs, log.warn]).toEqual([
-      0,
-      [expect.stringMatching(/Stock.onSold .* @OnEvent never subscribes .* lastValueFrom/)],
-    ]);
+    await expect(start(Stock)).rejects.toThrow(/Stock.onSold .* @OnEvent never subscribes .* lastValueFrom/);
+  });
+
+  test('that declares an Observable runs if another decorator subscribes', async () => {
+    const Subscribed: MethodDecorator = (_target, _property, descriptor: PropertyDescriptor) => {
+      const method = descriptor.value as () => Observable<unknown>;
+      descriptor.value = function (this: object) {
+        return lastValueFrom(method.call(this));
+      };
+    };
+    class Stock {
+      @OnEvent('sold')
+      @Subscribed
+      @Guard()
+      onSold(): Observable<string> {
+        return of('saved');
+      }
+    }
+    expect(await (await start(Stock)).get(EventEmitter2).emitAsync('sold')).toEqual(['saved']);
   });
 
   test('that returns lastValueFrom() runs, without a warning', async () => {
@@ -49,16 +62,28 @@ describe.each([
   });
 });
 
-test('startup warns of hooks and CQRS event handlers, but not of methods whose caller can subscribe', async () => {
-  @SetMetadata('__eventsHandler__', [])
-  @SetMetadata('__commandHandler__', {})
+test('a lifecycle hook that declares an Observable fails the startup', async () => {
   class Orders {
-    @Locked('a') onModuleInit(): Observable<never> {
+    @Locked('a') onApplicationBootstrap(): Observable<never> {
       return EMPTY;
     }
+  }
+  await expect(start(Orders)).rejects.toThrow(/Orders.onApplicationBootstrap .* Nest never subscribes/);
+});
+
+test('a CQRS event handler that declares an Observable fails the startup', async () => {
+  @SetMetadata('__eventsHandler__', [])
+  class Orders {
     @Locked('b') handle(): Observable<never> {
       return EMPTY;
     }
+  }
+  await expect(start(Orders)).rejects.toThrow(/Orders.handle .* @EventsHandler never subscribes/);
+});
+
+test('a method whose caller can subscribe may declare an Observable', async () => {
+  @SetMetadata('__commandHandler__', {})
+  class Orders {
     @Locked('c') execute(): Observable<never> {
       return EMPTY;
     }
@@ -67,8 +92,5 @@ test('startup warns of hooks and CQRS event handlers, but not of methods whose c
     }
   }
   await start(Orders);
-  expect(log.warn).toEqual([
-    expect.stringMatching(/Orders.onModuleInit .* Nest never subscribes/),
-    expect.stringMatching(/Orders.handle .* @EventsHandler never subscribes/),
-  ]);
+  expect(log.warn).toEqual([]);
 });
