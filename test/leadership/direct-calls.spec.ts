@@ -48,10 +48,10 @@ class Api {
   }
 }
 
-async function startFollower(hasScheduler = true, strict = true): Promise<HttpApp> {
+async function startFollower(hasScheduler = true): Promise<HttpApp> {
   const server = new MemoryServer();
   const start = (scheduler: boolean): Promise<HttpApp> => {
-    const modules = [LockModule.forRoot({ backend: memory({ server }), strict }), SignalModule.forRoot()];
+    const modules = [LockModule.forRoot({ backend: memory({ server }) }), SignalModule.forRoot()];
     const imports = scheduler ? [...modules, ScheduleModule.forRoot()] : modules;
     return serve({ imports, controllers: [Api], providers: [Backups] });
   };
@@ -61,12 +61,8 @@ async function startFollower(hasScheduler = true, strict = true): Promise<HttpAp
   return follower;
 }
 
-it.each([
-  [true, true],
-  [true, false],
-  [false, true],
-])('a route warns once (scheduler in its process: %s, strict: %s)', async (hasScheduler, strict) => {
-  const { post } = await startFollower(hasScheduler, strict);
+it.each([true, false])('a route warns once (scheduler in its process: %s)', async (hasScheduler) => {
+  const { post } = await startFollower(hasScheduler);
   expect([(await post('/')).status, (await post('/')).status, calls.run]).toEqual([201, 201, 0]);
   expect(log.warn).toEqual([
     expect.stringMatching(/^Backups\.create was called directly.*trigger\("Backups\.create"\)/),
@@ -89,10 +85,7 @@ describe('a rolling deployment', () => {
     const server = new MemoryServer();
     const start = (): Promise<HttpApp> =>
       serve({
-        imports: [
-          LockModule.forRoot({ backend: memory({ server }), strict: true }),
-          ScheduleModule.forRoot(),
-        ],
+        imports: [LockModule.forRoot({ backend: memory({ server }) }), ScheduleModule.forRoot()],
         providers: [provider],
       });
     const old = await start();

@@ -34,11 +34,7 @@ interface Instance extends LeaderApp {
 }
 
 /** @param attempts one for each call of `@OnElected`; the last is repeated */
-async function start(
-  strict: boolean,
-  attempts: readonly Work[],
-  onDeposed: Work = () => undefined,
-): Promise<Instance> {
+async function start(attempts: readonly Work[], onDeposed: Work = () => undefined): Promise<Instance> {
   const startMs = apps.clock.now();
   const calls: number[] = [];
   const siblingCalls: bigint[] = [];
@@ -64,7 +60,7 @@ async function start(
       return work();
     }
   }
-  const instance = await apps.start({ providers: [Feed] }, {}, undefined, { strict });
+  const instance = await apps.start({ providers: [Feed] });
   const poll: Instance['poll'] = (work) => instance.app.get(Feed).poll(work);
   return { ...instance, calls, siblingCalls, poll, health: () => instance.locks.health() };
 }
@@ -72,23 +68,18 @@ async function start(
 const leads = ({ leaders }: Instance): boolean => leaders.isLeader('prices');
 
 describe('@OnElected that throws', () => {
-  it('without strict is logged as an error, and degrades health for the term', async () => {
-    const first = await start(false, [fail]);
-    await apps.clock.advance(60_000);
+  it('is logged as an error, and degrades health without showing it', async () => {
+    const instance = await start([fail]);
+    await apps.clock.advance(500);
 
-    expect([first.calls, leads(first)]).toEqual([[0], true]);
-    expect(lines.error).toEqual([expect.stringMatching(/^Feed.follow failed.*not called again.*ECONNRESET/)]);
-    const { status, error } = await first.health();
+    expect(lines.error).toEqual([expect.stringMatching(/^Feed.follow failed.*called again.*ECONNRESET/)]);
+    const { status, error } = await instance.health();
     expect([status, error]).toEqual(['degraded', expect.stringContaining('Feed.follow failed')]);
     expect(error).not.toContain('db.internal');
-
-    await start(false, [untilAborted]);
-    await first.leaders.resign('prices');
-    expect((await first.health()).status).toBe('up');
   });
 
-  it('with strict is called again, alone, and health recovers once that call lasts', async () => {
-    const instance = await start(true, [fail, async () => fail(), untilAborted]);
+  it('is called again, alone, and health recovers once that call lasts', async () => {
+    const instance = await start([fail, async () => fail(), untilAborted]);
     await apps.clock.advance(12_000);
 
     expect(instance.calls).toEqual([0, 1, 3]);
@@ -99,15 +90,15 @@ describe('@OnElected that throws', () => {
     expect((await instance.health()).status).toBe('up');
   });
 
-  it('with strict is healthy as soon as a later call returns', async () => {
-    const instance = await start(true, [fail, () => undefined]);
+  it('is healthy as soon as a later call returns', async () => {
+    const instance = await start([fail, () => undefined]);
     await apps.clock.advance(1_000);
     expect([instance.calls, (await instance.health()).status]).toEqual([[0, 1], 'up']);
   });
 
-  it('with strict resigns after five failures, so that another instance tries', async () => {
-    const broken = await start(true, [fail]);
-    const sound = await start(true, [untilAborted]);
+  it('resigns after five failures, so that another instance tries', async () => {
+    const broken = await start([fail]);
+    const sound = await start([untilAborted]);
     await apps.clock.advance(15_100);
 
     expect([broken.calls, sound.calls]).toEqual([[0, 1, 3, 7, 15], [15]]);
@@ -118,7 +109,7 @@ describe('@OnElected that throws', () => {
   });
 
   it('on an only instance keeps being retried at a bounded rate, and stays degraded', async () => {
-    const instance = await start(true, [fail]);
+    const instance = await start([fail]);
     const statuses = new Set<string>();
     for (let seconds = 0; seconds < 60; seconds++) {
       await apps.clock.advance(1_000);
@@ -130,7 +121,7 @@ describe('@OnElected that throws', () => {
   });
 
   it('on every instance ends one term of each, and then lets the other work of the group finish', async () => {
-    const [first, second] = [await start(true, [fail]), await start(true, [fail])];
+    const [first, second] = [await start([fail]), await start([fail])];
     await apps.clock.advance(31_000);
     const { signal } = first.leaders.assertLeader('prices');
     await apps.clock.advance(120_000);
@@ -141,8 +132,8 @@ describe('@OnElected that throws', () => {
   });
 
   it('on one instance hands over again after its healthy successor was restarted', async () => {
-    const broken = await start(true, [fail]);
-    const sound = await start(true, [untilAborted]);
+    const broken = await start([fail]);
+    const sound = await start([untilAborted]);
     await apps.clock.advance(120_000);
     await sound.leaders.resign('prices');
     await apps.clock.advance(16_000);
@@ -150,8 +141,8 @@ describe('@OnElected that throws', () => {
   });
 
   it('hands over again as soon if it had worked for minutes before its failures', async () => {
-    const broken = await start(true, [() => after(300_000).then(fail), fail]);
-    const sound = await start(true, [untilAborted]);
+    const broken = await start([() => after(300_000).then(fail), fail]);
+    const sound = await start([untilAborted]);
     await apps.clock.advance(420_000);
     await sound.leaders.resign('prices');
     await apps.clock.advance(16_000);
@@ -160,21 +151,21 @@ describe('@OnElected that throws', () => {
 
   it('on many instances ends only one term of each, however long that takes', async () => {
     const all: Instance[] = [];
-    while (all.length < 6) all.push(await start(true, [fail]));
+    while (all.length < 6) all.push(await start([fail]));
     await apps.clock.advance(240_000);
     expect(all.flatMap(({ siblingCalls }) => siblingCalls).length).toBeLessThanOrEqual(7);
   });
 
   it('resigns again for a new series of failures an hour later', async () => {
     const works: Work = () => after(3_600_000).then(fail);
-    const instance = await start(true, [fail, fail, fail, fail, fail, works, fail]);
+    const instance = await start([fail, fail, fail, fail, fail, works, fail]);
     await apps.clock.advance(3_640_000);
     expect(instance.siblingCalls).toHaveLength(3);
   });
 
   it('counts slow failures, and stays degraded between them', async () => {
-    const broken = await start(true, [() => after(30_000).then(fail)]);
-    const sound = await start(true, [untilAborted]);
+    const broken = await start([() => after(30_000).then(fail)]);
+    const sound = await start([untilAborted]);
     await apps.clock.advance(55_000);
     expect((await broken.health()).status).toBe('degraded');
 
@@ -183,21 +174,14 @@ describe('@OnElected that throws', () => {
   });
 
   it('starts counting anew after a call that has worked for minutes', async () => {
-    const instance = await start(true, [
-      fail,
-      fail,
-      fail,
-      fail,
-      () => after(300_000).then(fail),
-      untilAborted,
-    ]);
+    const instance = await start([fail, fail, fail, fail, () => after(300_000).then(fail), untilAborted]);
     await apps.clock.advance(317_000);
     expect([instance.calls.at(-1), instance.siblingCalls.length]).toEqual([316, 1]);
   });
 
   it('is not called again once the term has ended', async () => {
-    const first = await start(true, [fail]);
-    await start(true, [untilAborted]);
+    const first = await start([fail]);
+    await start([untilAborted]);
     await first.leaders.resign('prices');
     await apps.clock.advance(5_000);
     expect([first.calls, (await first.health()).status]).toEqual([[0], 'up']);
@@ -207,13 +191,13 @@ describe('@OnElected that throws', () => {
     ['its reason', (term) => untilAborted(term).then(() => term.signal.throwIfAborted())],
     ['an AbortError', ({ signal }) => sleep(3_600_000, undefined, { signal })],
   ])('has not failed if it ends on the signal with %s', async (_, work) => {
-    const instance = await start(true, [work]);
+    const instance = await start([work]);
     await instance.leaders.resign('prices');
     expect([lines.error, lines.warn, (await instance.health()).status]).toEqual([[], [], 'up']);
   });
 
   it('gets only a warning for another error after the signal', async () => {
-    const instance = await start(true, [(term) => untilAborted(term).then(fail)]);
+    const instance = await start([(term) => untilAborted(term).then(fail)]);
     await instance.leaders.resign('prices');
 
     expect(lines.warn).toEqual([expect.stringMatching(/^Feed.follow threw after its term.*ECONNRESET/)]);
@@ -223,8 +207,8 @@ describe('@OnElected that throws', () => {
 
 describe('a successor takes over', () => {
   async function handOver(elected: Work, deposed?: Work): Promise<void> {
-    const first = await start(true, [elected], deposed);
-    const second = await start(true, [untilAborted]);
+    const first = await start([elected], deposed);
+    const second = await start([untilAborted]);
     void first.leaders.resign('prices');
     await apps.clock.advance(5_000);
     expect(leads(second)).toBe(true);
@@ -250,13 +234,13 @@ describe('a successor takes over', () => {
 
 describe('@LeaderOnly', () => {
   it('passes an error to its caller, and the term continues', async () => {
-    const instance = await start(true, [untilAborted]);
+    const instance = await start([untilAborted]);
     await expect(instance.poll(fail)).rejects.toThrow('ECONNRESET');
     expect(await instance.poll(() => 'ran')).toBe('ran');
   });
 
   it('reports calls that hang once, after 10 minutes, and tolerates that time after they have ended', async () => {
-    const instance = await start(true, [untilAborted]);
+    const instance = await start([untilAborted]);
     const slow = new Gate();
     const calls = [instance.poll(() => slow.opened), instance.poll(() => slow.opened)];
     await apps.clock.advance(599_000);
@@ -276,7 +260,7 @@ describe('@LeaderOnly', () => {
 
 it('stops passing the leadership around when the method fails on each of four instances', async () => {
   const instances: Instance[] = [];
-  for (let n = 0; n < 4; n++) instances.push(await start(true, [fail]));
+  for (let n = 0; n < 4; n++) instances.push(await start([fail]));
   await apps.clock.advance(120_000);
   expect(instances.flatMap(({ siblingCalls }) => siblingCalls)).toHaveLength(5);
 });

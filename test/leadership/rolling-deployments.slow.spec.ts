@@ -52,7 +52,7 @@ describe.each(variants([...WORLDS, REDLOCK], 1))('on $name', (world) => {
 
   async function deploy(): Promise<void> {
     const identity = `instance-${++started}`;
-    const settings = { identity, strict: true, callTimeout: '10s', shutdownTimeout: '5m' };
+    const settings = { identity, callTimeout: '10s', shutdownTimeout: '5m' };
     const app: TestingModule = await Test.createTestingModule({
       imports: [
         LockModule.forRoot({ backend: server.connect(), prefix: 'interlock', ...settings }),

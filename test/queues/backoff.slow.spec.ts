@@ -25,11 +25,8 @@ class Worker {
   }
 }
 
-async function start(settings: Parameters<typeof QueueModule.forRoot>[0] = {}, strict = false) {
-  const { app, clock } = await guardedApp(
-    { imports: [QueueModule.forRoot(settings)], providers: [Worker] },
-    { strict },
-  );
+async function start(settings: Parameters<typeof QueueModule.forRoot>[0] = {}) {
+  const { app, clock } = await guardedApp({ imports: [QueueModule.forRoot(settings)], providers: [Worker] });
   const queues = app.get(QueueService);
   const delayOf = async (queue: string) => (await queues.listDelayed(queue)).messages[0]?.dueInMs;
   return { clock, queues, delayOf, worker: app.get(Worker) };
@@ -40,8 +37,8 @@ function expectJittered(delayMs: number | undefined, maxMs: number): void {
   expect(delayMs).toBeLessThanOrEqual(maxMs);
 }
 
-it("with strict, a message outlasts three minutes of a dependency's downtime", async () => {
-  const { clock, queues, worker } = await start({}, true);
+it("a message outlasts three minutes of a dependency's downtime", async () => {
+  const { clock, queues, worker } = await start();
   await queues.push('mail', 1);
   await clock.advance(180_000);
   worker.isDown = false;
@@ -50,21 +47,14 @@ it("with strict, a message outlasts three minutes of a dependency's downtime", a
 });
 
 it.each([
-  ['the default', 'mail', {}, false, 1_000],
-  ['the default of strict', 'mail', {}, true, 30_000],
-  [
-    'the default of strict for an unset option',
-    'mail',
-    { queues: { mail: { backoff: undefined } } },
-    true,
-    30_000,
-  ],
-  ["the module's backoff", 'mail', { backoff: '5s' }, true, 5_000],
-  ["the queue's backoff", 'mail', { backoff: '5s', queues: { mail: { backoff: '2m' } } }, false, 120_000],
-  ["the consumer's backoff", 'own', { backoff: '5s' }, true, 600_000],
-  ["the consumer's backoff if it calls nack", 'nacked', {}, false, 600_000],
-] as const)('a failed message waits for %s', async (_, queue, settings, strict, maxMs) => {
-  const { clock, queues, delayOf } = await start(settings, strict);
+  ['the default', 'mail', {}, 30_000],
+  ['the default for an unset option', 'mail', { queues: { mail: { backoff: undefined } } }, 30_000],
+  ["the module's backoff", 'mail', { backoff: '5s' }, 5_000],
+  ["the queue's backoff", 'mail', { backoff: '5s', queues: { mail: { backoff: '2m' } } }, 120_000],
+  ["the consumer's backoff", 'own', { backoff: '5s' }, 600_000],
+  ["the consumer's backoff if it calls nack", 'nacked', {}, 600_000],
+] as const)('a failed message waits for %s', async (_, queue, settings, maxMs) => {
+  const { clock, queues, delayOf } = await start(settings);
   await queues.push(queue, 1);
   await clock.advance(10);
   expectJittered(await delayOf(queue), maxMs);
@@ -80,18 +70,18 @@ it('the delay of nack doubles with each delivery, up to an hour', async () => {
   }
 });
 
-it('nack returns a message at once without a backoff, or with a delay of 0', async () => {
-  const { queues } = await start({ queues: { slow: { backoff: '1m' } } });
+it('nack waits for the default backoff, and returns a message at once with a delay of 0', async () => {
+  const { queues, delayOf } = await start({ queues: { slow: { backoff: '1m' } } });
   await queues.push('manual', 1);
   await (await queues.take('manual'))!.nack();
-  expect(await queues.inspect('manual')).toMatchObject({ waiting: 1 });
+  expectJittered(await delayOf('manual'), 30_000);
   await queues.push('slow', 1);
   await (await queues.take('slow'))!.nack({ delay: 0 });
   expect(await queues.inspect('slow')).toMatchObject({ waiting: 1 });
 });
 
 it('a backoff of 0 redelivers at once', async () => {
-  const { clock, queues, worker } = await start({ backoff: 0 }, true);
+  const { clock, queues, worker } = await start({ backoff: 0 });
   await queues.push('mail', 1);
   await clock.advance(10);
   expect(worker.attempts).toBe(5);

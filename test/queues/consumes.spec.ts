@@ -56,9 +56,9 @@ describe('@Consumes', () => {
     await queues.push('mail', 'bad');
     await clock.settle();
     expect(mails.sent).toEqual(['bad:1']);
-    await clock.advance(400);
+    await clock.advance(14_000);
     expect(mails.sent).toEqual(['bad:1']);
-    await clock.advance(700);
+    await clock.advance(17_000);
     expect(mails.sent).toEqual(['bad:1', 'bad:2']);
     expect(await queues.inspect('mail')).toMatchObject({ waiting: 0, delayed: 0, inFlight: 0, dead: 1 });
   });

@@ -190,13 +190,13 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await next?.ack()).toBe(true);
     });
 
-    it('returns an unsettled message on disposal', async () => {
+    it('returns an unsettled message on disposal, with the backoff', async () => {
       await a.push(queue, 1);
       await (async () => {
         await using message = await a.take(queue);
         expect(message?.deliveries).toBe(1);
       })();
-      expect(await b.take(queue)).toMatchObject({ deliveries: 2 });
+      expect(await b.inspect(queue)).toMatchObject({ delayed: 1, inFlight: 0 });
     });
 
     it('redelivers after a nack delay and dead-letters a rejected message', async () => {

@@ -12,7 +12,7 @@ import type { Consumer } from '../consumes.decorator.js';
 import { HandlerTimeouts, STUCK_HANDLER_MS } from './handler-timeouts.js';
 import { SlotMonitor } from './slot-monitor.js';
 import type { Message } from '../receive/message.js';
-import { DEFAULT_BACKOFF_MS, redeliveryDelayMs } from '../input/redelivery-backoff.js';
+import { redeliveryDelayMs } from '../input/redelivery-backoff.js';
 import type { QueueTelemetry } from '../../runtime/queue-telemetry.js';
 
 type Outcome = Extract<LockEvent, { type: 'message-handled' }>['outcome'];
@@ -181,7 +181,7 @@ export class HandlerRunner {
       message.requeue();
       return undefined;
     }
-    const delayMs = redeliveryDelayMs(message.backoffMs ?? DEFAULT_BACKOFF_MS, message.deliveries);
+    const delayMs = redeliveryDelayMs(message.backoffMs, message.deliveries);
     return message.settle('nack', delayMs, error);
   }
 }

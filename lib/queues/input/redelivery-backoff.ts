@@ -2,16 +2,14 @@
 import { backoffMs, withJitter } from '../../common/time/backoff.js';
 import { durationMs, type Duration } from '../../common/input/duration.js';
 
-/** For a handler that throws, if no `backoff` is set. */
-export const DEFAULT_BACKOFF_MS = 1_000;
 /** Five deliveries then span at least 3 minutes 45 seconds, which outlasts a dependency's restart. */
-export const STRICT_BACKOFF_MS = 30_000;
+const DEFAULT_BACKOFF_MS = 30_000;
 const MAX_DELAY_MS = 3_600_000;
 const BACKOFF = { minMs: 0, maxMs: 86_400_000 };
 
-/** @throws LockConfigurationError unless the value is undefined or a duration of at most a day */
-export function checkBackoff(backoff: Duration | undefined): number | undefined {
-  return backoff === undefined ? undefined : durationMs('backoff', backoff, BACKOFF);
+/** @throws LockConfigurationError unless the value is a duration of at most a day */
+export function checkBackoff(backoff: Duration = DEFAULT_BACKOFF_MS): number {
+  return durationMs('backoff', backoff, BACKOFF);
 }
 
 /** Doubles with each delivery, up to an hour or `initialMs` if that is longer. Jitter shortens it by up to half. */

@@ -22,7 +22,7 @@ const MAX_ERROR_LENGTH = 1_000;
 export interface MessageOrigin {
   readonly queue: string;
   readonly maxDeliveries: number;
-  readonly backoffMs: number | undefined;
+  readonly backoffMs: number;
   readonly receiver: QueueReceiver;
   readonly renewer: VisibilityRenewer;
   readonly input: InputWarnings;
@@ -53,8 +53,8 @@ export class Message<T = unknown> implements AsyncDisposable {
   readonly needsIsolation: boolean;
   /** @internal */
   isSignalUsed = false;
-  /** @internal The `backoff` of its consumer or queue, if either has one. */
-  backoffMs: number | undefined;
+  /** @internal The `backoff` of its consumer or queue. */
+  backoffMs: number;
   private end: { readonly action: Settlement['action']; readonly done: Promise<boolean> } | undefined;
 
   /** @internal */
@@ -112,7 +112,7 @@ export class Message<T = unknown> implements AsyncDisposable {
   /**
    * Reports a failure. The message returns to its original position after `delay`, or moves to the
    * dead-letter queue if this was its last allowed delivery. The message of `error` is then kept as `death.error`.
-   * `delay` defaults to the `backoff` of the consumer or queue, and to 0 if there is none.
+   * `delay` defaults to the `backoff` of the consumer or queue.
    *
    * @returns false if this delivery had already ended: the message was redelivered or removed, or an earlier call that
    *   threw has settled it after all
@@ -122,7 +122,7 @@ export class Message<T = unknown> implements AsyncDisposable {
   async nack(options: { readonly delay?: Duration; readonly error?: unknown } = {}): Promise<boolean> {
     options = readOptions('option of nack', options, NACK);
     this.origin.input.checkDurations('nack()', options);
-    const delay = options.delay ?? redeliveryDelayMs(this.backoffMs ?? 0, this.deliveries);
+    const delay = options.delay ?? redeliveryDelayMs(this.backoffMs, this.deliveries);
     return this.finish('nack', durationMs('delay', delay, DELAY), '', options.error);
   }
 

@@ -19,7 +19,6 @@ import { graphql, parse, subscribe, type GraphQLSchema } from 'graphql';
 import { currentLease, LeaderGuard, LockInterceptor, LockModule, LockService } from 'nestjs-interlock';
 import { closeLater } from '../../support/apps/http-app.js';
 import { expectedOf, hostOf, Rival, SHAPES } from '../../support/apps/lock-shapes.js';
-import { variants } from '../../support/variants.js';
 import { SchemaOnly } from './graphql-driver.js';
 
 const typeDefs = `
@@ -34,14 +33,14 @@ const resolvers = new WeakMap<GraphQLSchema, Resolvers[]>();
 
 afterEach(() => void jest.restoreAllMocks());
 
-async function start(resolver: Type, options: GqlModuleOptions = {}, strict = true) {
+async function start(resolver: Type, options: GqlModuleOptions = {}) {
   const warnings: string[] = [];
   jest.spyOn(Logger.prototype, 'warn').mockImplementation((line) => void warnings.push(String(line)));
   let found: Resolvers[] = [];
   const transformResolvers = (all: Resolvers[]): Resolvers[] => (found = all);
   const module = await Test.createTestingModule({
     imports: [
-      LockModule.forRoot({ strict }),
+      LockModule.forRoot(),
       GraphQLModule.forRoot({ driver: SchemaOnly, typeDefs, transformResolvers, ...options }),
     ],
     providers: [resolver],
@@ -87,11 +86,11 @@ const KINDS = {
 describe.each(Object.entries(KINDS))('a %s resolver', (kind, { decorators, call }) => {
   const isNested = /field|reference/.test(kind);
 
-  async function run(shape: (typeof SHAPES)[number], options: GqlModuleOptions, strict = true) {
+  async function run(shape: (typeof SHAPES)[number], options: GqlModuleOptions) {
     const rival = new Rival();
     const host = hostOf(shape, rival, Scope.DEFAULT, decorators);
     (isNested ? Resolver('Item') : Resolver())(host);
-    const { schema, warnings, locks } = await start(host, options, strict);
+    const { schema, warnings, locks } = await start(host, options);
     rival.locks = locks;
     const outcome = async (): Promise<unknown> => {
       await call(schema).catch((error: unknown) => expect(String(error)).toContain('Async Iterable'));
@@ -100,15 +99,12 @@ describe.each(Object.entries(KINDS))('a %s resolver', (kind, { decorators, call 
     return { warnings, outcome };
   }
 
-  describe.each(variants([true, false]))('with strict: %s', (strict) => {
-    test.each(SHAPES)('$name excludes a rival', async (shape) => {
-      const { warnings, outcome } = await run(
-        shape,
-        isNested ? { fieldResolverEnhancers: ['interceptors'] } : {},
-        strict,
-      );
-      expect([await outcome(), warnings]).toEqual([expectedOf(shape), []]);
-    });
+  test.each(SHAPES)('$name excludes a rival', async (shape) => {
+    const { warnings, outcome } = await run(
+      shape,
+      isNested ? { fieldResolverEnhancers: ['interceptors'] } : {},
+    );
+    expect([await outcome(), warnings]).toEqual([expectedOf(shape), []]);
   });
 
   if (!isNested) return;
