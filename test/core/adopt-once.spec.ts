@@ -10,10 +10,10 @@ describe('adopting a handle once', () => {
       const issued = await rig.locks.acquire('k', { renew: false });
       const handle = issued.handle();
 
-      const error = await rig.failure(1_000, failing.locks.adopt(handle, { once: true }));
+      const error = await rig.failure(1_000, failing.locks.adopt(handle));
       expect(error).toMatchObject({ name: 'LockUnavailableError' });
 
-      const adopted = await rig.replica().locks.adopt(handle, { once: true });
+      const adopted = await rig.replica().locks.adopt(handle);
       expect(adopted.fence).toBe(issued.fence);
       await adopted.release();
       // the marker of the adoption lingers for one TTL
@@ -24,14 +24,22 @@ describe('adopting a handle once', () => {
   it('refuses a second adopter as a duplicate for as long as the first one works', async () => {
     const rig = setUp({ ttl: 1_000 });
     const handle = (await rig.locks.acquire('k', { renew: false })).handle();
-    const adopted = await rig.replica({ ttl: 1_000 }).locks.adopt(handle, { once: true });
+    const adopted = await rig.replica({ ttl: 1_000 }).locks.adopt(handle);
     await rig.clock.advance(5_000);
-    await expect(rig.locks.adopt(handle, { once: true })).rejects.toMatchObject({
+    await expect(rig.locks.adopt(handle)).rejects.toMatchObject({
       name: 'LockTimeoutError',
       key: 'k',
     });
     expect(adopted.signal.aborted).toBe(false);
     await adopted.release();
     await rig.clock.advance(2_000);
+  });
+
+  it.each([{ renew: false }, { once: false }])('admits every caller with %j', async (options) => {
+    const rig = setUp();
+    const handle = (await rig.locks.acquire('k', { renew: false })).handle();
+    const leases = [await rig.replica().locks.adopt(handle, options), await rig.locks.adopt(handle, options)];
+    expect(leases.map(({ held }) => held)).toEqual([true, true]);
+    for (const lease of leases) await lease.release();
   });
 });
