@@ -180,7 +180,7 @@ describe('a locked method is registered and guarded, whichever decorator is on t
     expect(await ask(`${url}/teapot`)).toMatchObject({ status: 418 });
     expect(await ask(`${url}/skip`)).toEqual({ status: 200, text: 'in' });
     const lease = await other.acquire('k');
-    expect(await ask(`${url}/teapot`)).toMatchObject({ status: 500 });
+    expect(await ask(`${url}/teapot`)).toMatchObject({ status: 409 });
     expect(await ask(`${url}/skip`)).toEqual({ status: 200, text: '' });
     expect(await ask(`${url}/answer`)).toEqual({ status: 200, text: '{"busy":"k"}' });
     expect(await ask(`${url}/refuse`)).toMatchObject({ status: 409 });

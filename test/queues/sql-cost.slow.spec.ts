@@ -88,7 +88,7 @@ async function useEveryOperation(
   );
   const first = await take();
   await first.extend('1m');
-  await first.nack();
+  await first.nack({ delay: 0 });
   await (await take()).ack();
   for (const manage of ['retryDead', 'deleteDead'] as const) {
     const message = await take();
@@ -244,7 +244,7 @@ describe.each(variants(MEASURED))(
       await consumeOthers();
       await push(10);
       await expectCheap(async () => {
-        await failing?.nack();
+        await failing?.nack({ delay: 0 });
         [failing] = await take(1);
         expect(failing?.id).toBe(id);
       });

@@ -187,7 +187,8 @@ describe('the key of LockInterceptor', () => {
     const { schema, warnings } = await startWith(template);
     await execute(schema, `{ run${args} }`, context);
     const { data, errors } = await execute(schema, `{ run${args} }`, context);
-    expect(data?.['run'] ?? errors?.[0]?.message).toContain(expected);
+    const cause = errors?.[0]?.originalError?.cause as Error | undefined;
+    expect(data?.['run'] ?? cause?.message).toContain(expected);
     const isClientMistake = expected === 'has no key' && /^<(args|headers)\./.test(template);
     expect(warnings).toEqual([
       ...Array<unknown>(warningCount).fill(expect.stringContaining(`write <args.${template.slice(1)}`)),

@@ -11,6 +11,7 @@ import {
   Scope,
   UseInterceptors,
   type ArgumentsHost,
+  type ExceptionFilter,
   type INestApplication,
   type ModuleMetadata,
   type Provider,
@@ -71,7 +72,7 @@ class Messages {
 }
 
 /** Sends the message of any error, as many applications do. */
-function replying(by: string, ...types: Type[]): Type {
+function replying(by: string, ...types: Type[]): Type<ExceptionFilter> {
   @Catch(...types)
   class Filter {
     constructor(@Inject(HttpAdapterHost) private readonly adapter: HttpAdapterHost) {}
@@ -84,7 +85,7 @@ function replying(by: string, ...types: Type[]): Type {
   return Filter;
 }
 
-function calling(answer: (error: Error) => unknown, ...types: Type[]): Type {
+function calling(answer: (error: Error) => unknown, ...types: Type[]): Type<ExceptionFilter> {
   @Catch(...types)
   class Filter {
     catch(error: Error): unknown {
