@@ -172,7 +172,7 @@ describe.each<[string, (locks: LockService, work: () => unknown) => Promise<unkn
   [
     'the load of singleFlight',
     (locks, work) => locks.singleFlight('k', { cached: () => null }, work),
-    82_000,
+    600_000,
   ],
 ])('%s', (_, call, reportMs) => {
   it('that throws fails its caller, and the next call runs', async () => {

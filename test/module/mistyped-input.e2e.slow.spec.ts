@@ -589,8 +589,8 @@ describe('a parameter that a bundler has renamed', () => {
         return event;
       }
     }
-    await start({ providers: [Orders], imports: [SignalModule.forRoot()] });
-
-    expect(lines.warn).toEqual([expect.stringContaining('both listen to "paid"')]);
+    await expect(start({ providers: [Orders], imports: [SignalModule.forRoot()] })).rejects.toThrow(
+      'both listen to "paid"',
+    );
   });
 });

@@ -296,7 +296,7 @@ describe('in an application', () => {
     const call = await world.watch(driver.locks.singleFlight('token', { cached: () => null }, () => 'mine'));
     await other.crash();
     expect(call.state).toBe('pending');
-    await driver.advance('5s');
+    await driver.advance('31s');
     expect(call.state).toBe('mine');
     await driver.locks.stop();
   });

@@ -60,7 +60,7 @@ await locks.start();
 if (verb === 'once') {
   await Promise.all(Array.from({ length: CONCURRENCY }, deliver));
 } else {
-  await locks.singleFlight('report', { cached: () => null }, () => {
+  await locks.singleFlight('report', { cached: () => null, ttl: '4s' }, () => {
     process.stdout.write('loading\n');
     return sleep(600_000);
   });

@@ -80,10 +80,12 @@ export class Caller {
     else await this.acquireOnce();
   }
 
-  /** Adopts a lease from another process. */
+  /** Adopts a lease from another process. Each handle is delivered once, and the invariants do not model a marker. */
   async adopt(handle: string, share: Share): Promise<void> {
     const calledAtMs = this.process.host.time.nowMs;
-    const lease = await this.timed('adopt', this.plan.callTimeoutMs, () => this.process.locks.adopt(handle));
+    const lease = await this.timed('adopt', this.plan.callTimeoutMs, () =>
+      this.process.locks.adopt(handle, { once: false }),
+    );
     if (!lease) return;
     const record = this.process.hold(lease, share, calledAtMs, false);
     await this.process.sleep(this.random.between(0, 100));
