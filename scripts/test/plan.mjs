@@ -28,7 +28,7 @@ export const INTERNALS_TESTS = [
   'test/{jobs/run/{once-per-tick.e2e,scheduled-handlers},leadership/leader-only.e2e,locks/scheduled.e2e}',
   'test/backends/{connection/closed-client.e2e,redis/{shared-redis-client.e2e,traced-client},sql/supplied-sessions}',
   'test/companions/*/{bullmq,cqrs,error-tracker,event-emitter,graphql,graphql-boundary,nestjs-cls,observe,skipped-enhancers}',
-  'test/companions/*/{orm-{discovery,hidden-clients,queue,table},strict,typeorm-*,worker-transactions}',
+  'test/companions/*/{orm-{discovery,hidden-clients,queue,table},call-shapes,typeorm-*,worker-transactions}',
 ];
 
 const dependsOnInternals = matcher(...INTERNALS_TESTS);

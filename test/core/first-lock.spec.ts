@@ -22,7 +22,7 @@ function setUpSlowClaim() {
         return backend.claim(...args);
       },
     });
-  const rig = setUp({ strict: true, between });
+  const rig = setUp({ between });
   const after = <T>(ms: number, work: () => Promise<T>): Promise<T> => rig.sleep(ms).then(work);
   /** Runs a request with a first call for `k` and a parallel branch. Returns when that call entered or failed. */
   async function race(

@@ -28,7 +28,7 @@ describe('a nested call that is not awaited', () => {
       'await after catch and finally',
       async (call) => void (await call.catch(String).finally(() => undefined)),
     ],
-    ['Promise.all', (call) => Promise.all([call])],
+    ['Promise.all', (call) => Promise.all([call, Promise.resolve()])],
     ['RxJS', (call) => lastValueFrom(from(call))],
   ])('starts when its caller waits for it later, with %s', async (_, wait) => {
     const { rig, call, finish } = setUpTransactions();

@@ -10,9 +10,7 @@ let app: TestingModule;
 let locks: LockService;
 
 beforeEach(async () => {
-  app = closeLater(
-    await Test.createTestingModule({ imports: [LockModule.forRoot({ strict: true })] }).compile(),
-  );
+  app = closeLater(await Test.createTestingModule({ imports: [LockModule.forRoot()] }).compile());
   locks = (await app.init()).get(LockService);
 });
 

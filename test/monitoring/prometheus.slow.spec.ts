@@ -66,7 +66,7 @@ async function startApplication(backend: LockBackend) {
   const meterProvider = new MeterProvider({ readers: [exporter] });
   const app = await Test.createTestingModule({
     imports: [
-      LockModule.forRoot({ backend, prefix: 'interlock', strict: true, leadership: { ttl: '3s' } }),
+      LockModule.forRoot({ backend, prefix: 'interlock', leadership: { ttl: '3s' } }),
       QueueModule.forRoot(),
       LockTelemetryModule.forRoot({ meterProvider }),
     ],

@@ -37,7 +37,7 @@ function collect(message: unknown): void {
 }
 
 async function start(decorators: MethodDecorator[], work: (argument: never) => unknown): Promise<void> {
-  const locks = LockModule.forRoot({ backend: memory(), clock, strict: true });
+  const locks = LockModule.forRoot({ backend: memory(), clock });
   const module = await Test.createTestingModule({
     imports: [locks, QueueModule.forRoot(), SignalModule.forRoot()],
     providers: [providerWith(decorators, work)],

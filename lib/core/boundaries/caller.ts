@@ -1,8 +1,8 @@
 import { enclosingScopes, type Scope } from '../context/context.js';
 import { awaitingEmitters, type Emitter } from '../context/emitter.js';
-import type { HeldLock } from '../lease/held-lock.js';
+import { HeldLock } from '../lease/held-lock.js';
 import type { ResolvedLockOptions } from '../input/options.js';
-import { callerContext } from './caller-context.js';
+import { callerContext, contextOf } from './caller-context.js';
 import { InferredTransactions } from './inferred-transactions.js';
 import { ManualTransaction } from './manual-transaction.js';
 import { commitStorage } from './pending-commit.js';
@@ -46,7 +46,7 @@ export class Caller {
     readonly emitters: readonly Emitter[] = call.result?.isIgnored ? [] : awaitingEmitters(),
   ) {
     const outermost = emitters.at(-1);
-    const origin = outermost ? outermost.context : this.context;
+    const origin = outermost ? contextOf(outermost) : this.context;
     const active = this.context?.transactions.filter(({ isActive }) => isActive) ?? [];
     // Any other listener, or work started with `detached()`, inherits the transactions of the code that started it.
     const inherited = active.filter((one) => origin?.inherited?.includes(one));
@@ -125,7 +125,7 @@ export class Caller {
     const [parent] = this.callsHolding(key);
     if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
     const { kept } = this.call;
-    if (kept?.state === 'held' && kept.grant.claim.key === key) return kept;
+    if (kept instanceof HeldLock && kept.state === 'held' && kept.grant.claim.key === key) return kept;
     return this.boundaries.map((boundary) => boundary.holdsOf(this.service)?.get(key)).find(isUsable);
   }
 

@@ -2,7 +2,7 @@
 import type { Emitter } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { Boundary } from './boundary.js';
-import { stillOpen } from './caller-context.js';
+import { contextOf, stillOpen } from './caller-context.js';
 import { manualTransactionsIn } from './manual-transaction.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
 
@@ -12,7 +12,9 @@ export function mayHoldLocks({ scopes, requests, context }: Emitter): boolean {
 }
 
 /** The emitter's requests and transactions, without the part of each transaction that its listeners share. */
-export function boundariesOf({ requests, context }: Emitter): Boundary[] {
+export function boundariesOf(emitter: Emitter): Boundary[] {
+  const { requests } = emitter;
+  const context = contextOf(emitter);
   const ofHelpers = manualTransactionsIn(requests).map(({ transaction }) => transaction);
   const transactions = stillOpen([
     ...(context?.transactions ?? []),

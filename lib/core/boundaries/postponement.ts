@@ -91,9 +91,13 @@ export class Postponement {
   private async wait(clock: Clock, limitMs: number): Promise<HeldLease | undefined> {
     const { signal } = this.options;
     let isOverdue = false;
+    const mayWait = (): boolean => !isOverdue && !signal?.aborted;
     let resume: (() => void) | undefined;
     const wake = (): void => resume?.();
-    const woken = (): Promise<void> => new Promise((resolve) => (resume = resolve));
+    const woken = (): Promise<void> =>
+      new Promise((resolve) => {
+        resume = resolve;
+      });
     const expire = (): void => {
       isOverdue = true;
       wake();
@@ -107,9 +111,9 @@ export class Postponement {
     if (!blocker) {
       // The listener starts before `emitAsync` returns, so its emitter awaits it only a few microtasks later.
       setImmediate(expire);
-      while (!isOverdue && this.mayBecomeNested) await woken();
+      while (mayWait() && this.mayBecomeNested) await woken();
     }
-    for (; blocker && !isOverdue && !signal?.aborted; [blocker] = this.blockers()) {
+    for (; blocker && mayWait(); [blocker] = this.blockers()) {
       const watchers = watchersOf(blocker);
       watchers?.add(wake);
       await woken();

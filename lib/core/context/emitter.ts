@@ -1,6 +1,5 @@
 /** Describes the code that has emitted the event whose listener is running. */
 import type { AsyncSlot } from '../../common/async/async-storage.js';
-import type { CallerContext } from '../boundaries/caller-context.js';
 import type { RequestScope } from '../boundaries/request-scope.js';
 import type { AwaitedResult } from './awaited-result.js';
 import type { Scope } from './context.js';
@@ -11,7 +10,8 @@ export interface Emitter {
   /** The locked calls and the request scopes around it, innermost first. */
   readonly scopes: readonly Scope[];
   readonly requests: readonly RequestScope[];
-  readonly context: CallerContext | undefined;
+  /** Its transactions; see `contextOf`. */
+  readonly context: object | undefined;
   /** Set while the Promise of an `emitAsync` is unsettled. */
   result: AwaitedResult | undefined;
 }

@@ -1,7 +1,6 @@
 import type { KeyNamespace } from '../../common/input/key.js';
 import type { AwaitedResult } from '../context/awaited-result.js';
 import type { CallRecord } from '../holders/call-record.js';
-import type { HeldLock } from '../lease/held-lock.js';
 
 /** The facts about one call that are not options of the user. It is passed beside the options, which many calls share. */
 export interface LockCall {
@@ -11,8 +10,8 @@ export interface LockCall {
   readonly record?: CallRecord;
   /** Set for a guarded call inside a lock or listener. Any other call counts as awaited. */
   readonly result?: AwaitedResult | undefined;
-  /** A lock of the calls around it, which it may share even after those calls have ended. */
-  readonly kept?: HeldLock;
+  /** A `HeldLock` of the calls around it, which it may share even after those calls have ended. */
+  readonly kept?: object;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean;
   /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */

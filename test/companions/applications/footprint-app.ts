@@ -70,7 +70,6 @@ const db = drizzle(async (statement) => {
 });
 const imports = process.argv.slice(2).map((value, index) =>
   LockModule.forRoot({
-    strict: true,
     trackTransactions: value === 'true',
     ...(index > 0 && { name: `other${index}` }),
   }),

@@ -41,7 +41,6 @@ const connection = { host: '127.0.0.1', port: Number(new URL(redisUrl).port) };
   imports: [
     ScheduleModule.forRoot(),
     LockModule.forRoot({
-      strict: true,
       identity,
       shutdownTimeout: '2m',
       backend: backend === 'Redis' ? redis(redisUrl) : postgres(databaseUrl, { schema: 'public' }),

@@ -95,7 +95,7 @@ beforeAll(async () => {
     'src/worker.ts',
     mainOf(
       `import { redis } from 'nestjs-interlock/redis'; import { ContactsModule } from './probed.js';`,
-      `LockModule.forRoot({ strict: true, ttl: '5s', backend: redis(process.env.LOCKS_URL) }), ContactsModule`,
+      `LockModule.forRoot({ prefix: 'shop', ttl: '5s', backend: redis(process.env.LOCKS_URL) }), ContactsModule`,
     ),
   );
   project.write(

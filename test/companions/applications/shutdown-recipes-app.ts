@@ -72,7 +72,7 @@ class Orders {
 const [url = '', recipe = ''] = process.argv.slice(2);
 Object.assign(globalThis, { sdk });
 const { providers, controllers = [], install } = (await import(recipe)) as Recipe;
-const imports = [LockModule.forRoot({ backend: redis(url), prefix: 'interlock', strict: true })];
+const imports = [LockModule.forRoot({ backend: redis(url), prefix: 'interlock' })];
 const root = { module: class Shop {}, imports, controllers: [Orders, ...controllers], providers };
 const app = await NestFactory.create(root, { logger: false, abortOnError: false });
 install(app);

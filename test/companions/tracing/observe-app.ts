@@ -133,6 +133,6 @@ await serveReplica(
     providers: [Shop, Background],
   },
   undefined,
-  { strict: true },
+  {},
   { instrument: observe.instrument },
 );

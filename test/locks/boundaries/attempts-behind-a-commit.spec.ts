@@ -60,7 +60,7 @@ async function write(commitMs: number, { isAwaited, inside, beforeCommit, afterC
 
 /** A claim can overtake a release, as it does on another connection of a pool. */
 async function run<T>(program: (ledger: Ledger, locks: LockService) => Promise<T>): Promise<T> {
-  const { app, backend } = await apps.start({ providers: [Ledger] }, {}, undefined, { strict: true });
+  const { app, backend } = await apps.start({ providers: [Ledger] }, {});
   const release = backend.release.bind(backend);
   backend.release = (...args) => sleep(5).then(() => release(...args));
   const result = program(app.get(Ledger), app.get(LockService));

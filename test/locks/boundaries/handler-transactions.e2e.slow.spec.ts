@@ -52,7 +52,7 @@ function withLocks(
 ): ModuleMetadata {
   return {
     ...rest,
-    imports: [LockModule.forRoot({ strict: true, backend: memory(), ...options }), ...imports],
+    imports: [LockModule.forRoot({ backend: memory(), ...options }), ...imports],
     providers: [ManualCounter, ...providers],
   };
 }

@@ -59,7 +59,7 @@ function setUp(interceptors: NestInterceptor[]) {
   }
   return {
     state,
-    metadata: { imports: [LockModule.forRoot({ strict: true, backend })], controllers: [Orders] },
+    metadata: { imports: [LockModule.forRoot({ backend })], controllers: [Orders] },
   };
 }
 

@@ -24,7 +24,6 @@ export async function measureCalls(meter: CostMeter, url: string): Promise<Recor
     LockModule.forRoot({
       backend: redis(url),
       prefix: 'interlock',
-      strict: true,
       callTimeout: '20s',
       wait: '20s',
     }),

@@ -64,7 +64,7 @@ async function start(Guard: MethodDecorator, work: (tenant: string) => Promise<u
       return defer(() => work(ofMethod));
     }
   }
-  const root = { imports: [LockModule.forRoot({ strict: true })], controllers: [Api] };
+  const root = { imports: [LockModule.forRoot()], controllers: [Api] };
   const app = closeLater(
     (await Test.createTestingModule(root).compile()).createNestApplication({ logger: false }),
   );

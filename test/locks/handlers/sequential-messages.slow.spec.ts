@@ -46,6 +46,6 @@ test.each([
   };
   const run = () => (isObservable ? of('added') : Promise.resolve('added'));
   const decorators = [UseInterceptors(releaseAfterSecond), ...guards];
-  const { client } = await serveHandler(EAGER, { isObservable, run }, decorators, { strict: true, backend });
+  const { client } = await serveHandler(EAGER, { isObservable, run }, decorators, { backend });
   expect([await client.send(), await client.send()]).toEqual([true, true]);
 });

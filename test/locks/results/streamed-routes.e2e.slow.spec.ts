@@ -138,7 +138,7 @@ interface Guard {
 
 const GUARDS: readonly Guard[] = [
   { name: '@Locked', decorators: () => [locked()] },
-  { name: '@Locked with strict', decorators: () => [locked()], options: { strict: true } },
+  { name: '@Locked with requestScope', decorators: () => [locked()], options: { requestScope: true } },
   { name: "@Locked with holdUntil: 'request'", decorators: () => [locked({ holdUntil: 'request' })] },
   { name: '@OncePerKey', decorators: () => [OncePerKey('k', ONCE)] },
   { name: 'LockInterceptor', decorators: () => [lockInterceptor()] },

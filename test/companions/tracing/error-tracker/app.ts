@@ -129,7 +129,7 @@ class Orders {
 
 const url = process.argv[2] ?? '';
 const backend = url.startsWith('postgres') ? postgres(url, { schema: 'public' }) : redis(url);
-const locks = LockModule.forRoot({ backend, strict: true, prefix: `p${process.pid}`, callTimeout: '10s' });
+const locks = LockModule.forRoot({ backend, prefix: `p${process.pid}`, callTimeout: '10s' });
 const imports = [locks, ScheduleModule.forRoot(), QueueModule.forRoot(), SignalModule.forRoot()];
 const root = { module: class Shop {}, imports, controllers: [Orders], providers: [Background] };
 const app = await NestFactory.create(root, { logger: false, abortOnError: false });

@@ -14,7 +14,7 @@ class Orders {
 }
 
 const backend = etcd(process.argv[2] ?? '');
-const locks = LockModule.forRoot({ backend, strict: true, prefix: `p${process.pid}`, callTimeout: '10s' });
+const locks = LockModule.forRoot({ backend, prefix: `p${process.pid}`, callTimeout: '10s' });
 const root = { module: class Shop {}, imports: [locks, ScheduleModule.forRoot()], controllers: [Orders] };
 const app = await NestFactory.create(root, { logger: false, abortOnError: false });
 await app.listen(0, '127.0.0.1');
