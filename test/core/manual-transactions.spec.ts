@@ -457,14 +457,14 @@ describe('a tracked transaction', () => {
   it('does work in proportion to its keys', async () => {
     const { rig } = setUpManual();
     const keys = Array.from({ length: 400 }, (_, index) => `k${index}`);
-    // Each read copies all keys of a lease.
+    // Each distinct map is a copy of all keys of a lease.
     const reads = jest.spyOn(HeldLease.prototype, 'holdsByKey', 'get');
     const work = trackTransaction({ ...DATABASE, transaction: (run) => run({}) }, async () => {
       await rig.locks.using(keys, () => undefined);
       await rig.locks.using(keys, () => rig.locks.using(keys, () => undefined));
     });
     await rig.within(1_000, work);
-    const copies = reads.mock.calls.length;
+    const copies = new Set(reads.mock.results.map(({ value }) => value)).size;
     reads.mockRestore();
     expect(copies).toBeLessThan(20);
   });

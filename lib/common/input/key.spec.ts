@@ -108,7 +108,7 @@ describe('keys', () => {
     expect(one.map(({ name }) => name).sort()).toEqual(['B', 'a', 'b', 'ä']);
   });
 
-  it('explains why a blank prefix is refused', () => {
-    expect(() => checkPrefix('')).toThrow(/^prefix is ""; use .* does not select the default/);
+  it('refuses a blank prefix, and names the valid characters', () => {
+    expect(() => checkPrefix('')).toThrow(/^prefix is ""; use 1 to 64 letters/);
   });
 });

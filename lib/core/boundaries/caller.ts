@@ -114,7 +114,7 @@ export class Caller {
 
   /** The running calls around the caller that hold the key, innermost first. */
   callsHolding(key: string): Scope[] {
-    return this.scopes.filter((scope) => scope.open && isUsable(holdOf(scope, key)));
+    return this.scopes.filter((scope) => scope.open && isUsable(scope.lease.holdsByKey.get(key)));
   }
 
   /**
@@ -123,7 +123,7 @@ export class Caller {
    */
   sharedHold(key: string): HeldLock | undefined {
     const [parent] = this.callsHolding(key);
-    if (parent) return this.options.reentrant ? holdOf(parent, key) : undefined;
+    if (parent) return this.options.reentrant ? parent.lease.holdsByKey.get(key) : undefined;
     const { kept } = this.call;
     if (kept instanceof HeldLock && kept.state === 'held' && kept.grant.claim.key === key) return kept;
     return this.boundaries.map((boundary) => boundary.holdsOf(this.service)?.get(key)).find(isUsable);
@@ -156,11 +156,6 @@ export class Caller {
           boundary.holdsOf(this.service)?.has(key)),
     );
   }
-}
-
-/** The lock that a call holds on the key. The call's map of locks is built on first use. */
-function holdOf(scope: Scope, key: string): HeldLock | undefined {
-  return (scope.holds ??= scope.lease.holdsByKey).get(key);
 }
 
 /** Whether the lock can be shared. A lost lock counts, so that the call which shares it learns of the loss. */

@@ -35,7 +35,8 @@ export class LocksAfterSnapshot {
     call: { readonly isExclusive: boolean; readonly hasCallback: boolean },
   ): void {
     const holds = lease.holdsByKey;
-    for (const [key, hold] of holds) if (newKeys.includes(key)) this.holds.add(hold);
+    const isNew = new Set(newKeys);
+    for (const [key, hold] of holds) if (isNew.has(key)) this.holds.add(hold);
     // With `holdUntil: 'return'`, the caller has said that the lock does not protect the transaction.
     if (!call.isExclusive || lease.endsOnReturn) return;
     const late = [...holds.values()].find((hold) => this.holds.has(hold));
