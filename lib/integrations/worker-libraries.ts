@@ -4,6 +4,7 @@
  */
 import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
+import { runUnawaited } from '../core/context/event-dispatch.js';
 import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
 import { asTick } from '../nest/methods/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/methods/method-wrapper.js';
@@ -24,7 +25,11 @@ const CLASS_MARKS = [
   ['__commandHandler__', 'execute'],
 ] as const;
 
+type ListenerOptions = Partial<Record<'async' | 'nextTick' | 'promisify', boolean>>;
+
 const inspected = new WeakSet<object>();
+/** The providers with listeners, except those with request scope. */
+const singletons = new WeakSet<object>();
 
 /** Call before `onModuleInit`, in which the libraries bind their handlers. */
 export function trackHandlersOf(prototype: object | undefined): void {
@@ -37,9 +42,7 @@ export function trackHandlersOf(prototype: object | undefined): void {
     if (Reflect.hasMetadata(mark, type)) PATCHES.cqrsHandlers.wrap(prototype, name, asHandler);
   for (const name of markedMethodsOf(prototype)) PATCHES.workerMethods.wrap(prototype, name, asHandler);
 
-  if (hasMethods(prototype, 'loadEventListeners', 'subscribeToEventIfListener'))
-    // @nestjs/event-emitter calls this for each event and listener
-    PATCHES.eventListeners.wrapRequired(prototype, 'wrapFunctionInTryCatchBlocks', asHandler);
+  if (hasMethods(prototype, 'loadEventListeners', 'subscribeToEventIfListener')) trackListeners(prototype);
   else if (hasMethods(prototype, 'explore', 'lookupSchedulers'))
     // @nestjs/schedule calls this once for each job, and gives the result to a timer
     PATCHES.scheduledMethods.wrapRequired<
@@ -67,6 +70,28 @@ export function trackWorkersIn(instance: unknown): void {
   );
   for (const value of [instance, ...fields, ...collections.flatMap(fieldsOf)])
     if (!isProxy(value)) trackBullMqWorker(classOf(value));
+}
+
+/** Patches the loader of @nestjs/event-emitter, which calls the second method for each event and listener. */
+function trackListeners(loader: object): void {
+  PATCHES.eventListeners.wrap(loader, 'subscribeToEventIfListener', (subscribe: Method) =>
+    wrapTransparently(subscribe, (self, args) => {
+      const [instance, , isRequestScoped] = args as [object, unknown, boolean];
+      if (!isRequestScoped) singletons.add(instance);
+      return Reflect.apply(subscribe, self, args);
+    }),
+  );
+  PATCHES.eventListeners.wrapRequired(loader, 'wrapFunctionInTryCatchBlocks', (call: Method) =>
+    wrapTransparently(call, (self, args) => {
+      const [instance, , , options] = args as [object, unknown, unknown, ListenerOptions | undefined];
+      const run = (): unknown => runAsHandler(() => Reflect.apply(call, self, args));
+      // EventEmitter2 discards the result of a deferred listener, unless it has `promisify`. That is the default for an
+      // async function, which Nest registers only for request scope.
+      const isDiscarded =
+        (options?.async || options?.nextTick) && !(options.promisify ?? !singletons.has(instance));
+      return isDiscarded ? runUnawaited(run) : run();
+    }),
+  );
 }
 
 function trackBullMqWorker(prototype: object | undefined): void {

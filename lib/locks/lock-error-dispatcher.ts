@@ -3,9 +3,11 @@ import { Catch, HttpStatus, type ArgumentsHost, type ExceptionFilter } from '@ne
 import type { HttpAdapterHost } from '@nestjs/core';
 import { LockError } from '../common/errors/errors.js';
 import { isObject } from '../common/reflection.js';
+import { hasResponse } from '../nest/handlers/http-reply.js';
 import { catches, caughtTypesOf } from '../nest/internals/enhancer-metadata.js';
 import { delegate, exceptionOf, offerFilters } from './filter-delegation.js';
 import { isLockExceptionFilter, LockExceptionFilter } from './lock-exception.filter.js';
+import type { RefusalLogger } from './refusal-logger.js';
 import { refusalFor } from './refusal.js';
 
 /** Every loaded copy of this package adds its own dispatchers. */
@@ -24,13 +26,15 @@ export class LockErrorDispatcher implements ExceptionFilter {
   /** @param filters returns the application's global filters, in the order of their registration */
   constructor(
     private readonly adapterHost: HttpAdapterHost,
+    private readonly log: RefusalLogger,
     private readonly filters: () => readonly ExceptionFilter[],
   ) {}
 
   catch(error: LockError, host: ArgumentsHost): unknown {
     const type = host.getType<string>();
     const filters = this.filters();
-    if (type === 'http' || type === 'graphql') return this.answerClient(error, host, filters);
+    if ((type === 'http' && hasResponse(host)) || type === 'graphql')
+      return this.answerClient(error, host, filters);
     const filter = filters.findLast((one) => catches(one, error));
     if (filter) return filter.catch(error, host);
     // A bot or a consumer has no client to answer. Without a result, Nest logs the error and throws it to the library.
@@ -43,6 +47,7 @@ export class LockErrorDispatcher implements ExceptionFilter {
       offerFilters(host, filters);
       return named.catch(error, host);
     }
+    this.log.add(error);
     const refusal = refusalFor(error);
     // Error trackers ignore an HttpException, but must report a mistake of the application. The original error cannot
     // be passed on, because many filters send the message of an unknown error to the client.

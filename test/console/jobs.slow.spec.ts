@@ -32,6 +32,7 @@ async function shop(backend?: LockBackend): Promise<ConsoleApp> {
   const imports = [
     ScheduleModule.forRoot(),
     LockModule.forRoot({
+      prefix: 'interlock',
       identity: 'shop-1',
       version: '2.3.1',
       callTimeout: '10s',

@@ -35,6 +35,19 @@ describe('adopting a handle once', () => {
     await rig.clock.advance(2_000);
   });
 
+  it.each([
+    [{}, 'LockLostError'],
+    [{ once: true }, 'LockTimeoutError'],
+  ])('answers a retry with %j after the first adopter has released with %s', async (options, name) => {
+    const rig = setUp({ ttl: 1_000 });
+    const handle = (await rig.locks.acquire('k', { renew: false })).handle();
+    await (await rig.replica({ ttl: 1_000 }).locks.adopt(handle, options)).release();
+    const next = await rig.locks.acquire('k');
+    await expect(rig.locks.adopt(handle, options)).rejects.toMatchObject({ name, key: 'k' });
+    await next.release();
+    await rig.clock.advance(2_000);
+  });
+
   it.each([{ renew: false }, { once: false }])('admits every caller with %j', async (options) => {
     const rig = setUp();
     const handle = (await rig.locks.acquire('k', { renew: false })).handle();

@@ -146,17 +146,19 @@ describe('once-per-key work whose commit is refused gets no marker', () => {
   test.each<Shape>([
     ['in its own transaction', (locks) => locks.once('k', hour, stallAndWrite)],
     ["in its caller's transaction", (locks) => inTransaction(() => locks.once('k', hour, write).then(stall))],
-    [
-      'if it catches the error',
-      async (locks) => {
-        throw await locks.once('k', hour, () => stallAndWrite().catch((error: unknown) => error));
-      },
-    ],
   ])('%s', async (_, shape) => {
     const { locks } = await world.start();
     await expect(shape(locks)).rejects.toThrow(LockLostError);
     expect(await locks.once('k', hour, write)).toBe('written');
   });
+});
+
+test('once-per-key work that catches a refused commit and returns is done, as after any other error', async () => {
+  const { locks } = await world.start();
+  const work = jest.fn(() => stallAndWrite().catch((error: unknown) => error));
+  expect(await locks.once('k', hour, work)).toBeInstanceOf(LockLostError);
+  await locks.once('k', hour, work);
+  expect(work).toHaveBeenCalledTimes(1);
 });
 
 test('a refused manual commit rolls back once, and stays refused even if the rollback fails', async () => {

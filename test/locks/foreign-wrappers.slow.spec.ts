@@ -86,7 +86,7 @@ const everyMinute = (): MethodDecorator => Cron('* * * * *', { timeZone: 'UTC' }
 // A sampled run takes each kind of wrapper in one position.
 describe.each(STACKS.filter((_, index) => !IS_SAMPLED || [1, 4, 5].includes(index)))(
   'with %s',
-  (_name, stack) => {
+  (name, stack) => {
     describe('a job', () => {
       const fixture = new ClusterFixture();
 
@@ -192,22 +192,27 @@ describe.each(STACKS.filter((_, index) => !IS_SAMPLED || [1, 4, 5].includes(inde
       });
 
       test('has the mistakes in its key reported at startup', async () => {
-        const providers = [
-          hostWith('Orders', stack(Locked('order/:_orderId')), () => undefined),
+        const start = async (...providers: Type[]) =>
+          closeLater(
+            await Test.createTestingModule({ imports: [LockModule.forRoot({})], providers }).compile(),
+          ).init();
+        await start(hostWith('Orders', stack(Locked('order/:_orderId')), () => undefined));
+        expect(log.warn.splice(0)).toEqual([expect.stringContaining('a placeholder is written <_orderId>')]);
+
+        const failure = await start(
           hostWith(
             'Mails',
             [...stack(OncePerKey('paid:<_orderId>', hour)), OnEvent('paid')],
             () => undefined,
           ),
           hostWith('Books', [OncePerKey('paid:<0>', hour), OnEvent('paid')], () => undefined),
-        ];
-        await closeLater(
-          await Test.createTestingModule({ imports: [LockModule.forRoot({})], providers }).compile(),
-        ).init();
-        expect(log.warn).toEqual([
-          expect.stringContaining('Mails.run and Books.run both listen'),
-          expect.stringContaining('a placeholder is written <_orderId>'),
-        ]);
+        ).then(
+          () => [],
+          (error: Error) => [error.message],
+        );
+        // A wrapper above the guard may filter the events.
+        const rivals = [expect.stringContaining('Mails.run and Books.run both listen')];
+        expect([log.warn, failure]).toEqual(name.endsWith('above') ? [rivals, []] : [[], rivals]);
       });
     });
   },

@@ -4,7 +4,6 @@ import { pipeline } from 'node:stream/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { Injectable, Logger, Module, Scope, type ModuleMetadata, type Type } from '@nestjs/common';
-import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { lastValueFrom, Observable, of } from 'rxjs';
@@ -418,12 +417,12 @@ const NESTING: Case[] = [
     },
   ],
   [
-    'a nested call that is not awaited',
-    ['Await it', 'detached()'],
+    'a helper that is not awaited, and awaits a nested call',
+    ['Await the function', 'detached()'],
     async (remedy) => {
       const locks = await locksOf();
-      const nested = (): Promise<string> =>
-        locks.using('k', () =>
+      const nested = async (): Promise<string> =>
+        await locks.using('k', () =>
           nextTurn()
             .then(() => nextTurn())
             .then(() => nextTurn(RAN)),
@@ -434,22 +433,6 @@ const NESTING: Case[] = [
         return [running];
       });
       return result;
-    },
-  ],
-  [
-    'an awaited listener',
-    ['use emit()', 'call the method directly'],
-    async (remedy) => {
-      const app = await start({ wait: remedy ? '1m' : 0 }, [], [EventEmitterModule.forRoot()]);
-      const [locks, events, done] = [app.get(LockService), app.get(EventEmitter2), new Gate<unknown>()];
-      const listener = (): Promise<void> => locks.using('k', ran).catch(String).then(done.open);
-      events.on('paid', listener as () => void);
-      await locks.using(
-        'k',
-        [() => events.emitAsync('paid'), () => events.emit('paid'), listener][remedy] as () => unknown,
-      );
-      const result = await done.opened;
-      return result === RAN ? result : Promise.reject(new Error(String(result)));
     },
   ],
   [

@@ -135,7 +135,9 @@ describe.each(['@Locked', 'LockInterceptor', 'using', 'acquire', "holdUntil: 're
       await clock.advance(1);
       await until(isClosed);
       payments.gate.open();
-      await handled;
+      // A transaction under the lost lock rolls back, which fails its handler.
+      const [{ status }] = await Promise.allSettled([handled]);
+      expect(status).toBe(pattern === 'a transaction' ? 'rejected' : 'fulfilled');
       expect([payments.steps, losses]).toEqual([['started', 'refused'], ['account']]);
     });
   },

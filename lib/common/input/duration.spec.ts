@@ -51,9 +51,9 @@ describe('durations', () => {
     [{}, `wait is an object; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
     [[5], `wait is an array; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
     [true, `wait is true; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
-    [1.5, 'wait is 1.5; use an integer number of milliseconds.'],
-    ['1.0005s', 'wait is "1.0005s"; use an integer number of milliseconds.'],
-    [-Infinity, 'wait is -Infinity; use an integer number of milliseconds.'],
+    [1.5, 'wait is 1.5; use a finite duration, without a fraction of a millisecond.'],
+    ['1.0005s', 'wait is "1.0005s"; use a finite duration, without a fraction of a millisecond.'],
+    [-Infinity, 'wait is -Infinity; use a finite duration, without a fraction of a millisecond.'],
     [-1, 'wait is -1; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     ['-1s', 'wait is "-1s"; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     [2_592_000_001, 'wait is 2592000001; it must be between 0 ms and 2592000000 ms, or Infinity.'],
@@ -69,7 +69,9 @@ describe('durations', () => {
   it('rejects Infinity where a finite duration is required', () => {
     const limits = { minMs: 20, maxMs: 1_000 };
     expect(() => durationMs('ttl', Infinity, limits)).toThrow(
-      new LockConfigurationError('ttl is Infinity; use an integer number of milliseconds.'),
+      new LockConfigurationError(
+        'ttl is Infinity; use a finite duration, without a fraction of a millisecond.',
+      ),
     );
     expect(() => durationMs('ttl', 19, limits)).toThrow(
       new LockConfigurationError(

@@ -56,7 +56,9 @@ export function durationMs(option: string, value: unknown, limits: DurationLimit
   }
   if (ms === Infinity && limits.endless) return ms;
   if (!Number.isInteger(ms)) {
-    throw new LockConfigurationError(`${option} is ${show(value)}; use an integer number of milliseconds.`);
+    throw new LockConfigurationError(
+      `${option} is ${show(value)}; use a finite duration, without a fraction of a millisecond.`,
+    );
   }
   if (ms < limits.minMs || ms > limits.maxMs) {
     const end = limits.endless ? ', or Infinity' : '';

@@ -1,19 +1,23 @@
-import { forgetAbort, onceAborted } from '../../common/async/abort.js';
+import { forgetAbort, onceAborted, unlessAborted } from '../../common/async/abort.js';
 import { setImmediate } from '../../common/async/native-scheduling.js';
 import type { KeyList } from '../../common/input/key.js';
 import type { Clock } from '../../common/time/clock.js';
 import type { AcquireResult } from '../acquire/acquire-failure.js';
 import { AwaitedResult } from '../context/awaited-result.js';
-import { currentScope } from '../context/context.js';
+import { currentScope, holdInScope } from '../context/context.js';
 import { awaitingEmitters, currentEmitters } from '../context/emitter.js';
 import { emitterStorage } from '../context/scope-storage.js';
 import type { LockCall } from '../input/lock-call.js';
 import type { ResolvedLockOptions } from '../input/options.js';
 import type { HeldLock } from '../lease/held-lock.js';
-import { HeldLease, type LeaseHost } from '../lease/lease.js';
+import { HeldLease } from '../lease/lease.js';
+import type { PassContext } from './acquire-pass.js';
 import { Caller } from './caller.js';
 import { leasesOf } from './emitter-locks.js';
+import { nextTurn, type Turn } from './postponed-turns.js';
 import { enclosingRequestScopes, findRequestScope } from './request-scope.js';
+
+type Context = PassContext & { readonly settings: { readonly ttlMs: number } };
 
 /** The watchers of each lease's end; null once it has ended. */
 const endWatchers = new WeakMap<HeldLease, Set<() => void> | null>();
@@ -32,9 +36,13 @@ export function resultToWatch(): AwaitedResult | undefined {
  * Create and run it in the caller's async context.
  */
 export class Postponement {
+  /** Whether a lease has to end before the call may start. Set by `begin`. */
+  isBlocked = false;
   private readonly caller: Caller;
+  private endAnnouncement: ((lease: HeldLease | undefined) => void) | undefined;
 
   constructor(
+    private readonly context: Context,
     private readonly service: object,
     private readonly wanted: KeyList,
     private readonly options: ResolvedLockOptions,
@@ -46,45 +54,86 @@ export class Postponement {
   /** Whether the call has to wait. If so, its result is watched from now on. */
   begin(): boolean {
     const { result } = this.call;
-    const isBlocked = this.blockers().length > 0;
-    if (isBlocked && result) result.isWatched = true;
-    return isBlocked || this.mayBecomeNested;
+    const { reentrant, waitMs } = this.options;
+    // Such a listener asks to be refused while its emitter has the key, for example to stop a recursion.
+    if (reentrant === false && waitMs === 0) return false;
+    this.isBlocked = this.blockers().length > 0;
+    if (this.isBlocked && result) result.isWatched = true;
+    return this.isBlocked || this.mayBecomeNested;
   }
 
-  /** @param limitMs how long a listener with a transaction of its own waits for its emitter before its `wait` begins */
-  async run(
-    host: LeaseHost,
-    clock: Clock,
-    limitMs: number,
-    acquire: (call: LockCall) => Promise<AcquireResult>,
-  ): Promise<AcquireResult> {
-    const { caller } = this;
+  async run(acquire: (call: LockCall) => Promise<AcquireResult>): Promise<AcquireResult> {
+    const { settings, acquirer, warnings } = this.context;
+    const { clock, ttlMs } = settings;
+    const { caller, call, options, wanted } = this;
     const kept = this.lockToKeep();
     kept?.addShare();
-    const endRequest = this.options.holdUntil === 'request' ? extendRequest() : undefined;
+    const endRequest = options.holdUntil === 'request' ? extendRequest() : undefined;
+    let turn: Turn | undefined;
+    let result: AcquireResult | undefined;
     try {
       // Its transaction has a pooled connection, which the emitter may need in order to finish.
       const hasTransaction = caller.transactions.length + caller.inferred.candidates.length > 0;
-      const isNested = this.wanted.some(({ key }) => caller.callsHolding(key).length > 0);
-      const ended = await this.wait(clock, hasTransaction && !isNested ? limitMs : Infinity);
+      const isNested = wanted.some(({ key }) => caller.callsHolding(key).length > 0);
+      const warning = clock.setTimer(() => warnings.stillPostponed(wanted[0].name, ttlMs, call), ttlMs, true);
+      let ended = await this.wait(clock, hasTransaction && !isNested ? ttlMs : Infinity);
+      warning.clear();
+      if (ended && !hasTransaction) turn = this.takeTurn(ended, kept);
+      if (turn) ended = await unlessAborted(options.signal, turn.begun).catch(() => undefined);
       // A single attempt would find the key busy until the server has confirmed the release.
-      const needsServer = !kept || this.wanted.length > 1;
-      if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
-      return await acquire(kept ? { ...this.call, kept } : this.call);
+      const needsServer = !kept || wanted.length > 1;
+      if (options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
+      return (result = await acquire({ ...call, kept, wasPostponed: this.isBlocked }));
     } finally {
-      if (kept) void new HeldLease(host, [kept])[Symbol.asyncDispose]();
+      if (kept) void new HeldLease(acquirer.held, [kept])[Symbol.asyncDispose]();
       endRequest?.();
+      const lease = result instanceof HeldLease ? result : undefined;
+      const end = (): void => {
+        turn?.end(lease);
+        this.endAnnouncement?.(lease);
+      };
+      if (lease) lease.onEnd(end);
+      else end();
     }
+  }
+
+  /** The holder's caller cannot await this call, so its next single attempt would find the key busy. */
+  private announce(ended: HeldLease): void {
+    const { context, service, call } = this;
+    if (this.endAnnouncement || call.record?.hasCallback === false || this.blockers().length > 0) return;
+    const released = new Promise<HeldLease | undefined>((resolve) => {
+      this.endAnnouncement = resolve;
+    }).then((lease) => lease?.release());
+    for (const { key, name } of this.wanted.filter((one) => ended.holdsByKey.has(one.key)))
+      context.acquirer.announceRelease(key, {
+        released,
+        awaitsCaller: () => holdInScope(service, key) !== undefined,
+        onSkipped: (skipped) => context.warnings.skippedBehindPostponed(name, call, skipped),
+      });
+  }
+
+  /**
+   * Queues the call behind the others that have waited for that lease. None of those may need a lock that this call
+   * holds, so one that keeps the lock has a queue of its own. A lease from `acquire` may never end.
+   */
+  private takeTurn(ended: HeldLease, kept: HeldLock | undefined): Turn | undefined {
+    const { caller, call, options, wanted } = this;
+    if (options.mode !== 'exclusive' || call.record?.hasCallback === false || caller.holds.length > 0)
+      return undefined;
+    const { key } = wanted.find((one) => ended.holdsByKey.has(one.key)) ?? wanted[0];
+    return nextTurn(ended, kept ? `kept ${key}` : key);
   }
 
   /**
    * The lock that a nested call takes over. Keeping it must block nobody for whom the call waits, so all of these must
-   * hold it anyway, and it must be the first in the order of keys.
+   * hold it anyway, and it must be the first in the order of keys. A lock that is not renewed could expire under the call.
    */
   private lockToKeep(): HeldLock | undefined {
     const [{ key }] = this.wanted;
     const hold = this.caller.callsHolding(key).length > 0 ? this.caller.sharedHold(key) : undefined;
-    return this.blockers().every(({ holdsByKey }) => holdsByKey.get(key) === hold) ? hold : undefined;
+    return hold?.renews && this.blockers().every(({ holdsByKey }) => holdsByKey.get(key) === hold)
+      ? hold
+      : undefined;
   }
 
   /** Resolves with the last lease that has ended during the wait. */
@@ -114,10 +163,15 @@ export class Postponement {
       while (mayWait() && this.mayBecomeNested) await woken();
     }
     for (; blocker && mayWait(); [blocker] = this.blockers()) {
-      const watchers = watchersOf(blocker);
-      watchers?.add(wake);
+      const lease = blocker;
+      const onEnd = (): void => {
+        this.announce(lease);
+        wake();
+      };
+      const watchers = watchersOf(lease);
+      watchers?.add(onEnd);
       await woken();
-      watchers?.delete(wake);
+      watchers?.delete(onEnd);
       if (!watchersOf(blocker)) ended = blocker;
     }
     timer?.clear();

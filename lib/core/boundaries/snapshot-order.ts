@@ -26,7 +26,11 @@ export function noteLockAfterSnapshots(
     transaction.locksAfterSnapshot?.add(
       lease,
       keysFromOtherHolders(service, transaction, pass).map(({ key }) => key),
-      { isExclusive: options.mode === 'exclusive', hasCallback },
+      {
+        isExclusive: options.mode === 'exclusive',
+        hasCallback,
+        isForRequest: options.holdUntil === 'request' && known.includes(transaction),
+      },
     );
 }
 

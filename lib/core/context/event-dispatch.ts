@@ -26,6 +26,14 @@ export function dispatchAwaitable(dispatch: () => unknown): unknown {
   return returned;
 }
 
+/** Calls a listener for which its `emitAsync` does not wait. */
+export function runUnawaited<T>(listener: () => T): T {
+  const [emitter, ...outer] = currentEmitters();
+  return emitter?.result
+    ? runAsListener([{ ...emitter, result: undefined }, ...outer], listener)
+    : listener();
+}
+
 function describeEmitter(result: AwaitedResult | undefined): Emitter {
   const scopes = enclosingScopes().filter(({ open }) => open);
   return { scopes, requests: enclosingRequestScopes(), context: callerContext(), result };

@@ -31,13 +31,22 @@ export class Adoption {
   /**
    * Picks one adopter with a second lock, named after the grant. The marker is held as long as the lease and lingers for
    * one more TTL, so it also outlasts a release that the server never received.
+   *
+   * @param reportsEnd whether a caller that comes after the end of the lease learns of that, as the retry of a job must
    */
-  async adoptOnce(handle: string, options: ResolvedLockOptions, call: LockCall): Promise<HeldLease> {
+  async adoptOnce(
+    handle: string,
+    options: ResolvedLockOptions,
+    call: LockCall,
+    reportsEnd: boolean,
+  ): Promise<HeldLease> {
     const parts = unpackHandle(handle);
     assertSamePrefix(parts, this.settings.prefix);
     await this.lifecycle.start();
     const ttlMs = Math.max(options.ttlMs, ...parts.map(({ grant }) => grant.claim.ttlMs));
     const marker = await this.acquireMarker(parts[0], { ...options, ttlMs }, call);
+    if (!(marker instanceof HeldLease))
+      throw reportsEnd && (await this.hasEnded(parts[0])) ? endedError(parts[0]) : marker;
     try {
       const lease = await this.adopt(handle, options, call);
       const end = (): void => {
@@ -54,11 +63,19 @@ export class Adoption {
     }
   }
 
+  private async hasEnded({ name, grant: { claim } }: HandlePart): Promise<boolean> {
+    const state = await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.inspect(claim.key), {
+      lane: 'adoptions',
+    });
+    return !state?.holders.some((holder) => holder.owner === claim.owner && holder.state === undefined);
+  }
+
+  /** Resolves with an error if another caller has the marker. */
   private async acquireMarker(
     { name: key, grant }: HandlePart,
     options: ResolvedLockOptions,
     call: LockCall,
-  ): Promise<HeldLease> {
+  ): Promise<HeldLease | LockTimeoutError> {
     const name = `adopted:${createHash('sha256').update(`${grant.claim.owner} ${grant.fence}`).digest('hex').slice(0, 32)}`;
     const result = await this.acquirer.acquire(
       [{ name, key: canonicalKey(this.settings.prefix, name) }],
@@ -67,8 +84,8 @@ export class Adoption {
     );
     if (result instanceof HeldLease) return result;
     if (result.verdict.kind !== 'busy' || result.verdict.unsent) throw errorOf(result);
-    throw new LockTimeoutError(
-      `Could not adopt ${quote(key)}: another caller has already adopted this handle. Treat this delivery as a duplicate.`,
+    return new LockTimeoutError(
+      `Could not adopt ${quote(key)}: another caller has already adopted this handle. This delivery is a duplicate, unless that caller has crashed. If it may have, retry when the lease has expired.`,
       { key, waitedMs: 0, holder: result.verdict.busy.holder },
     );
   }
@@ -110,14 +127,19 @@ function assertSamePrefix(parts: readonly HandlePart[], prefix: string): void {
  * @throws LockUnavailableError if the outcome of a renewal is unknown
  */
 function assertRenewed(parts: readonly HandlePart[], outcomes: readonly RenewOutcome[]): void {
-  parts.forEach(({ name: key, grant: { fence } }, index) => {
+  parts.forEach((part, index) => {
+    const { name: key } = part;
     const outcome = outcomes[index];
     if (outcome === 'renewed') return;
     if (outcome !== 'gone') {
       const message = `Could not adopt ${quote(key)}: the lock server did not confirm it; try again.`;
       throw new LockUnavailableError(message, { key });
     }
-    const message = `The lock ${quote(key)} is no longer held by the owner of this handle; acquire it again.`;
-    throw new LockLostError(message, { key, reason: 'gone', fence });
+    throw endedError(part);
   });
+}
+
+function endedError({ name: key, grant: { fence } }: HandlePart): LockLostError {
+  const message = `The lock ${quote(key)} is no longer held by the owner of this handle; acquire it again.`;
+  return new LockLostError(message, { key, reason: 'gone', fence });
 }

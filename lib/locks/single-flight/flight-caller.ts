@@ -18,6 +18,8 @@ export interface FlightCall {
   readonly sinceMs: number;
   /** Whether its first read got no response, so that a second one is pointless. */
   readonly isCacheDown: boolean;
+  /** The limit of one call of `cached`. */
+  readonly maxReadMs: number;
 }
 
 /** The flight, as its callers see it. */

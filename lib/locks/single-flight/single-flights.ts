@@ -19,6 +19,7 @@ import { CacheReads, cacheTimeoutError, NO_RESPONSE, readWithin } from './cache-
 import { answerUnavailable, Flight, readLimitMs } from './flight.js';
 import {
   flightLockOptions,
+  LOAD_MS,
   type Load,
   type SingleFlightOptions,
   type OnFlightUnavailable,
@@ -58,7 +59,9 @@ export class SingleFlights {
     const { cached } = options;
     lockOptions.signal?.throwIfAborted();
     const startMs = context.clock.now();
-    const limitMs = readLimitMs(context, lockOptions.waitMs, startMs);
+    // The default wait also covers the lease of a killed loader, for which a read never waits.
+    const readMs = options.wait === undefined ? Math.max(LOAD_MS, settings.waitMs) : lockOptions.waitMs;
+    const limitMs = readLimitMs(context, readMs, startMs);
     // The default wait ends a read that hangs, so a hit does not pay for watching it.
     const mayHang = (options.wait === undefined ? settings.waitMs : limitMs) > LONG_CALLBACK_MS;
     const read = this.read(key, cached, lockOptions.signal, limitMs);
@@ -84,6 +87,7 @@ export class SingleFlights {
         record,
         signal: ends.signal,
         isCacheDown,
+        maxReadMs: limitMs,
         // The read has used up the wait of such a caller, which still needs time to share a load.
         sinceMs: isCacheDown ? context.clock.now() : startMs,
       });

@@ -32,7 +32,9 @@ export class DeclarationChecks implements OnModuleInit {
     const { context } = locks[RUNTIME];
     const found = [...this.declarations()];
     if (found.length === 0) return;
-    await runStartupStep(context, async () => checkRivalListeners(this.providers, this.name));
+    await runStartupStep(context, async () =>
+      checkRivalListeners(this.providers, this.name, (problem) => context.log.warn(problem)),
+    );
     // some limits of a backend are known only once it runs
     if (!(await context.server.hasBooted())) return;
     const input = inputWarningsOf(context);

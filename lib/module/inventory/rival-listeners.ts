@@ -9,7 +9,7 @@ import { recordsOf } from '../../nest/discovery/method-records.js';
 import type { NestProviders } from '../../nest/discovery/nest-providers.js';
 import { interceptorsOf, nestGuardsOf } from '../../nest/internals/enhancer-metadata.js';
 import { eventsOf, messageArgumentOf, type ListenedEvent } from '../../nest/internals/event-listeners.js';
-import type { Method } from '../../nest/methods/method-wrapper.js';
+import { originalOf, type Method } from '../../nest/methods/method-wrapper.js';
 import { positionsOfProperty } from '../../locks/parameter-names.js';
 import { sourceNamesOf } from '../../locks/renamed-parameters.js';
 
@@ -26,24 +26,31 @@ interface Listener extends ListenedEvent {
   readonly template: string;
   /** The template with positions in place of parameter names. */
   readonly keyId: string;
+  /** Whether another decorator is around the guard. It may admit only some of the events. */
+  readonly isWrapped: boolean;
 }
 
 /**
  * @param locks the name of the lock service
+ * @param warn gets the problem if it is not certain
  * @throws LockConfigurationError if two listeners are certain to get one key for each event
  */
-export function checkRivalListeners(providers: NestProviders, locks: string | undefined): void {
+export function checkRivalListeners(
+  providers: NestProviders,
+  locks: string | undefined,
+  warn: (problem: string) => void,
+): void {
   const prototypes = new Set([...providers].flatMap(({ prototype }) => prototype ?? []));
   const listeners = [...prototypes].flatMap((prototype) => [...listenersOf(prototype, locks)]);
-  for (const { site, template, keyId, source, event } of listeners) {
+  for (const { site, template, keyId, source, event, isWrapped } of listeners) {
     const first = listeners.find(
       (one) => one.keyId === keyId && one.source === source && one.event === event,
     );
     if (!first || first.site === site) continue;
     const name = typeof event === 'function' ? event.name : String(event);
-    throw new LockConfigurationError(
-      `${first.site} and ${site} both listen to ${quote(name)} with the once-per-key key ${quote(template)}, so one of them is skipped as a duplicate of the other. Start each listener's key differently.`,
-    );
+    const problem = `${first.site} and ${site} both listen to ${quote(name)} with the once-per-key key ${quote(template)}, so one of them is skipped as a duplicate of the other. Start each listener's key differently.`;
+    if (!isWrapped && !first.isWrapped) throw new LockConfigurationError(problem);
+    warn(problem);
   }
 }
 
@@ -73,9 +80,10 @@ function* listenersOf(prototype: object, locks: string | undefined): Iterable<Li
       const keyId = enhancer
         ? template.replace(/(?<=<)data(?=[.>])/g, '0')
         : withPositions(template, key, prototype, property);
+      const isWrapped = !enhancer && originalOf(method) === method;
       for (const event of events)
         if (!enhancer || isMessage(event))
-          yield { ...event, site: methodLabel(prototype, property), template, keyId };
+          yield { ...event, site: methodLabel(prototype, property), template, keyId, isWrapped };
     }
   }
 }

@@ -37,6 +37,12 @@ export class HttpReply {
   }
 }
 
+/** False for the handler of a library that names no context type, which Nest also calls `http`. */
+export function hasResponse(host: ArgumentsHost): boolean {
+  const response: unknown = host.switchToHttp().getResponse();
+  return isRaw(response) || (isObject(response) && typeof Reflect.get(response, 'status') === 'function');
+}
+
 /** The responses of both Express and Fastify have `status`. */
 function isRaw(response: unknown): response is ServerResponse {
   return isObject(response) && 'setHeader' in response && !('status' in response);

@@ -47,7 +47,7 @@ const SHAPES: readonly (readonly [route: string, increments: number, error?: Reg
   ['emits/-', 2],
   ['publishes/handler', 2],
   ['publishes/saga', 2],
-  ['awaitsListener/-', 0, /its emitter holds the key.*emitAsync/],
+  ['awaitsListener/-', 0],
 ];
 
 interface Report {

@@ -1,9 +1,10 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { Injectable, Logger } from '@nestjs/common';
+import { Injectable, Logger, Scope } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { detached, Locked, trackTransaction, type GuardOptions } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
 import { guardedApp } from '../../support/apps/guarded-app.js';
+import { Gate } from '../../support/gate.js';
 
 const HOLD = { holdUntil: 'request' } as const;
 
@@ -20,14 +21,34 @@ class Listeners {
     return work?.();
   }
 
+  @OnEvent('async', { async: true })
+  @OnEvent('nextTick', { nextTick: true })
+  @OnEvent('promisify', { async: true, promisify: true })
+  deferred(work: () => unknown): unknown {
+    return work();
+  }
+
+  @Locked('k', { wait: 0, onBusy: 'skip' })
+  async attempt(work: () => unknown): Promise<unknown> {
+    return work();
+  }
+
   @Locked('k')
   async locked(work: () => unknown): Promise<unknown> {
     return work();
   }
 }
 
+@Injectable({ scope: Scope.REQUEST })
+class ScopedListener {
+  @OnEvent('scoped', { async: true })
+  deferred(work: () => unknown): unknown {
+    return work();
+  }
+}
+
 async function start() {
-  const metadata = { imports: [EventEmitterModule.forRoot()], providers: [Listeners] };
+  const metadata = { imports: [EventEmitterModule.forRoot()], providers: [Listeners, ScopedListener] };
   const { app, locks, clock } = await guardedApp(metadata);
   const log: string[] = [];
   const pause = (ms: number): Promise<unknown> => sleep(clock, ms);
@@ -120,6 +141,124 @@ describe.each(HOLDERS)('if %s holds the key', (_, hold) => {
   });
 });
 
+test.each([
+  ['async', '+e -e +l -l'],
+  ['nextTick', '+e -e +l -l'],
+  ['promisify', '+e +l -l -e'],
+  ['scoped', '+e +l -l -e'],
+])('a deferred listener (%s) is a nested call only if emitAsync waits for it', async (event, order) => {
+  const { events, pause, call, finish } = await start();
+  const started = new Gate<void>();
+  events.on(event, () => started.opened.then(() => pause(5)));
+  const listener = () => (started.open(), call('l'));
+  const emitter = call('e', {}, () => events.emitAsync(event, listener).then(() => pause(100)));
+  await started.opened;
+  expect(await finish(emitter)).toBe(order);
+});
+
+describe.each<[string, (started: Started, work: () => Promise<unknown>) => unknown]>([
+  ['listeners', ({ events }, work) => events.emit('run', work)],
+  ['nested calls', (_, work) => work().catch(String)],
+])('%s that wait for one holder', (_, begin) => {
+  test.each([0, 15])('run in order with a wait of %d ms, which begins at their turn', async (wait) => {
+    const t = await start();
+    const holder = t.call('e', {}, async () => {
+      for (const name of ['a', 'b', 'c', 'd']) begin(t, () => t.call(name, { wait }));
+    });
+    expect(await t.finish(holder)).toBe('+e -e +a -a +b -b +c -c +d -d');
+  });
+
+  test('go on after one has failed or was aborted', async () => {
+    const t = await start();
+    const controller = new AbortController();
+    const abortAndFail = async () => {
+      controller.abort();
+      await t.pause(10);
+      throw new Error('failed');
+    };
+    const holder = t.call('e', {}, async () => {
+      begin(t, () => t.call('a', {}, abortAndFail).catch(String));
+      begin(t, () => t.call('b', { signal: controller.signal }).catch(String));
+      begin(t, () => t.call('c', { wait: 0 }));
+    });
+    expect(await t.finish(holder)).toBe('+e -e +a +c -c');
+  });
+
+  test('are reported if the holder outlasts the TTL', async () => {
+    const t = await start();
+    const warn = jest.spyOn(Logger.prototype, 'warn');
+    const holder = t.call('e', {}, () => (begin(t, () => t.call('l')), t.pause(31_000)));
+    expect(await t.finish(holder)).toBe('+e -e +l -l');
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('has waited 30 s for the holder')]]);
+    warn.mockRestore();
+  });
+
+  test.each([
+    [10, '+e -e +l -l +e -e +l -l', 0],
+    [1_000, '+e -e +l skipped -l', 1],
+  ])(
+    "delay or report the next single attempt of the holder's caller if they take %d ms",
+    async (ms, order, warnings) => {
+      const t = await start();
+      const warn = jest.spyOn(Logger.prototype, 'warn');
+      const work = () => t.call('l', { wait: 0 }, () => t.pause(ms));
+      const attempt = () =>
+        t.listeners.attempt(
+          () => (t.log.push('+e'), begin(t, work), t.pause(5).then(() => t.log.push('-e'))),
+        );
+      const loop = attempt()
+        .then(attempt)
+        .then((result) => result ?? t.log.push('skipped'));
+      expect(await t.finish(loop)).toBe(order);
+      expect(warn.mock.calls).toEqual(
+        Array.from({ length: warnings }, () => [
+          expect.stringContaining('Listeners.attempt found the lock "k" busy'),
+        ]),
+      );
+      warn.mockRestore();
+    },
+  );
+
+  test('finish before a shutdown does, also with further keys', async () => {
+    const t = await start();
+    const work = () => t.locks.using(['a', 'k'], () => t.pause(10).then(() => t.log.push('done')));
+    const holder = t.call('e', {}, () => (begin(t, work), t.pause(100)));
+    const closed = t
+      .pause(1)
+      .then(() => t.locks.onApplicationShutdown())
+      .then(() => t.log.push('closed'));
+    expect(await t.finish(holder, closed)).toBe('+e -e done closed');
+  });
+
+  test('get a lease of their own if that of the holder is not renewed', async () => {
+    const t = await start();
+    const work = () =>
+      t.locks.using('k', (lease) => t.pause(1_000).then(() => t.log.push(`held ${lease.held}`)));
+    const holder = t.call('e', { ttl: 1_000, renew: false }, () => (begin(t, work), t.pause(500)));
+    expect(await t.finish(holder)).toBe('+e -e held true');
+  });
+});
+
+test('a shutdown admits an awaited listener of running work that needs another key', async () => {
+  const { locks, events, log, pause, call, finish } = await start();
+  const listener = () => locks.using('other', () => log.push('l'));
+  const holder = call('e', {}, () => pause(100).then(() => events.emitAsync('run', listener)));
+  expect(
+    await finish(
+      holder,
+      pause(1).then(() => locks.onApplicationShutdown()),
+    ),
+  ).toBe('+e l -e');
+});
+
+test('a listener that declines to share and to wait is refused while its emitter holds the key', async () => {
+  const { events, log, pause, call, finish } = await start();
+  const listener = () =>
+    call('l', { reentrant: false, wait: 0 }).catch((error: Error) => log.push(error.name));
+  const emitter = call('e', {}, () => (events.emit('run', listener), pause(100)));
+  expect(await finish(emitter)).toBe('+e LockTimeoutError -e');
+});
+
 test('a listener of emit still times out behind another holder', async () => {
   const { events, log, pause, call, finish } = await start();
   const listener = () => call('l', { wait: 100 }).catch((error: Error) => log.push(error.name));
@@ -206,6 +345,22 @@ describe("holdUntil: 'request' in a listener", () => {
       await finish(
         request,
         pause(1).then(() => call('o')),
+      ),
+    ).toBe('+a -a +b -b end +o -o');
+  });
+
+  test("lasts until the emitter's request ends in work that the listener has left running", async () => {
+    const { locks, events, log, pause, call, finish } = await start();
+    const work = () => call('a', HOLD).then(() => call('b', HOLD));
+    const request = locks.scope(async () => {
+      events.emit('run', () => void pause(5).then(work));
+      await pause(100);
+      log.push('end');
+    });
+    expect(
+      await finish(
+        request,
+        pause(6).then(() => call('o')),
       ),
     ).toBe('+a -a +b -b end +o -o');
   });

@@ -127,6 +127,19 @@ describe.each(PLATFORMS)('a route on %s', (platform) => {
     expect(log.error).toEqual(['"secret" is invalid']);
   });
 
+  test.each([[[]], [[global(replying('own'))]]])(
+    'logs a 409 and a 503, but not each one of a burst',
+    async (providers) => {
+      const post = await start({ providers });
+      for (let count = 0; count < 15; count++) await post('busy');
+      await post('outage');
+      expect(log.warn).toEqual([
+        ...Array<string>(10).fill('A request was refused with status 409: "secret" is busy'),
+        'A request was refused with status 503: unreachable',
+      ]);
+    },
+  );
+
   const Own = replying('own');
   @Module({ providers: [global(Own)] })
   class Shared {}

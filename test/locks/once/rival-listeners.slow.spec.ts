@@ -55,6 +55,17 @@ test.each<Pair>([
   );
 });
 
+test('two such listeners get a warning if another decorator may filter their events', async () => {
+  const filtered: MethodDecorator = (_target, _property, descriptor: PropertyDescriptor) => {
+    const guarded = descriptor.value as (event: unknown) => unknown;
+    descriptor.value = function (event: { type: string }) {
+      return event.type === 'paid' ? guarded.call(this, event) : undefined;
+    };
+  };
+  const warnings = await warningsOf({ name: '', first: [once(), filtered, OnEvent('paid')] });
+  expect(warnings).toEqual([expect.stringMatching(/^Mails.send and Stock.reserve both listen to/)]);
+});
+
 test.each<Pair>([
   {
     name: 'different keys',

@@ -40,6 +40,15 @@ describe.each([
   ['first', () => hang],
   ['second', missThenHang],
 ])('a %s read that hangs', (_, cachedOf) => {
+  test('is an outage after 30 s by default, however long the TTL is', async () => {
+    const { locks } = await world.start();
+    const call = await world.watch(locks.singleFlight('k', { cached: cachedOf(), ttl: '10m' }, load));
+    await world.clock.advance(30_000);
+    expect(call.state).toBe('pending');
+    await world.clock.advance(250);
+    expect(call.state).toBeInstanceOf(LockUnavailableError);
+  });
+
   test.each([
     ['throw', expect.any(LockUnavailableError), 0],
     ['skip', undefined, 1],

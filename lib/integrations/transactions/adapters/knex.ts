@@ -142,9 +142,10 @@ function follow(trx: KnexTransaction, transaction: SqlTransaction): KnexTransact
       transaction.noteCommit();
       return awaitRelease(() => runCommit(transaction.tracked, () => commit.call(trx, connection, ...rest)));
     };
-    const result = commitUnlessLost(transaction.tracked, send, (refusal) =>
-      trx.rollback(connection, refusal),
-    );
+    const result = commitUnlessLost(transaction.tracked, send, (refusal) => {
+      transaction.noteRefusal(refusal);
+      return trx.rollback(connection, refusal);
+    });
     // Knex's own commit never rejects, so its callers may await only `executionPromise`, which gets the error too.
     if (result instanceof Promise) result.catch(() => undefined);
     return result;

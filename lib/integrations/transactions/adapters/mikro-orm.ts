@@ -57,7 +57,8 @@ export const mikroOrm: TransactionLibrary = {
     if (!hasRealMethods(prototype, 'discoverEntity', 'isConnected', 'getMetadata')) return undefined;
     const manager = fieldOf(instance, 'em');
     if (!hasRealMethods(classOf(manager), 'getConnection', 'getUnitOfWork')) return undefined;
-    PATCHES.mikroOrm.wrap(classOf(manager), 'flush', trackFlush);
+    for (const name of ['flush', 'upsert', 'upsertMany'] as const)
+      PATCHES.mikroOrm.wrap(classOf(manager), name, trackWrite);
     return trackConnectionClass(classOf((manager as { getConnection(): unknown }).getConnection()));
   },
   files: /\/@mikro-orm\/(?!core\/)[^/]+\/\w+Connection\.js$/,
@@ -73,7 +74,7 @@ function trackConnectionClass(prototype: object | undefined): Tracking {
   );
 }
 
-function trackFlush(original: Method): Method {
+function trackWrite(original: Method): Method {
   return function (...args) {
     return runWrite(() => original.apply(this, args));
   };

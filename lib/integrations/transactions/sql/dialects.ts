@@ -18,7 +18,7 @@ export function levelOf(isolation: unknown): string | undefined {
 
 /**
  * Whether all reads see the data as of the first one, and nothing refuses a decision that is based on old data.
- * PostgreSQL refuses it at `SERIALIZABLE`, and `StaleReadGuard` on MySQL.
+ * PostgreSQL refuses it at `SERIALIZABLE`. On MySQL, `StaleReadGuard` decides.
  */
 export function allowsStaleReads(dialect: Dialect, isolation: unknown): boolean {
   if (dialect === 'postgres') return levelOf(isolation) === 'repeatableread';

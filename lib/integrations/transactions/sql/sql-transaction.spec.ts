@@ -152,7 +152,10 @@ describe('the outcome of each write', () => {
 });
 
 test.each<[Dialect, string[], boolean]>([
-  ['mysql', ['BEGIN', 'SELECT n FROM stock'], false],
+  ['mysql', ['BEGIN', 'SET @tenant = 1', 'SAVEPOINT a'], false],
+  ['mysql', ['BEGIN', 'SELECT n FROM stock'], true],
+  ['mysql', ['START TRANSACTION WITH CONSISTENT SNAPSHOT'], true],
+  ['mysql', ['SET TRANSACTION ISOLATION LEVEL SERIALIZABLE', 'BEGIN', 'SELECT n FROM stock'], false],
   ['postgres', ['BEGIN', 'SELECT 1'], false],
   ['postgres', ['BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1'], true],
   ['postgres', ['BEGIN ISOLATION LEVEL SERIALIZABLE', 'SELECT 1'], false],

@@ -61,6 +61,11 @@ export class StaleReadGuard {
     });
   }
 
+  /** A write under a later lock may depend on a read before or after the locked call, which cannot be refused. */
+  get mayHaveSnapshot(): boolean {
+    return this.tracked.locksAfterSnapshot !== undefined && this.readsSnapshot !== false;
+  }
+
   noteSnapshot(): void {
     if (this.tracked.isOpen) this.tracked.locksAfterSnapshot ??= new LocksAfterSnapshot();
   }

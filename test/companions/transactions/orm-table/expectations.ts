@@ -35,9 +35,16 @@ function warns(pattern: RegExp): Expectation {
 
 const warnsOfStatement = warns(/used outside its callback or inside a newer/);
 const warnsOfSnapshot = warns(/snapshot/);
-const refusesRead = ends(['rolled-back'], {
-  errors: times(CALLERS, expect.stringMatching(/"stock" was not sent/)),
+/** For a shape that locks after a MySQL snapshot, from this many call sites. */
+const late = ({ callers, cell }: Expectation, sites = 1): Expectation => ({
+  callers,
+  cell: { ...cell, warnings: times(sites, expect.stringMatching(/snapshot/)) },
 });
+const refusesRead = late(
+  ends(['rolled-back'], {
+    errors: times(CALLERS, expect.stringMatching(/"stock" was not sent/)),
+  }),
+);
 /** The shape makes its own assertions, and commits this many increments. */
 const counts = (count: number): Expectation => ends([], { count }, 1);
 
@@ -54,6 +61,11 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
   const isMysql = kind === 'mysql';
   const readsFirst = isPostgres ? commits : isMysql ? refusesRead : warnsOfSnapshot;
   const operations = setup.startsWith('TypeORM') ? 3 : Number(/MikroORM|Sequelize/.test(setup));
+  const hidesFailures = setup.startsWith('Knex');
+  const refusals = ({ callers, cell }: Expectation, count: number): Expectation => ({
+    callers,
+    cell: { ...cell, warnings: times(hidesFailures ? count : 0, expect.stringMatching(/was rolled back/)) },
+  });
   const anyErrors = { errors: expect.any(Array) };
   return {
     'lock, then transaction': commits,
@@ -71,24 +83,31 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
       warnsOfStatement,
     ),
 
-    'read before the lock, read committed by default': when(isMysql, counts(1)),
-    'model read under the lock': when(isMysql, passes),
-    'read before the lock, and a locking read under it': when(isMysql, ends([], { count: CALLERS })),
+    'read before the lock, read committed by default': when(isMysql, late(counts(1))),
+    'model read under the lock': when(isMysql, late(passes)),
+    'read before the lock, and a locking read under it': when(isMysql, late(ends([], { count: CALLERS }))),
     'no snapshot before the lock': when(isMysql, commits),
-    'read before locks that are not refused': when(isMysql, counts(4)),
-    'read before a lease from acquire': when(isMysql, passes),
-    'read before a second call for the key': when(isMysql, passes),
-    'write of generated columns under the lock': when(isMysql && /^(?:TypeORM|MikroORM)/.test(setup), passes),
+    'read before locks that are not refused': when(isMysql, late(counts(4), 2)),
+    'read before a lease from acquire': when(isMysql, late(passes)),
+    'read before a second call for the key': when(isMysql, late(passes)),
+    'write of generated columns under the lock': when(
+      isMysql && /^(?:TypeORM|MikroORM)/.test(setup),
+      late(passes),
+    ),
 
     'lost lock, then transaction': counts(1),
     'transaction, then lost lock': passes,
     'lost lock, with onLost: report': counts(1),
     'lost lock, then a savepoint': when(hasSavepoints, passes),
     'lost lock, then a library-owned transaction': when(operations > 0, passes),
-    'lost lock, then a manual commit': when(isManual, counts(1)),
-    'lost lock, then a manual commit and a rollback': when(isManual, counts(1)),
-    'begin helper, then lost lock': when(isManual, passes),
+    'lost lock, then a manual commit': when(isManual, refusals(counts(1), 12)),
+    'lost lock, then a manual commit and a rollback': when(isManual, refusals(counts(1), 12)),
+    'begin helper, then lost lock': when(isManual, refusals(passes, 1)),
     'once per key, with a lost lock': passes,
+    'once per key, with a lost lock and a commit that is not awaited': when(
+      hidesFailures,
+      refusals(passes, 1),
+    ),
 
     savepoint: when(hasSavepoints, commits),
     'savepoint that rolls back': when(hasSavepoints, ends(['committed', 'rolled-back'])),
@@ -115,7 +134,7 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'push that rolls back': when(isSql, declined),
 
     manual: when(isManual, commits),
-    'manual, with a read before the lock': when(isManual, isMysql ? ends(['rolled-back']) : readsFirst),
+    'manual, with a read before the lock': when(isManual, isMysql ? late(ends(['rolled-back'])) : readsFirst),
     'manual rollback with a push': when(isManual, ends(['rolled-back'])),
     'manual commit hook that locks': when(isManual && hasHooks, commits),
     'begin helper': when(isManual, commits),

@@ -129,7 +129,11 @@ export async function mikroOrm(folder: string): Promise<Setup> {
     operations: [flush],
     insertTicket({ object }) {
       const em = object as MikroManager;
-      return em.persist(em.create(ticket, { id: randomUUID() })).flush();
+      return em
+        .persist(em.create(ticket, { id: randomUUID() }))
+        .flush()
+        .then(() => em.upsert(ticket, { id: randomUUID() }))
+        .then(() => em.upsertMany(ticket, [{ id: randomUUID() }]));
     },
     transaction: (work, isolation) =>
       orm.em

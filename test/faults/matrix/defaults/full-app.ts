@@ -142,7 +142,7 @@ export async function startInstance(
   support: Support,
   options: LockModuleOptions,
 ): Promise<INestApplicationContext> {
-  const imports = [LockModule.forRoot(options), ScheduleModule.forRoot()];
+  const imports = [LockModule.forRoot({ prefix: 'shop', ...options }), ScheduleModule.forRoot()];
   const providers: Provider[] = [{ provide: Journal, useValue: journal }, Scheduled];
   if (support !== 'locks') {
     imports.push(LatchModule.forRoot());
