@@ -486,7 +486,7 @@ if (IS_NEWEST_NEST) {
           return new Response(new ReadableStream({ start: (stream) => void (producer = stream) }));
         };
         const app: Awaited<ReturnType<typeof start>> = await start(run, [guard({ onLost: 'throw' })]);
-        expect((await app.request()).statusCode).toBe(500);
+        expect((await app.request()).statusCode).toBe(503);
         // A timer or listener that still feeds the stream would end the process with this error.
         expect(() => producer?.enqueue('late')).not.toThrow();
       },
