@@ -15,7 +15,7 @@ import { WaitList, type Poll } from './wait-list.js';
 
 /** The collaborators that all passes of one lock service share. */
 export interface PassContext {
-  readonly settings: Pick<ResolvedSettings, 'clock'>;
+  readonly settings: Pick<ResolvedSettings, 'clock' | 'ttlMs'>;
   readonly acquirer: Acquirer;
   readonly warnings: SharingWarnings;
 }
@@ -186,8 +186,7 @@ export class AcquirePass implements SharingPass {
     };
     const { clock } = this.context.settings;
     const sinceMs = clock.now();
-    if (!(await this.wait(owners.waiters, poll, this.watchTurns(named.key, hold))))
-      return this.failure(named);
+    if (!(await this.wait(owners.waiters, poll, this.watchTurns(named, hold)))) return this.failure(named);
     const hasEntered = this.entered.has(owners);
     const waitedMs = clock.now() - sinceMs;
     if (hasEntered || waitedMs > this.options.waitMs) this.uncountedMs += waitedMs;
@@ -200,19 +199,24 @@ export class AcquirePass implements SharingPass {
    * Returns the extension of a wait that has expired. It starts again if the turn has passed on since it began, or if the
    * caller waits only for running siblings. Calls that a boundary keeps apart under an exclusive lock are no siblings.
    */
-  private watchTurns(key: string, hold: HeldLock): () => number {
+  private watchTurns({ key, name }: NamedKey, hold: HeldLock): () => number {
     const { caller } = this;
+    const { settings, warnings } = this.context;
     const blockers = (): object[] =>
       LockOwners.of(hold).blocking(caller.callsHolding(key)[0], caller.boundaries);
     const isSibling = (owner: object): boolean =>
       caller.isSiblingOf(owner instanceof AcquirePass ? owner.caller : callers.get(owner));
     let before = blockers();
+    let turnMs = 0;
     return () => {
       const now = blockers();
       const isNested =
         caller.callsHolding(key).length + caller.emitters.length > 0 || caller.call.kept === hold;
       const isBehindSiblings = (isNested || hold.mode === 'permits') && now.every(isSibling);
-      if (!isBehindSiblings && now.some((owner) => before.includes(owner))) return 0;
+      const isSameTurn = now.some((owner) => before.includes(owner));
+      if (isSameTurn && !isBehindSiblings) return 0;
+      turnMs = isSameTurn ? turnMs + this.options.waitMs : 0;
+      if (turnMs >= settings.ttlMs) warnings.longLocalWait(name, turnMs, caller.call);
       before = now;
       return this.options.waitMs;
     };

@@ -16,14 +16,6 @@ class HandlerScope extends RequestScope {
 
   override activate(): void {
     this.isActive = this.isListener;
-    if (!this.isListener || this.pending > 0) return;
-    // The end of work that the listener has left running cannot be observed, so that of the emitter's request stands for it.
-    const request = currentEmitters()
-      .flatMap(({ requests }) => requests)
-      .find(({ pending }) => pending > 0);
-    if (!request) return;
-    this.pending = 1;
-    (request.dependents ??= []).push(this);
   }
 
   /** True until the handler has ended. */

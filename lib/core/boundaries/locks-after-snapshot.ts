@@ -14,7 +14,7 @@ export class LocksAfterSnapshot {
   private readonly holds = new WeakSet<HeldLock>();
   /** The leases on those locks, each with the first such key. */
   private readonly keys = new WeakMap<HeldLease, string>();
-  /** Those that protect more than a callback, so that every read is under them: from `acquire()`, or for a request. */
+  /** Those from `acquire()` that have not ended. They have no async context, so every read counts as under them. */
   private readonly acquired = new Set<HeldLease>();
 
   /** The key of such a lock around the running code, if there is one. */
@@ -32,7 +32,7 @@ export class LocksAfterSnapshot {
   add(
     lease: HeldLease,
     newKeys: readonly string[],
-    call: { readonly isExclusive: boolean; readonly hasCallback: boolean; readonly isForRequest: boolean },
+    call: { readonly isExclusive: boolean; readonly hasCallback: boolean },
   ): void {
     const holds = lease.holdsByKey;
     const isNew = new Set(newKeys);
@@ -42,7 +42,8 @@ export class LocksAfterSnapshot {
     const late = [...holds.values()].find((hold) => this.holds.has(hold));
     if (!late) return;
     this.keys.set(lease, late.name);
-    if (call.isForRequest || !call.hasCallback) this.acquired.add(lease);
-    if (!call.isForRequest) lease.onEnd(() => this.acquired.delete(lease));
+    if (call.hasCallback) return;
+    this.acquired.add(lease);
+    lease.onEnd(() => this.acquired.delete(lease));
   }
 }

@@ -1,10 +1,9 @@
-import { forgetAbort, onceAborted, unlessAborted } from '../../common/async/abort.js';
+import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import { setImmediate } from '../../common/async/native-scheduling.js';
 import type { KeyList } from '../../common/input/key.js';
-import type { Clock } from '../../common/time/clock.js';
 import type { AcquireResult } from '../acquire/acquire-failure.js';
 import { AwaitedResult } from '../context/awaited-result.js';
-import { currentScope, holdInScope } from '../context/context.js';
+import { currentScope } from '../context/context.js';
 import { awaitingEmitters, currentEmitters } from '../context/emitter.js';
 import { emitterStorage } from '../context/scope-storage.js';
 import type { LockCall } from '../input/lock-call.js';
@@ -14,10 +13,7 @@ import { HeldLease } from '../lease/lease.js';
 import type { PassContext } from './acquire-pass.js';
 import { Caller } from './caller.js';
 import { leasesOf } from './emitter-locks.js';
-import { nextTurn, type Turn } from './postponed-turns.js';
 import { enclosingRequestScopes, findRequestScope } from './request-scope.js';
-
-type Context = PassContext & { readonly settings: { readonly ttlMs: number } };
 
 /** The watchers of each lease's end; null once it has ended. */
 const endWatchers = new WeakMap<HeldLease, Set<() => void> | null>();
@@ -39,10 +35,9 @@ export class Postponement {
   /** Whether a lease has to end before the call may start. Set by `begin`. */
   isBlocked = false;
   private readonly caller: Caller;
-  private endAnnouncement: ((lease: HeldLease | undefined) => void) | undefined;
 
   constructor(
-    private readonly context: Context,
+    private readonly context: PassContext,
     private readonly service: object,
     private readonly wanted: KeyList,
     private readonly options: ResolvedLockOptions,
@@ -63,65 +58,23 @@ export class Postponement {
   }
 
   async run(acquire: (call: LockCall) => Promise<AcquireResult>): Promise<AcquireResult> {
-    const { settings, acquirer, warnings } = this.context;
-    const { clock, ttlMs } = settings;
-    const { caller, call, options, wanted } = this;
+    const { caller, context } = this;
     const kept = this.lockToKeep();
     kept?.addShare();
-    const endRequest = options.holdUntil === 'request' ? extendRequest() : undefined;
-    let turn: Turn | undefined;
-    let result: AcquireResult | undefined;
+    const endRequest = this.options.holdUntil === 'request' ? extendRequest() : undefined;
     try {
       // Its transaction has a pooled connection, which the emitter may need in order to finish.
       const hasTransaction = caller.transactions.length + caller.inferred.candidates.length > 0;
-      const isNested = wanted.some(({ key }) => caller.callsHolding(key).length > 0);
-      const warning = clock.setTimer(() => warnings.stillPostponed(wanted[0].name, ttlMs, call), ttlMs, true);
-      let ended = await this.wait(clock, hasTransaction && !isNested ? ttlMs : Infinity);
-      warning.clear();
-      if (ended && !hasTransaction) turn = this.takeTurn(ended, kept);
-      if (turn) ended = await unlessAborted(options.signal, turn.begun).catch(() => undefined);
+      const isNested = this.wanted.some(({ key }) => caller.callsHolding(key).length > 0);
+      const ended = await this.wait(hasTransaction && !isNested);
       // A single attempt would find the key busy until the server has confirmed the release.
-      const needsServer = !kept || wanted.length > 1;
-      if (options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
-      return (result = await acquire({ ...call, kept, wasPostponed: this.isBlocked }));
+      const needsServer = !kept || this.wanted.length > 1;
+      if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
+      return await acquire(kept ? { ...this.call, kept } : this.call);
     } finally {
-      if (kept) void new HeldLease(acquirer.held, [kept])[Symbol.asyncDispose]();
+      if (kept) void new HeldLease(context.acquirer.held, [kept])[Symbol.asyncDispose]();
       endRequest?.();
-      const lease = result instanceof HeldLease ? result : undefined;
-      const end = (): void => {
-        turn?.end(lease);
-        this.endAnnouncement?.(lease);
-      };
-      if (lease) lease.onEnd(end);
-      else end();
     }
-  }
-
-  /** The holder's caller cannot await this call, so its next single attempt would find the key busy. */
-  private announce(ended: HeldLease): void {
-    const { context, service, call } = this;
-    if (this.endAnnouncement || call.record?.hasCallback === false || this.blockers().length > 0) return;
-    const released = new Promise<HeldLease | undefined>((resolve) => {
-      this.endAnnouncement = resolve;
-    }).then((lease) => lease?.release());
-    for (const { key, name } of this.wanted.filter((one) => ended.holdsByKey.has(one.key)))
-      context.acquirer.announceRelease(key, {
-        released,
-        awaitsCaller: () => holdInScope(service, key) !== undefined,
-        onSkipped: (skipped) => context.warnings.skippedBehindPostponed(name, call, skipped),
-      });
-  }
-
-  /**
-   * Queues the call behind the others that have waited for that lease. None of those may need a lock that this call
-   * holds, so one that keeps the lock has a queue of its own. A lease from `acquire` may never end.
-   */
-  private takeTurn(ended: HeldLease, kept: HeldLock | undefined): Turn | undefined {
-    const { caller, call, options, wanted } = this;
-    if (options.mode !== 'exclusive' || call.record?.hasCallback === false || caller.holds.length > 0)
-      return undefined;
-    const { key } = wanted.find((one) => ended.holdsByKey.has(one.key)) ?? wanted[0];
-    return nextTurn(ended, kept ? `kept ${key}` : key);
   }
 
   /**
@@ -136,8 +89,13 @@ export class Postponement {
       : undefined;
   }
 
-  /** Resolves with the last lease that has ended during the wait. */
-  private async wait(clock: Clock, limitMs: number): Promise<HeldLease | undefined> {
+  /**
+   * Resolves with the last lease that has ended during the wait.
+   *
+   * @param isLimited whether the wait ends after the module's TTL, instead of being reported
+   */
+  private async wait(isLimited: boolean): Promise<HeldLease | undefined> {
+    const { settings, warnings } = this.context;
     const { signal } = this.options;
     let isOverdue = false;
     const mayWait = (): boolean => !isOverdue && !signal?.aborted;
@@ -151,7 +109,8 @@ export class Postponement {
       isOverdue = true;
       wake();
     };
-    const timer = limitMs === Infinity ? undefined : clock.setTimer(expire, limitMs);
+    const report = (): void => warnings.longLocalWait(this.wanted[0].name, settings.ttlMs, this.call);
+    const timer = settings.clock.setTimer(isLimited ? expire : report, settings.ttlMs, !isLimited);
     const results = [this.call.result, ...currentEmitters().map(({ result }) => result)];
     for (const result of results) result?.watchers.add(wake);
     if (signal) onceAborted(signal, wake);
@@ -163,18 +122,13 @@ export class Postponement {
       while (mayWait() && this.mayBecomeNested) await woken();
     }
     for (; blocker && mayWait(); [blocker] = this.blockers()) {
-      const lease = blocker;
-      const onEnd = (): void => {
-        this.announce(lease);
-        wake();
-      };
-      const watchers = watchersOf(lease);
-      watchers?.add(onEnd);
+      const watchers = watchersOf(blocker);
+      watchers?.add(wake);
       await woken();
-      watchers?.delete(onEnd);
+      watchers?.delete(wake);
       if (!watchersOf(blocker)) ended = blocker;
     }
-    timer?.clear();
+    timer.clear();
     for (const result of results) result?.watchers.delete(wake);
     if (signal) forgetAbort(signal, wake);
     return ended;

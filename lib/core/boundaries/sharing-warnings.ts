@@ -26,19 +26,11 @@ export class SharingWarnings {
     );
   }
 
-  stillPostponed(name: string, waitedMs: number, call: LockCall): void {
+  longLocalWait(name: string, waitedMs: number, call: LockCall): void {
     const site = siteOf(call);
     this.usage.once(
-      `postponed ${site}`,
-      `A call for the lock ${quote(name)} has waited ${Math.round(waitedMs / 1_000)} s for the holder that started it without awaiting it (${site}). It runs when that holder has ended. If the holder waits for it in another way, neither ends: await the call or its emitAsync().`,
-    );
-  }
-
-  skippedBehindPostponed(name: string, postponed: LockCall, skipped: LockCall): void {
-    const site = siteOf(postponed);
-    this.usage.once(
-      `skipped behind ${site}`,
-      `${siteOf(skipped)} found the lock ${quote(name)} busy with a call that its previous holder started without awaiting it (${site}). Await that call or its emitAsync(), or increase wait.`,
+      `long wait ${site}`,
+      `A nested call or listener has waited ${Math.round(waitedMs / 1_000)} s for the lock ${quote(name)}, behind the holder that started it or a parallel call of that holder (${site}). If that code in turn waits for this call, neither ends: let it await the call or its emitAsync() directly.`,
     );
   }
 

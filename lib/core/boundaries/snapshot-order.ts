@@ -26,11 +26,7 @@ export function noteLockAfterSnapshots(
     transaction.locksAfterSnapshot?.add(
       lease,
       keysFromOtherHolders(service, transaction, pass).map(({ key }) => key),
-      {
-        isExclusive: options.mode === 'exclusive',
-        hasCallback,
-        isForRequest: options.holdUntil === 'request' && known.includes(transaction),
-      },
+      { isExclusive: options.mode === 'exclusive', hasCallback },
     );
 }
 

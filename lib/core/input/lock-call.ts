@@ -11,9 +11,7 @@ export interface LockCall {
   /** Set for a guarded call inside a lock or listener. Any other call counts as awaited. */
   readonly result?: AwaitedResult | undefined;
   /** A `HeldLock` of the calls around it, which it may share even after those calls have ended. */
-  readonly kept?: object | undefined;
-  /** Whether it has waited for the holder that started it. It is then itself one of the announced releases. */
-  readonly wasPostponed?: boolean;
+  readonly kept?: object;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean;
   /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */

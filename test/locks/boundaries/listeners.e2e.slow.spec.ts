@@ -28,11 +28,6 @@ class Listeners {
     return work();
   }
 
-  @Locked('k', { wait: 0, onBusy: 'skip' })
-  async attempt(work: () => unknown): Promise<unknown> {
-    return work();
-  }
-
   @Locked('k')
   async locked(work: () => unknown): Promise<unknown> {
     return work();
@@ -160,64 +155,14 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
   ['listeners', ({ events }, work) => events.emit('run', work)],
   ['nested calls', (_, work) => work().catch(String)],
 ])('%s that wait for one holder', (_, begin) => {
-  test.each([0, 15])('run in order with a wait of %d ms, which begins at their turn', async (wait) => {
-    const t = await start();
-    const holder = t.call('e', {}, async () => {
-      for (const name of ['a', 'b', 'c', 'd']) begin(t, () => t.call(name, { wait }));
-    });
-    expect(await t.finish(holder)).toBe('+e -e +a -a +b -b +c -c +d -d');
-  });
-
-  test('go on after one has failed or was aborted', async () => {
-    const t = await start();
-    const controller = new AbortController();
-    const abortAndFail = async () => {
-      controller.abort();
-      await t.pause(10);
-      throw new Error('failed');
-    };
-    const holder = t.call('e', {}, async () => {
-      begin(t, () => t.call('a', {}, abortAndFail).catch(String));
-      begin(t, () => t.call('b', { signal: controller.signal }).catch(String));
-      begin(t, () => t.call('c', { wait: 0 }));
-    });
-    expect(await t.finish(holder)).toBe('+e -e +a +c -c');
-  });
-
   test('are reported if the holder outlasts the TTL', async () => {
     const t = await start();
     const warn = jest.spyOn(Logger.prototype, 'warn');
     const holder = t.call('e', {}, () => (begin(t, () => t.call('l')), t.pause(31_000)));
     expect(await t.finish(holder)).toBe('+e -e +l -l');
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('has waited 30 s for the holder')]]);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('has waited 30 s for the lock "k"')]]);
     warn.mockRestore();
   });
-
-  test.each([
-    [10, '+e -e +l -l +e -e +l -l', 0],
-    [1_000, '+e -e +l skipped -l', 1],
-  ])(
-    "delay or report the next single attempt of the holder's caller if they take %d ms",
-    async (ms, order, warnings) => {
-      const t = await start();
-      const warn = jest.spyOn(Logger.prototype, 'warn');
-      const work = () => t.call('l', { wait: 0 }, () => t.pause(ms));
-      const attempt = () =>
-        t.listeners.attempt(
-          () => (t.log.push('+e'), begin(t, work), t.pause(5).then(() => t.log.push('-e'))),
-        );
-      const loop = attempt()
-        .then(attempt)
-        .then((result) => result ?? t.log.push('skipped'));
-      expect(await t.finish(loop)).toBe(order);
-      expect(warn.mock.calls).toEqual(
-        Array.from({ length: warnings }, () => [
-          expect.stringContaining('Listeners.attempt found the lock "k" busy'),
-        ]),
-      );
-      warn.mockRestore();
-    },
-  );
 
   test('finish before a shutdown does, also with further keys', async () => {
     const t = await start();
@@ -228,6 +173,16 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
       .then(() => t.locks.onApplicationShutdown())
       .then(() => t.log.push('closed'));
     expect(await t.finish(holder, closed)).toBe('+e -e done closed');
+  });
+
+  test('end their chain at a shutdown', async () => {
+    const t = await start();
+    const poll = (): Promise<unknown> =>
+      t
+        .call('p', {}, () => t.pause(100).then(() => void begin(t, poll)))
+        .catch((error: Error) => t.log.push(error.name));
+    const closed = t.pause(50).then(() => t.locks.onApplicationShutdown());
+    expect(await t.finish(poll(), closed)).toBe('+p -p +p -p LockUnavailableError');
   });
 
   test('get a lease of their own if that of the holder is not renewed', async () => {
@@ -249,6 +204,29 @@ test('a shutdown admits an awaited listener of running work that needs another k
       pause(1).then(() => locks.onApplicationShutdown()),
     ),
   ).toBe('+e l -e');
+});
+
+test('a shutdown refuses the calls of a timer that a listener has started under a lock that has ended', async () => {
+  const { locks, events, log, pause, call, finish } = await start();
+  const late = () =>
+    locks.using('other', () => log.push('late')).catch((error: Error) => log.push(error.name));
+  await locks.using('setup', () => events.emit('run', () => void pause(50).then(late)));
+  const closed = pause(1).then(() => locks.onApplicationShutdown());
+  expect(
+    await finish(
+      call('e', {}, () => pause(100)),
+      closed,
+    ),
+  ).toBe('+e LockUnavailableError -e');
+});
+
+test('a nested call is reported if one turn of a sibling outlasts the TTL', async () => {
+  const { pause, call, finish } = await start();
+  const warn = jest.spyOn(Logger.prototype, 'warn');
+  const holder = call('e', {}, () => Promise.all([call('a', {}, () => pause(60_000)), call('b')]));
+  expect(await finish(holder)).toBe('+e +a -a +b -b -e');
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('has waited 30 s for the lock "k"')]]);
+  warn.mockRestore();
 });
 
 test('a listener that declines to share and to wait is refused while its emitter holds the key', async () => {
@@ -349,20 +327,12 @@ describe("holdUntil: 'request' in a listener", () => {
     ).toBe('+a -a +b -b end +o -o');
   });
 
-  test("lasts until the emitter's request ends in work that the listener has left running", async () => {
+  test('is refused in work that the listener has left running, unless that has a scope', async () => {
     const { locks, events, log, pause, call, finish } = await start();
-    const work = () => call('a', HOLD).then(() => call('b', HOLD));
-    const request = locks.scope(async () => {
-      events.emit('run', () => void pause(5).then(work));
-      await pause(100);
-      log.push('end');
-    });
-    expect(
-      await finish(
-        request,
-        pause(6).then(() => call('o')),
-      ),
-    ).toBe('+a -a +b -b end +o -o');
+    const refused = () => call('a', HOLD).catch((error: Error) => log.push(error.name));
+    const work = () => refused().then(() => locks.scope(() => call('b', HOLD)));
+    const request = locks.scope(() => (events.emit('run', () => void pause(5).then(work)), pause(100)));
+    expect(await finish(request)).toBe('LockConfigurationError +b -b');
   });
 
   test('runs with a warning if the end of the listener cannot be observed', async () => {

@@ -8,6 +8,7 @@ import { runCommit } from '../../../core/boundaries/pending-commit.js';
 import { beginTransaction, TransactionCall } from '../../../core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { registerTransactionObject } from '../../../runtime/transaction-option.js';
+import { nestLogSink } from '../../../nest/logging/log-sink.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
 import { exportedClass } from '../loaded-modules.js';
 import { dialectOf } from '../sql/dialects.js';
@@ -143,7 +144,8 @@ function follow(trx: KnexTransaction, transaction: SqlTransaction): KnexTransact
       return awaitRelease(() => runCommit(transaction.tracked, () => commit.call(trx, connection, ...rest)));
     };
     const result = commitUnlessLost(transaction.tracked, send, (refusal) => {
-      transaction.noteRefusal(refusal);
+      // The rejection below is handled, so an application that awaits nothing would not learn of it.
+      if (transaction.hidesFailedCommit) nestLogSink('LockModule').warn(refusal.message);
       return trx.rollback(connection, refusal);
     });
     // Knex's own commit never rejects, so its callers may await only `executionPromise`, which gets the error too.

@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { memory } from '../../../backends/memory/index.js';
-import { RequestScope } from '../../../core/boundaries/request-scope.js';
 import { Locks } from '../../../core/locks.js';
 import { snapshotUseOf } from './snapshot-use.js';
 import { runSqlTransaction } from './sql-transaction.js';
@@ -66,18 +65,6 @@ describe('a MySQL transaction', () => {
       );
     };
     expect(await run(work, async () => [])).toBe('SELECT SHOW SELECT UPDATE SELECT SELECT');
-  });
-
-  test.each([
-    ['request', 'SELECT SHOW LOCK_AFTER_SNAPSHOT'],
-    [undefined, 'SELECT SELECT'],
-  ] as const)('that reads after a call with holdUntil: %s sends: %s', async (holdUntil, expected) => {
-    const work: Work = async (query) => {
-      await query(READ);
-      await locks.using('k', holdUntil ? { holdUntil } : {}, () => undefined);
-      await query(READ);
-    };
-    expect(await new RequestScope().run(() => run(work, repeatable))).toBe(expected);
   });
 
   test('fails the read with the error of that question', async () => {

@@ -104,10 +104,6 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'lost lock, then a manual commit and a rollback': when(isManual, refusals(counts(1), 12)),
     'begin helper, then lost lock': when(isManual, refusals(passes, 1)),
     'once per key, with a lost lock': passes,
-    'once per key, with a lost lock and a commit that is not awaited': when(
-      hidesFailures,
-      refusals(passes, 1),
-    ),
 
     savepoint: when(hasSavepoints, commits),
     'savepoint that rolls back': when(hasSavepoints, ends(['committed', 'rolled-back'])),

@@ -88,18 +88,6 @@ export const LOSS_SHAPES = {
     stall();
     await assert.rejects(async () => tx.commit(), LOST);
   },
-  'once per key, with a lost lock and a commit that is not awaited': async ({ begin }) => {
-    const { locks, stall } = stallingService();
-    const key = randomUUID();
-    await locks.once(key, { within: '1h' }, async () => {
-      const tx = await begin();
-      await tx.increment();
-      stall();
-      void tx.commit().then(undefined, () => undefined);
-      await sleep(100);
-    });
-    assert.equal(await locks.inspectOnce(key), null);
-  },
   'once per key, with a lost lock': async ({ transaction }) => {
     const { locks, stall } = stallingService();
     const key = randomUUID();
