@@ -128,7 +128,6 @@ async function checkTwoInstances(folder: string): Promise<void> {
   await using leader = await start(folder, postgres.url);
   await until(async () => (await reportsOf(leader)) > 0, 'the first instance leads', TIMEOUT_MS);
   await using follower = await start(folder, postgres.url);
-  const instances = [leader, follower];
 
   await checkRace(folder, postgres.url, leader, follower);
   await until(async () => (await leader.log()).split('Bookings: 1').length > 2, 'two reports', TIMEOUT_MS);
@@ -136,7 +135,11 @@ async function checkTwoInstances(folder: string): Promise<void> {
 
   await terminateDuringBooking(postgres, leader, follower);
   await until(async () => (await reportsOf(follower)) > 0, 'the follower takes over', TIMEOUT_MS);
-  for (const instance of instances) assert.doesNotMatch(await instance.log(), /WARN|ERROR/);
+  assert.doesNotMatch(await leader.log(), /WARN|ERROR/);
+  // The follower has refused a hold of the seat that the leader was booking.
+  const refused = /^.*WARN.*refused with status 409: Could not lock "seat:8".*$/gm;
+  assert.match(await follower.log(), refused);
+  assert.doesNotMatch((await follower.log()).replaceAll(refused, ''), /WARN|ERROR/);
 
   assert.deepEqual(await follower.post('holds', {}), [
     400,
