@@ -49,9 +49,6 @@ export class Postponement {
   /** Whether the call has to wait. If so, its result is watched from now on. */
   begin(): boolean {
     const { result } = this.call;
-    const { reentrant, waitMs } = this.options;
-    // Such a listener asks to be refused while its emitter has the key, for example to stop a recursion.
-    if (reentrant === false && waitMs === 0) return false;
     this.isBlocked = this.blockers().length > 0;
     if (this.isBlocked && result) result.isWatched = true;
     return this.isBlocked || this.mayBecomeNested;
@@ -137,6 +134,8 @@ export class Postponement {
   /** The leases of the enclosing calls and the emitters that have to end before the call may start. */
   private blockers(): HeldLease[] {
     const { service, options, caller } = this;
+    // Such a listener asks to be refused while its emitter has the key, for example to stop a recursion.
+    if (options.reentrant === false && options.waitMs === 0) return [];
     const isAwaited = this.call.result?.isAwaited ?? true;
     const emitters = currentEmitters().slice(isAwaited ? awaitingEmitters().length : 0);
     return this.wanted.flatMap(({ key }) => {

@@ -175,6 +175,14 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
     expect(await t.finish(holder, closed)).toBe('+e -e done closed');
   });
 
+  test('are admitted at a shutdown if an awaited nested call starts them', async () => {
+    const t = await start();
+    const work = () => t.call('l').catch((error: Error) => t.log.push(error.name));
+    const inner = () => t.call('i', {}, () => t.pause(100).then(() => void begin(t, work)));
+    const closed = t.pause(50).then(() => t.locks.onApplicationShutdown());
+    expect(await t.finish(t.call('e', {}, inner), closed)).toBe('+e +i -i -e +l -l');
+  });
+
   test('end their chain at a shutdown', async () => {
     const t = await start();
     const poll = (): Promise<unknown> =>
@@ -312,20 +320,23 @@ describe("holdUntil: 'request' in a listener", () => {
     expect(await finish(pause(1).then(() => call('o')))).toBe('+l -l end +o -o');
   });
 
-  test('lasts until the request ends that awaits the listener', async () => {
-    const { locks, events, log, pause, call, finish } = await start();
-    const request = locks.scope(async () => {
-      await events.emitAsync('run', () => call('a', HOLD).then(() => call('b')));
-      await pause(100);
-      log.push('end');
-    });
-    expect(
-      await finish(
-        request,
-        pause(1).then(() => call('o')),
-      ),
-    ).toBe('+a -a +b -b end +o -o');
-  });
+  test.each<GuardOptions>([{}, { reentrant: false, wait: 0 }])(
+    'lasts until the request ends that awaits a listener with %j',
+    async (options) => {
+      const { locks, events, log, pause, call, finish } = await start();
+      const request = locks.scope(async () => {
+        await events.emitAsync('run', () => call('a', { ...HOLD, ...options }).then(() => call('b')));
+        await pause(100);
+        log.push('end');
+      });
+      expect(
+        await finish(
+          request,
+          pause(1).then(() => call('o')),
+        ),
+      ).toBe('+a -a +b -b end +o -o');
+    },
+  );
 
   test('is refused in work that the listener has left running, unless that has a scope', async () => {
     const { locks, events, log, pause, call, finish } = await start();
