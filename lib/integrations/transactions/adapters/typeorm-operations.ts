@@ -1,8 +1,10 @@
 /** Recognizes the transactions that one TypeORM method both begins and ends, such as that of `save()`. */
+import { privateSlot } from '../../../common/async/async-storage.js';
 import { onSettled } from '../../../common/async/on-settled.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
+import type { SqlTransaction } from '../sql/sql-transaction.js';
 import { runWrite } from '../sql/stale-read-guard.js';
 import type { Method } from '../transaction-library.js';
 
@@ -26,6 +28,11 @@ const OPERATIONS = {
   SoftDeleteQueryBuilder: ['execute'],
 } as const;
 
+/** By query runner. */
+export const transactions = new WeakMap<object, SqlTransaction>();
+/** Set inside `save()` and its like, to their runner. */
+const persisting = privateSlot<object>('persisting');
+
 export const CLASS_NAMES = Object.keys(OPERATIONS);
 
 /** Prototypes, by the name of their class. */
@@ -39,7 +46,12 @@ interface Runner {
 interface Receiver extends Runner {
   readonly queryRunner?: Runner;
   /** Set on a query builder. */
-  readonly expressionMap?: { readonly useTransaction: boolean; readonly queryType: string };
+  readonly expressionMap?: {
+    readonly useTransaction: boolean;
+    readonly queryType: string;
+    readonly lockMode?: string;
+  };
+  setLock?(mode: 'pessimistic_write'): unknown;
 }
 
 /** One call of such a method. Its subscribers may begin transactions too, but on other runners. */
@@ -76,10 +88,7 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
   return function (...args) {
     const runner = this.isTransactionActive === undefined ? this.queryRunner : this;
     const mayBegin = !runner?.isTransactionActive && this.expressionMap?.useTransaction !== false;
-    if (!mayBegin) {
-      const isWrite = this.expressionMap !== undefined && this.expressionMap.queryType !== 'select';
-      return isWrite ? runWrite(() => original.apply(this, args)) : original.apply(this, args);
-    }
+    if (!mayBegin) return runInOpen(this, runner, () => original.apply(this, args));
     const operation: Operation = { runner, isRunning: true };
     return onSettled(
       () => contextStorage.run({ ...copyOfContext(), operation }, () => original.apply(this, args)),
@@ -90,4 +99,17 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
       },
     );
   };
+}
+
+/**
+ * Runs a method that begins no transaction. `save()` compares an entity with its row, and skips the columns that seem
+ * unchanged, so under a late lock on MySQL it has to read the current row.
+ */
+function runInOpen(receiver: Receiver, runner: Runner | undefined, run: () => unknown): unknown {
+  const { expressionMap } = receiver;
+  if (expressionMap && expressionMap.queryType !== 'select') return runWrite(run);
+  if (!runner || !transactions.get(runner)?.staleReads?.wantsLockingRead) return run();
+  if (!expressionMap) return persisting.run(runner, run);
+  if (persisting.getStore() === runner && !expressionMap.lockMode) receiver.setLock?.('pessimistic_write');
+  return run();
 }

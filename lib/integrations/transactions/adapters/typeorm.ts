@@ -26,6 +26,7 @@ import {
   noteRunner,
   operationOn,
   trackOperations,
+  transactions,
   type TypeOrmClasses,
 } from './typeorm-operations.js';
 
@@ -57,7 +58,8 @@ interface QueryRunner extends Member {
   rollbackTransaction(): Promise<void>;
 }
 
-const transactions = new WeakMap<object, SqlTransaction>();
+/** By query runner, the level that `SET TRANSACTION` has given its next transaction on MySQL. */
+const nextLevels = new WeakMap<object, string>();
 /** The transactions that the application ends with calls of its own. */
 const manualTransactions = new WeakSet<SqlTransaction>();
 const runnerClasses = new WeakSet<object>();
@@ -153,6 +155,7 @@ function trackBegin(original: Method<QueryRunner>): Method<QueryRunner> {
     if (isSavepoint) return original.apply(this, args);
     const connection = this.dataSource ?? this.connection;
     const database = { connection, dialect: dialectOf(connection.options.type), isolation: args[0] };
+    if (database.dialect === 'mysql') database.isolation ??= nextLevels.get(this);
     const operation = operationOn(this);
     const tracked = operation ? beginLibraryTransaction({ connection }) : beginTransaction({ connection });
     const transaction = new SqlTransaction(tracked, database);
@@ -173,8 +176,18 @@ function trackStatement(original: Method<QueryRunner>): Method<QueryRunner> {
   return function (...args) {
     const send = (): unknown => original.apply(this, args);
     const transaction = transactions.get(this);
+    const level = transaction?.tracked.isOpen ? undefined : nextLevelOf(args[0]);
+    // Any other statement outside a transaction is one itself, and uses the level up.
+    if (level) nextLevels.set(this, level);
+    else nextLevels.delete(this);
     return transaction ? transaction.observe(args[0], send) : send();
   };
+}
+
+function nextLevelOf(sql: unknown): string | undefined {
+  return typeof sql === 'string'
+    ? /^\s*set transaction isolation level ([a-z ]+)/i.exec(sql)?.[1]
+    : undefined;
 }
 
 /** Some drivers, such as SQL Server's, end a transaction without a statement. */

@@ -90,6 +90,11 @@ export function expectationsOf(setup: SetupName, kind: Kind): Record<ShapeName, 
     'read before locks that are not refused': when(isMysql, late(counts(4), 2)),
     'read before a lease from acquire': when(isMysql, late(passes)),
     'read before a second call for the key': when(isMysql, late(passes)),
+    'entity saved and removed after a locking read': when(
+      isMysql && setup.startsWith('TypeORM'),
+      late(passes),
+    ),
+    'read committed, set before the transaction': when(isMysql && setup.startsWith('TypeORM'), late(passes)),
     'write of generated columns under the lock': when(
       isMysql && /^(?:TypeORM|MikroORM)/.test(setup),
       late(passes),

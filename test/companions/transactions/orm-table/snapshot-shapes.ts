@@ -1,10 +1,14 @@
 /** The columns of the table in which a MySQL transaction runs statements before its lock. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import type { EntityManager } from 'typeorm';
 import type { Tx, Work } from './client.js';
+import { admin } from './database.js';
 import type { Tools } from './shapes.js';
 
 const REFUSED = /"stock" was not sent, because its transaction took a REPEATABLE READ snapshot/;
+
+type Ticket = { id: string; n: number };
 
 const afterRead =
   (body: (tx: Required<Tx>, tools: Tools) => PromiseLike<unknown>) =>
@@ -77,6 +81,42 @@ export const SNAPSHOT_SHAPES = {
       await assert.rejects(locked(tx.increment), REFUSED);
     })(tools);
     await tools.transaction((tx) => tools.locked(tx.readCustomer).then(() => tools.locked(tx.readCustomer)));
+  },
+  'entity saved and removed after a locking read': async (tools) => {
+    const id = randomUUID();
+    const manager = (tx: Tx) => tx.object as EntityManager;
+    const lockRow = (tx: Tx) =>
+      manager(tx).findOneOrFail<Ticket>('ticket', { where: { id }, lock: { mode: 'pessimistic_write' } });
+    await admin(`INSERT INTO ticket (id, n) VALUES ('${id}', 1)`);
+    await afterRead(async (tx, { locked }) => {
+      await admin(`UPDATE ticket SET n = 2 WHERE id = '${id}'`);
+      await locked(async () => {
+        await assert.rejects(manager(tx).save('ticket', { id, n: 3 }), REFUSED);
+        // The snapshot has this value, so a comparison with it would skip the update.
+        await manager(tx).save('ticket', { ...(await lockRow(tx)), n: 1 });
+        assert.equal((await lockRow(tx)).n, 1);
+        await assert.rejects(tx.readCustomer, REFUSED);
+        await manager(tx).remove('ticket', await lockRow(tx));
+      });
+    })(tools);
+    assert.deepEqual(await admin(`SELECT n FROM ticket WHERE id = '${id}'`), []);
+  },
+  'read committed, set before the transaction': async (tools) => {
+    const { connection } = await new Promise<EntityManager>((resolve) => {
+      void tools.transaction(async (tx) => resolve(tx.object as EntityManager));
+    });
+    const runner = connection.createQueryRunner();
+    const readUnderLock = async (): Promise<unknown> => {
+      await runner.startTransaction();
+      await runner.query('SELECT id FROM customer');
+      return tools
+        .locked(() => runner.query('SELECT id FROM customer'))
+        .finally(() => runner.rollbackTransaction());
+    };
+    await runner.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+    await readUnderLock();
+    // The level applies to one transaction.
+    await assert.rejects(readUnderLock, REFUSED).finally(() => runner.release());
   },
   'write of generated columns under the lock': afterRead((tx, { locked, insertTicket }) =>
     locked(() => insertTicket(tx)),
