@@ -14,6 +14,7 @@ import type { LockTracer } from '../telemetry/tracer.js';
 import type { Acquirer } from './acquirer.js';
 import type { LeaseSharing } from '../boundaries/lease-sharing.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
+import { requestToJoin } from '../boundaries/emitter-locks.js';
 import { unscopedManualTransactions } from '../boundaries/manual-transaction.js';
 import { emitterStorage, hasEnclosingWork } from '../context/scope-storage.js';
 import type { InputWarnings } from '../input/input-warnings.js';
@@ -63,13 +64,23 @@ export class AcquirePipeline {
     let result: Promise<AcquireResult> | undefined;
     if (!hasContext && !this.tracer && this.isReady(options))
       result = this.acquirer.acquire(wanted, options, call);
-    else if (call.result || emitterStorage.getStore())
-      result = this.sharing.postpone(wanted, options, call, (started) =>
-        this.applyLimits(wanted, options, started),
-      );
+    else if (call.result || emitterStorage.getStore()) result = this.acquireNested(wanted, options, call);
     result ??= this.applyLimits(wanted, options, call);
     if (!call.lasting) this.onAcquire?.(keys, result);
     return result;
+  }
+
+  /** For a call inside a locked call or a listener. */
+  private acquireNested(
+    wanted: KeyList,
+    options: ResolvedLockOptions,
+    call: LockCall,
+  ): Promise<AcquireResult> {
+    const start = (started: LockCall): Promise<AcquireResult> => this.applyLimits(wanted, options, started);
+    const acquire = (): Promise<AcquireResult> =>
+      this.sharing.postpone(wanted, options, call, start) ?? start(call);
+    const request = requestToJoin(options.holdUntil === 'request');
+    return request ? request.enter(acquire) : acquire();
   }
 
   private isReady({ signal }: ResolvedLockOptions): boolean {

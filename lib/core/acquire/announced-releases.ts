@@ -1,9 +1,16 @@
+import { unlessAborted } from '../../common/async/abort.js';
 import type { KeyList } from '../../common/input/key.js';
+import type { Clock } from '../../common/time/clock.js';
+import { outcomeOf } from '../backend-calls/outcome.js';
 import type { LockCall } from '../input/lock-call.js';
+
+const BRIEF_MS = 200;
 
 export interface AnnouncedRelease {
   /** Settles when the key has been released. */
   readonly released: Promise<unknown>;
+  /** How long a single attempt waits for it, if not briefly. */
+  readonly limitMs?: number;
   /** Whether the release waits for the running code, which therefore must not wait for it. */
   awaitsCaller?(): boolean;
   /** Reports a call that was skipped because the release took too long. */
@@ -12,7 +19,7 @@ export interface AnnouncedRelease {
 
 /**
  * The keys whose holder has its result and is about to release them. A caller cannot await that release if it got the
- * result from an Observable, or if a commit keeps the lock, so its next single attempt would find the key busy.
+ * result from an Observable, or if a commit or a postponed call keeps the lock, so its next single attempt would find the key busy.
  */
 export class AnnouncedReleases {
   private readonly byKey = new Map<string, Set<AnnouncedRelease>>();
@@ -31,11 +38,37 @@ export class AnnouncedReleases {
     return [...(this.byKey.get(key) ?? [])].filter((release) => !release.awaitsCaller?.());
   }
 
-  /** Resolves when the announced releases of these keys have ended; undefined if there are none. Never rejects. */
-  whenReleased(wanted: KeyList): Promise<unknown> | undefined {
-    if (this.byKey.size === 0) return undefined;
-    const pending = wanted.flatMap(({ key }) => this.of(key)).map(({ released }) => released);
+  /**
+   * Resolves when the releases of these keys have ended, or one is overdue; undefined if there are none. Never rejects.
+   */
+  whenReleased(
+    wanted: KeyList,
+    clock: Clock,
+    signal: AbortSignal | undefined,
+    call: LockCall,
+  ): Promise<void> | undefined {
+    const isPending =
+      this.byKey.size > 0 && !call.wasPostponed && wanted.some(({ key }) => this.of(key).length > 0);
+    // `tryAcquire` promises not to wait.
+    const maxMs = call.record?.hasCallback === false ? BRIEF_MS : Infinity;
+    return isPending ? this.awaitAll(wanted, clock, signal, maxMs) : undefined;
+  }
+
+  private async awaitAll(
+    wanted: KeyList,
+    clock: Clock,
+    signal: AbortSignal | undefined,
+    maxMs: number,
+  ): Promise<void> {
+    const startMs = clock.now();
+    const limitOf = ({ limitMs = BRIEF_MS }: AnnouncedRelease): number => Math.min(limitMs, maxMs);
+    const pending = (): AnnouncedRelease[] => wanted.flatMap(({ key }) => this.of(key));
     // One release can lead to another: the lease of an Observable may pass its lock to a commit.
-    return pending.length > 0 ? Promise.allSettled(pending).then(() => this.whenReleased(wanted)) : undefined;
+    for (let releases = pending(); releases.length > 0; releases = pending())
+      for (const release of releases.sort((one, other) => limitOf(one) - limitOf(other))) {
+        const leftMs = startMs + limitOf(release) - clock.now();
+        const settled = (): Promise<unknown> => unlessAborted(signal, Promise.allSettled([release.released]));
+        if (leftMs <= 0 || signal?.aborted || !(await outcomeOf(clock, leftMs, settled)).ok) return;
+      }
   }
 }

@@ -20,6 +20,9 @@ export interface PassContext {
   readonly warnings: SharingWarnings;
 }
 
+/** How often a single attempt checks that it still waits only for its siblings. */
+const SIBLING_CHECK_MS = 100;
+
 /** The caller of each lease that has come from a pass. */
 const callers = new WeakMap<object, Caller>();
 
@@ -215,10 +218,13 @@ export class AcquirePass implements SharingPass {
       const isBehindSiblings = (isNested || hold.mode === 'permits') && now.every(isSibling);
       const isSameTurn = now.some((owner) => before.includes(owner));
       if (isSameTurn && !isBehindSiblings) return 0;
-      turnMs = isSameTurn ? turnMs + this.options.waitMs : 0;
       if (turnMs >= settings.ttlMs) warnings.longLocalWait(name, turnMs, caller.call);
+      // `tryAcquire` never waits.
+      const takesTurn = isNested && isBehindSiblings && caller.call.record?.hasCallback !== false;
+      const moreMs = this.options.waitMs || (takesTurn ? SIBLING_CHECK_MS : 0);
+      turnMs = (isSameTurn ? turnMs : 0) + moreMs;
       before = now;
-      return this.options.waitMs;
+      return moreMs;
     };
   }
 

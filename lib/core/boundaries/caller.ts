@@ -54,7 +54,7 @@ export class Caller {
     const requests = enclosingRequestScopes();
     for (const emitter of emitters) {
       scopes.push(...emitter.scopes);
-      requests.push(...emitter.requests);
+      requests.push(...emitter.requests.filter((one) => !requests.includes(one)));
     }
     this.scopes = scopes.filter((scope) => scope.service === service);
     this.transactions = active.filter((one) => !inherited.includes(one));

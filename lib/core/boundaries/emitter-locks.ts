@@ -1,10 +1,26 @@
 /** Finds the locks that the emitter of an event holds. */
-import type { Emitter } from '../context/emitter.js';
+import { currentEmitters, type Emitter } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { Boundary } from './boundary.js';
 import { contextOf, stillOpen } from './caller-context.js';
 import { manualTransactionsIn } from './manual-transaction.js';
+import { enclosingRequestScopes, findRunningScope, type RequestScope } from './request-scope.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
+
+/** The emitters whose request has taken on work of their listeners. */
+const joined = new WeakSet<Emitter>();
+
+/**
+ * The request in which a call counts as made, if it has no scope of its own because its listener has returned or was
+ * added with `on()`. Once such work has asked for `holdUntil: 'request'`, its later calls need that request's locks too.
+ */
+export function requestToJoin(holdsUntilRequest: boolean): RequestScope | undefined {
+  const emitters = currentEmitters();
+  const [own] = emitters;
+  if (!own || !(holdsUntilRequest || joined.has(own)) || findRunningScope()) return undefined;
+  joined.add(own);
+  return emitters.flatMap(({ requests }) => requests).find(({ pending }) => pending > 0);
+}
 
 /** A quick test that spares the listeners of most events any search. */
 export function mayHoldLocks({ scopes, requests, context }: Emitter): boolean {
@@ -30,9 +46,12 @@ export function boundariesOf(emitter: Emitter): Boundary[] {
   ];
 }
 
-/** The leases through which the emitter's running calls and its boundaries hold the key. */
+/** The leases through which the emitter's running calls and its boundaries hold the key, except for a request that the caller has joined. */
 export function leasesOf(emitter: Emitter, service: object, key: string): HeldLease[] {
-  const retaining = boundariesOf(emitter).filter((boundary) => boundary.holdsOf(service)?.has(key));
+  const own: readonly Boundary[] = enclosingRequestScopes();
+  const retaining = boundariesOf(emitter).filter(
+    (one) => one.holdsOf(service)?.has(key) && !own.includes(one),
+  );
   return [...emitter.scopes.filter(({ open }) => open), ...retaining.flatMap((one) => one.retainedLeases)]
     .filter((one) => one.service === service && one.lease.holdsByKey.has(key))
     .map(({ lease }) => lease);

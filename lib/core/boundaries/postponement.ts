@@ -3,7 +3,7 @@ import { setImmediate } from '../../common/async/native-scheduling.js';
 import type { KeyList } from '../../common/input/key.js';
 import type { AcquireResult } from '../acquire/acquire-failure.js';
 import { AwaitedResult } from '../context/awaited-result.js';
-import { currentScope } from '../context/context.js';
+import { currentScope, holdInScope } from '../context/context.js';
 import { awaitingEmitters, currentEmitters } from '../context/emitter.js';
 import { emitterStorage } from '../context/scope-storage.js';
 import type { LockCall } from '../input/lock-call.js';
@@ -35,6 +35,8 @@ export class Postponement {
   /** Whether a lease has to end before the call may start. Set by `begin`. */
   isBlocked = false;
   private readonly caller: Caller;
+  /** Set once the call is announced. Takes its lease when that has ended. */
+  private endAnnouncement: ((lease: HeldLease | undefined) => void) | undefined;
 
   constructor(
     private readonly context: PassContext,
@@ -59,6 +61,7 @@ export class Postponement {
     const kept = this.lockToKeep();
     kept?.addShare();
     const endRequest = this.options.holdUntil === 'request' ? extendRequest() : undefined;
+    let result: AcquireResult | undefined;
     try {
       // Its transaction has a pooled connection, which the emitter may need in order to finish.
       const hasTransaction = caller.transactions.length + caller.inferred.candidates.length > 0;
@@ -67,11 +70,34 @@ export class Postponement {
       // A single attempt would find the key busy until the server has confirmed the release.
       const needsServer = !kept || this.wanted.length > 1;
       if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
-      return await acquire(kept ? { ...this.call, kept } : this.call);
+      return (result = await acquire({ ...this.call, kept, wasPostponed: ended !== undefined }));
     } finally {
       if (kept) void new HeldLease(context.acquirer.held, [kept])[Symbol.asyncDispose]();
       endRequest?.();
+      const lease = result instanceof HeldLease ? result : undefined;
+      if (lease) lease.onEnd(() => this.endAnnouncement?.(lease));
+      else this.endAnnouncement?.(undefined);
     }
+  }
+
+  /**
+   * Without its delay, the call might have ended before its holder, so that the next single attempt found the key free.
+   * Such an attempt therefore waits for the call, for at most that delay. Call before the holder's own caller resumes.
+   */
+  private announce(delayMs: number): void {
+    const { context, service, call, options } = this;
+    if (options.mode !== 'exclusive' || call.record?.hasCallback === false) return;
+    if (this.endAnnouncement || this.blockers().length > 0) return;
+    const { promise, resolve } = Promise.withResolvers<HeldLease | undefined>();
+    this.endAnnouncement = resolve;
+    const released = promise.then((lease) => lease?.release());
+    const limitMs = Math.min(delayMs, context.settings.ttlMs);
+    for (const { key } of this.wanted)
+      context.acquirer.announceRelease(key, {
+        released,
+        limitMs,
+        awaitsCaller: () => holdInScope(service, key) !== undefined,
+      });
   }
 
   /**
@@ -111,6 +137,11 @@ export class Postponement {
     const results = [this.call.result, ...currentEmitters().map(({ result }) => result)];
     for (const result of results) result?.watchers.add(wake);
     if (signal) onceAborted(signal, wake);
+    const startMs = settings.clock.now();
+    const onEnd = (): void => {
+      this.announce(settings.clock.now() - startMs);
+      wake();
+    };
     let ended: HeldLease | undefined;
     let [blocker] = this.blockers();
     if (!blocker) {
@@ -120,9 +151,9 @@ export class Postponement {
     }
     for (; blocker && mayWait(); [blocker] = this.blockers()) {
       const watchers = watchersOf(blocker);
-      watchers?.add(wake);
+      watchers?.add(onEnd);
       await woken();
-      watchers?.delete(wake);
+      watchers?.delete(onEnd);
       if (!watchersOf(blocker)) ended = blocker;
     }
     timer.clear();

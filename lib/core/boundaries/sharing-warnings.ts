@@ -18,14 +18,6 @@ export class SharingWarnings {
     );
   }
 
-  unobservedListener(name: string, call: LockCall): void {
-    const site = siteOf(call);
-    this.usage.once(
-      `boundary ${site}`,
-      `A listener asks to hold the lock ${quote(name)} until its request ends, but the end of a listener that was added with on() cannot be observed, so the lock may be released before it commits (${site}). Use @OnEvent, or wrap the listener's work in locks.scope(async () => …).`,
-    );
-  }
-
   longLocalWait(name: string, waitedMs: number, call: LockCall): void {
     const site = siteOf(call);
     this.usage.once(

@@ -21,7 +21,8 @@ export class WaitList {
     signal: AbortSignal | undefined,
     extend?: () => number,
   ): Promise<boolean> {
-    if (waitMs <= 0 || signal?.aborted) return Promise.resolve(false);
+    const firstMs = waitMs > 0 ? waitMs : (extend?.() ?? 0);
+    if (firstMs <= 0 || signal?.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
       const settle = (isWoken: boolean): void => {
         this.waiters.delete(poll);
@@ -35,7 +36,7 @@ export class WaitList {
         if (moreMs > 0) timer = clock.setTimer(expire, moreMs);
         else giveUp();
       };
-      let timer = waitMs === Infinity ? undefined : clock.setTimer(expire, waitMs);
+      let timer = firstMs === Infinity ? undefined : clock.setTimer(expire, firstMs);
       if (signal) onceAborted(signal, giveUp);
       this.waiters.set(poll, () => settle(true));
     });

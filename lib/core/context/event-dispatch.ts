@@ -39,13 +39,18 @@ function describeEmitter(result: AwaitedResult | undefined): Emitter {
   return { scopes, requests: enclosingRequestScopes(), context: callerContext(), result };
 }
 
-/** Listeners can emit further events without end, so the list omits the outer emitters that can block nothing. */
+/** Listeners can emit further events without end, so the list omits the outer emitters that can neither block nor keep a lock. */
 function dispatchFrom<T>(emitter: Emitter, dispatch: () => T): T {
   const emitters = [emitter];
   let mayAwait = emitter.result !== undefined;
   for (const outer of currentEmitters()) {
     // An emitter is never omitted from between two that may await their listeners, which would link them.
-    if (mayAwait || holdsLocks(outer)) emitters.push(outer);
+    if (
+      mayAwait ||
+      holdsLocks(outer) ||
+      outer.requests.some(({ pending, isListener }) => pending > 0 && !isListener)
+    )
+      emitters.push(outer);
     mayAwait &&= outer.result !== undefined;
   }
   return detached(() => runAsListener(emitters, dispatch));

@@ -45,7 +45,6 @@ export class CallRecord {
 
   /** Makes the later calls of the calling function see this call's locks as `earlier`. Call it before any `await`. */
   continueInCaller(): void {
-    this.hasCallback = false;
     // An interval or a socket would pass the record on to all its later callbacks, which `enterStore` prevents. A
     // promise has no later callbacks, so plain `enterWith` is enough there.
     if (executionAsyncResource() instanceof Promise) lastAcquire.enterWith(this);

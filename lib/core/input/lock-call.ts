@@ -11,7 +11,9 @@ export interface LockCall {
   /** Set for a guarded call inside a lock or listener. Any other call counts as awaited. */
   readonly result?: AwaitedResult | undefined;
   /** A `HeldLock` of the calls around it, which it may share even after those calls have ended. */
-  readonly kept?: object;
+  readonly kept?: object | undefined;
+  /** Whether it has waited for the end of the holder that started it. It is then itself an announced release. */
+  readonly wasPostponed?: boolean;
   /** Whether the caller gets no error if a single attempt finds the key busy, so that it is not counted as a timeout. */
   readonly expectsBusy?: boolean;
   /** Whether the method has an `onBusy`, so that a single attempt makes no lock stuck. */

@@ -164,6 +164,45 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
     warn.mockRestore();
   });
 
+  test.each([
+    ['runs if they would have ended without their delay', 999, '+l -l +next -next'],
+    ['is refused if they would still be running', 1_001, '+l LockTimeoutError -l'],
+  ])("the caller's next single attempt %s", async (_how, ms, order) => {
+    const t = await start();
+    const work = () => t.call('l', { wait: 0 }, () => t.call('in', { wait: 0 }, () => t.pause(ms)));
+    const holder = t.call('e', {}, () => (begin(t, work), t.pause(1_000)));
+    const next = holder
+      .then(() => t.call('next', { wait: 0 }))
+      .catch((error: Error) => t.log.push(error.name));
+    expect((await t.finish(next)).replaceAll(/ [+-]in/g, '')).toBe(`+e -e ${order}`);
+  });
+
+  test('delay tryAcquire only briefly', async () => {
+    const t = await start();
+    const holder = t.call(
+      'e',
+      {},
+      () => (begin(t, () => t.call('l', {}, () => t.pause(201))), t.pause(1_000)),
+    );
+    const attempt = holder.then(async () => t.log.push((await t.locks.tryAcquire('k')) ? 'granted' : 'busy'));
+    expect(await t.finish(attempt)).toBe('+e -e +l busy -l');
+  });
+
+  test('admit one of two single attempts that have waited for them, and none that was aborted', async () => {
+    const t = await start();
+    const controller = new AbortController();
+    const attempt = (name: string, options: GuardOptions = {}) =>
+      t.call(name, { wait: 0, ...options }).catch((error: Error) => t.log.push(error.name));
+    const work = () => t.call('l', {}, () => t.pause(10).then(() => (controller.abort(), t.pause(10))));
+    const holder = t.call('e', {}, () => (begin(t, work), t.pause(1_000)));
+    const attempts = holder.then(() =>
+      Promise.all([attempt('a', { signal: controller.signal }), attempt('b'), attempt('c')]),
+    );
+    expect((await t.finish(attempts)).replace('LockTimeoutError +b', '+b LockTimeoutError')).toBe(
+      '+e -e +l AbortError -l +b LockTimeoutError -b',
+    );
+  });
+
   test('finish before a shutdown does, also with further keys', async () => {
     const t = await start();
     const work = () => t.locks.using(['a', 'k'], () => t.pause(10).then(() => t.log.push('done')));
@@ -235,6 +274,41 @@ test('a nested call is reported if one turn of a sibling outlasts the TTL', asyn
   expect(await finish(holder)).toBe('+e +a -a +b -b -e');
   expect(warn.mock.calls).toEqual([[expect.stringContaining('has waited 30 s for the lock "k"')]]);
   warn.mockRestore();
+});
+
+test.each<[string, (calls: Promise<unknown>[]) => unknown]>([
+  ['awaited', (calls) => Promise.all(calls)],
+  ['not awaited', () => undefined],
+])('nested calls with a single attempt that are %s take turns', async (_, end) => {
+  const { pause, call, finish } = await start();
+  const nested = () => ['a', 'b', 'c'].map((name) => call(name, { wait: 0 }, () => pause(3_000)));
+  expect((await finish(call('e', {}, () => end(nested())))).replaceAll(/ ?[+-]e ?/g, '')).toBe(
+    '+a -a +b -b +c -c',
+  );
+});
+
+test('a shutdown does not wait for the lease that a listener has got from acquire', async () => {
+  const { locks, events, log, pause, call, finish } = await start();
+  const holder = call('e', {}, () => events.emit('run', () => locks.acquire('k')));
+  const closed = holder
+    .then(() => pause(10))
+    .then(() => locks.onApplicationShutdown())
+    .then(() => log.push('closed'));
+  expect(
+    await finish(
+      closed,
+      pause(1_000).then(() => log.push('later')),
+    ),
+  ).toBe('+e -e closed later');
+});
+
+test('tryAcquire does not wait for a sibling', async () => {
+  const { locks, log, pause, call, finish } = await start();
+  const attempt = () =>
+    pause(1).then(async () =>
+      log.push((await locks.tryAcquire('k', { reentrant: 'serial' })) ? 'granted' : 'null'),
+    );
+  expect(await finish(call('e', {}, () => Promise.all([call('a'), attempt()])))).toBe('+e +a null -a -e');
 });
 
 test('a listener that declines to share and to wait is refused while its emitter holds the key', async () => {
@@ -338,20 +412,43 @@ describe("holdUntil: 'request' in a listener", () => {
     },
   );
 
-  test('is refused in work that the listener has left running, unless that has a scope', async () => {
-    const { locks, events, log, pause, call, finish } = await start();
-    const refused = () => call('a', HOLD).catch((error: Error) => log.push(error.name));
-    const work = () => refused().then(() => locks.scope(() => call('b', HOLD)));
-    const request = locks.scope(() => (events.emit('run', () => void pause(5).then(work)), pause(100)));
-    expect(await finish(request)).toBe('LockConfigurationError +b -b');
+  describe.each<[string, (started: Started, work: () => Promise<unknown>) => unknown]>([
+    ['work that it leaves running', (t, work) => t.events.emit('run', () => void t.pause(5).then(work))],
+    ['such work after emitAsync', (t, work) => t.events.emitAsync('run', () => void t.pause(5).then(work))],
+    [
+      'such work behind another listener',
+      (t, work) => t.events.emit('run', () => t.events.emit('run', () => void t.pause(5).then(work))),
+    ],
+    [
+      'a listener added with on()',
+      (t, work) => (t.events.once('raw', () => void work()), t.events.emit('raw')),
+    ],
+  ])('for %s', (_, begin) => {
+    test("lasts until the emitter's request ends, which can still use the key", async () => {
+      const t = await start();
+      const request = t.locks.scope(async () => {
+        await begin(t, () => t.call('a', HOLD).then(() => t.call('b')));
+        await t.pause(100);
+        await t.call('r');
+        await t.pause(100);
+        t.log.push('end');
+      });
+      const other = t.pause(6).then(() => t.call('o'));
+      expect(await t.finish(request, other)).toBe('+a -a +b -b +r -r end +o -o');
+    });
+
+    test("waits for the emitter's running call", async () => {
+      const t = await start();
+      const emit = async () => (await begin(t, () => t.call('l', { ...HOLD, wait: 1 })), t.pause(100));
+      const request = t.locks.scope(() => t.call('e', HOLD, emit).then(() => t.pause(100)));
+      expect(await t.finish(request)).toBe('+e -e +l -l');
+    });
   });
 
-  test('runs with a warning if the end of the listener cannot be observed', async () => {
-    const { locks, events, call, finish } = await start();
-    const warn = jest.spyOn(Logger.prototype, 'warn');
-    events.on('raw', () => void call('l', HOLD));
-    expect(await finish(locks.scope(() => events.emit('raw')))).toBe('+l -l');
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('added with on()')]]);
-    warn.mockRestore();
+  test("is refused in work that outlasts both the listener and the emitter's request", async () => {
+    const { locks, events, log, pause, call, finish } = await start();
+    const work = () => call('a', HOLD).catch((error: Error) => log.push(error.name));
+    const request = locks.scope(() => events.emit('run', () => void pause(5).then(work)));
+    expect(await finish(request)).toBe('LockConfigurationError');
   });
 });
