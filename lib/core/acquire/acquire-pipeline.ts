@@ -3,7 +3,7 @@ import type { LockBackend, LockMode } from '../../spi/lock-backend.js';
 import { LockConfigurationError, LockError } from '../../common/errors/errors.js';
 import { KeyResolver, type Keys, type KeyList } from '../../common/input/key.js';
 import { unlessAborted, withAnySignal } from '../../common/async/abort.js';
-import { limitedLeases } from '../context/context.js';
+import { currentScope, limitedLeases } from '../context/context.js';
 import { enclosingTimeLimit } from '../holders/time-limit.js';
 import { HeldLease, internalSignalOf } from '../lease/lease.js';
 import { remainingWaitMs, type ResolvedLockOptions } from '../input/options.js';
@@ -14,7 +14,7 @@ import type { LockTracer } from '../telemetry/tracer.js';
 import type { Acquirer } from './acquirer.js';
 import type { LeaseSharing } from '../boundaries/lease-sharing.js';
 import { findRequestScope } from '../boundaries/request-scope.js';
-import { requestToJoin } from '../boundaries/emitter-locks.js';
+import { fallbackScope } from '../boundaries/request-fallback.js';
 import { unscopedManualTransactions } from '../boundaries/manual-transaction.js';
 import { emitterStorage, hasEnclosingWork } from '../context/scope-storage.js';
 import type { InputWarnings } from '../input/input-warnings.js';
@@ -64,7 +64,8 @@ export class AcquirePipeline {
     let result: Promise<AcquireResult> | undefined;
     if (!hasContext && !this.tracer && this.isReady(options))
       result = this.acquirer.acquire(wanted, options, call);
-    else if (call.result || emitterStorage.getStore()) result = this.acquireNested(wanted, options, call);
+    else if (call.result || emitterStorage.getStore() || currentScope())
+      result = this.acquireNested(wanted, options, call);
     result ??= this.applyLimits(wanted, options, call);
     if (!call.lasting) this.onAcquire?.(keys, result);
     return result;
@@ -79,7 +80,7 @@ export class AcquirePipeline {
     const start = (started: LockCall): Promise<AcquireResult> => this.applyLimits(wanted, options, started);
     const acquire = (): Promise<AcquireResult> =>
       this.sharing.postpone(wanted, options, call, start) ?? start(call);
-    const request = requestToJoin(options.holdUntil === 'request');
+    const request = fallbackScope(options.holdUntil === 'request');
     return request ? request.enter(acquire) : acquire();
   }
 

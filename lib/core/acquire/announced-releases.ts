@@ -3,13 +3,16 @@ import type { KeyList } from '../../common/input/key.js';
 import type { Clock } from '../../common/time/clock.js';
 import { outcomeOf } from '../backend-calls/outcome.js';
 import type { LockCall } from '../input/lock-call.js';
+import type { ResolvedSettings } from '../input/settings.js';
+
+type Settings = Pick<ResolvedSettings, 'clock' | 'ttlMs'>;
 
 const BRIEF_MS = 200;
 
 export interface AnnouncedRelease {
   /** Settles when the key has been released. */
   readonly released: Promise<unknown>;
-  /** How long a single attempt waits for it, if not briefly. */
+  /** How long a single attempt waits for it after the earlier ones, if not briefly. */
   readonly limitMs?: number;
   /** Whether the release waits for the running code, which therefore must not wait for it. */
   awaitsCaller?(): boolean;
@@ -43,32 +46,31 @@ export class AnnouncedReleases {
    */
   whenReleased(
     wanted: KeyList,
-    clock: Clock,
+    settings: Settings,
     signal: AbortSignal | undefined,
     call: LockCall,
   ): Promise<void> | undefined {
-    const isPending =
-      this.byKey.size > 0 && !call.wasPostponed && wanted.some(({ key }) => this.of(key).length > 0);
-    // `tryAcquire` promises not to wait.
-    const maxMs = call.record?.hasCallback === false ? BRIEF_MS : Infinity;
-    return isPending ? this.awaitAll(wanted, clock, signal, maxMs) : undefined;
-  }
-
-  private async awaitAll(
-    wanted: KeyList,
-    clock: Clock,
-    signal: AbortSignal | undefined,
-    maxMs: number,
-  ): Promise<void> {
-    const startMs = clock.now();
-    const limitOf = ({ limitMs = BRIEF_MS }: AnnouncedRelease): number => Math.min(limitMs, maxMs);
+    if (this.byKey.size === 0 || call.wasPostponed) return undefined;
     const pending = (): AnnouncedRelease[] => wanted.flatMap(({ key }) => this.of(key));
-    // One release can lead to another: the lease of an Observable may pass its lock to a commit.
-    for (let releases = pending(); releases.length > 0; releases = pending())
-      for (const release of releases.sort((one, other) => limitOf(one) - limitOf(other))) {
-        const leftMs = startMs + limitOf(release) - clock.now();
-        const settled = (): Promise<unknown> => unlessAborted(signal, Promise.allSettled([release.released]));
-        if (leftMs <= 0 || signal?.aborted || !(await outcomeOf(clock, leftMs, settled)).ok) return;
-      }
+    // `tryAcquire` promises not to wait.
+    const maxMs = call.record?.hasCallback === false ? BRIEF_MS : settings.ttlMs;
+    return pending().length > 0 ? awaitAll(pending, settings.clock, signal, maxMs) : undefined;
   }
+}
+
+async function awaitAll(
+  pending: () => AnnouncedRelease[],
+  clock: Clock,
+  signal: AbortSignal | undefined,
+  maxMs: number,
+): Promise<void> {
+  const startMs = clock.now();
+  // One release can lead to another: the lease of an Observable may pass its lock to a commit.
+  for (let releases = pending(); releases.length > 0; releases = pending())
+    for (const { released, limitMs } of releases) {
+      const waitedMs = clock.now() - startMs;
+      const leftMs = limitMs === undefined ? BRIEF_MS - waitedMs : Math.min(limitMs, maxMs - waitedMs);
+      const settled = (): Promise<unknown> => unlessAborted(signal, Promise.allSettled([released]));
+      if (leftMs <= 0 || signal?.aborted || !(await outcomeOf(clock, leftMs, settled)).ok) return;
+    }
 }

@@ -213,14 +213,14 @@ export class AcquirePass implements SharingPass {
     let turnMs = 0;
     return () => {
       const now = blockers();
-      const isNested =
-        caller.callsHolding(key).length + caller.emitters.length > 0 || caller.call.kept === hold;
+      const hasParent = caller.callsHolding(key).length > 0 || caller.call.kept === hold;
+      const isNested = hasParent || caller.emitters.length > 0;
       const isBehindSiblings = (isNested || hold.mode === 'permits') && now.every(isSibling);
       const isSameTurn = now.some((owner) => before.includes(owner));
       if (isSameTurn && !isBehindSiblings) return 0;
       if (turnMs >= settings.ttlMs) warnings.longLocalWait(name, turnMs, caller.call);
       // `tryAcquire` never waits.
-      const takesTurn = isNested && isBehindSiblings && caller.call.record?.hasCallback !== false;
+      const takesTurn = hasParent && isBehindSiblings && caller.call.record?.hasCallback !== false;
       const moreMs = this.options.waitMs || (takesTurn ? SIBLING_CHECK_MS : 0);
       turnMs = (isSameTurn ? turnMs : 0) + moreMs;
       before = now;

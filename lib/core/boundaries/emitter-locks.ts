@@ -1,26 +1,11 @@
 /** Finds the locks that the emitter of an event holds. */
-import { currentEmitters, type Emitter } from '../context/emitter.js';
+import type { Emitter } from '../context/emitter.js';
 import type { HeldLease } from '../lease/lease.js';
 import type { Boundary } from './boundary.js';
 import { contextOf, stillOpen } from './caller-context.js';
 import { manualTransactionsIn } from './manual-transaction.js';
-import { enclosingRequestScopes, findRunningScope, type RequestScope } from './request-scope.js';
+import { enclosingRequestScopes } from './request-scope.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
-
-/** The emitters whose request has taken on work of their listeners. */
-const joined = new WeakSet<Emitter>();
-
-/**
- * The request in which a call counts as made, if it has no scope of its own because its listener has returned or was
- * added with `on()`. Once such work has asked for `holdUntil: 'request'`, its later calls need that request's locks too.
- */
-export function requestToJoin(holdsUntilRequest: boolean): RequestScope | undefined {
-  const emitters = currentEmitters();
-  const [own] = emitters;
-  if (!own || !(holdsUntilRequest || joined.has(own)) || findRunningScope()) return undefined;
-  joined.add(own);
-  return emitters.flatMap(({ requests }) => requests).find(({ pending }) => pending > 0);
-}
 
 /** A quick test that spares the listeners of most events any search. */
 export function mayHoldLocks({ scopes, requests, context }: Emitter): boolean {

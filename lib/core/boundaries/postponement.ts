@@ -13,6 +13,7 @@ import { HeldLease } from '../lease/lease.js';
 import type { PassContext } from './acquire-pass.js';
 import { Caller } from './caller.js';
 import { leasesOf } from './emitter-locks.js';
+import { offerScope } from './request-fallback.js';
 import { enclosingRequestScopes, findRequestScope } from './request-scope.js';
 
 /** The watchers of each lease's end; null once it has ended. */
@@ -70,7 +71,9 @@ export class Postponement {
       // A single attempt would find the key busy until the server has confirmed the release.
       const needsServer = !kept || this.wanted.length > 1;
       if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
-      return (result = await acquire({ ...this.call, kept, wasPostponed: ended !== undefined }));
+      result = await acquire({ ...this.call, kept, wasPostponed: ended !== undefined });
+      if (ended && result instanceof HeldLease) offerScope(result);
+      return result;
     } finally {
       if (kept) void new HeldLease(context.acquirer.held, [kept])[Symbol.asyncDispose]();
       endRequest?.();
@@ -91,12 +94,13 @@ export class Postponement {
     const { promise, resolve } = Promise.withResolvers<HeldLease | undefined>();
     this.endAnnouncement = resolve;
     const released = promise.then((lease) => lease?.release());
-    const limitMs = Math.min(delayMs, context.settings.ttlMs);
     for (const { key } of this.wanted)
       context.acquirer.announceRelease(key, {
         released,
-        limitMs,
-        awaitsCaller: () => holdInScope(service, key) !== undefined,
+        limitMs: delayMs,
+        awaitsCaller: () =>
+          holdInScope(service, key) !== undefined ||
+          currentEmitters().some((one) => leasesOf(one, service, key).length > 0),
       });
   }
 

@@ -177,6 +177,67 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
     expect((await t.finish(next)).replaceAll(/ [+-]in/g, '')).toBe(`+e -e ${order}`);
   });
 
+  test.each([
+    ['runs if each would have ended', 100, '+next -next'],
+    ['is refused if the last would still be running', 201, 'LockTimeoutError'],
+  ])('after several of them, the next single attempt %s', async (_how, lastMs, end) => {
+    const t = await start();
+    const holder = t.call('e', {}, async () => {
+      for (const ms of [100, 100, 100, lastMs]) {
+        begin(t, () => t.locks.using('k', () => t.pause(ms)));
+        await t.pause(200);
+      }
+    });
+    const next = holder
+      .then(() => t.call('next', { wait: 0 }))
+      .catch((error: Error) => t.log.push(error.name));
+    expect(await t.finish(next)).toBe(`+e -e ${end}`);
+  });
+
+  test('refuse a listener of theirs that declines to share and to wait', async () => {
+    const t = await start();
+    const listener = () =>
+      t.call('x', { reentrant: false, wait: 0 }).catch((error: Error) => t.log.push(error.name));
+    const work = () => t.call('l', {}, () => (t.events.emit('run', listener), t.pause(10)));
+    expect(await t.finish(t.call('e', {}, () => (begin(t, work), t.pause(1_000))))).toBe(
+      '+e -e +l LockTimeoutError -l',
+    );
+  });
+
+  test("keep a lock with holdUntil: 'request' until they end, if the request has ended", async () => {
+    const t = await start();
+    const book = (name: string, options: GuardOptions) =>
+      t.locks.using('book', options, () => t.log.push(name));
+    const work = () =>
+      t.call('l', {}, async () => {
+        await t.pause(10);
+        await book('first', HOLD);
+        await book('second', {});
+        await t.pause(100);
+      });
+    const request = t.locks.scope(() => t.call('e', {}, () => (begin(t, work), t.pause(10))));
+    expect(
+      await t.finish(
+        request,
+        t.pause(50).then(() => book('other', {})),
+      ),
+    ).toBe('+e -e +l first second -l other');
+  });
+
+  test('finish a chain of different calls at a shutdown', async () => {
+    const t = await start();
+    const receipt = () =>
+      t.locks.using('k', () => t.log.push('receipt')).catch((error: Error) => t.log.push(error.name));
+    const charge = () => t.listeners.locked(() => (begin(t, receipt), t.pause(10)));
+    const holder = t.call('e', {}, () => (begin(t, charge), t.pause(100)));
+    expect(
+      await t.finish(
+        holder,
+        t.pause(1).then(() => t.locks.onApplicationShutdown()),
+      ),
+    ).toBe('+e -e receipt');
+  });
+
   test('delay tryAcquire only briefly', async () => {
     const t = await start();
     const holder = t.call(
@@ -427,7 +488,7 @@ describe("holdUntil: 'request' in a listener", () => {
     test("lasts until the emitter's request ends, which can still use the key", async () => {
       const t = await start();
       const request = t.locks.scope(async () => {
-        await begin(t, () => t.call('a', HOLD).then(() => t.call('b')));
+        await begin(t, () => t.call('a', HOLD).then(() => t.call('b', HOLD)));
         await t.pause(100);
         await t.call('r');
         await t.pause(100);
@@ -443,6 +504,26 @@ describe("holdUntil: 'request' in a listener", () => {
       const request = t.locks.scope(() => t.call('e', HOLD, emit).then(() => t.pause(100)));
       expect(await t.finish(request)).toBe('+e -e +l -l');
     });
+  });
+
+  test("does not let another listener of the event into the request's lock", async () => {
+    const { locks, events, log, pause, call, finish } = await start();
+    events.on('raw', () => void locks.using('other', HOLD, () => undefined));
+    events.on('raw', () => void call('l'));
+    const request = locks.scope(async () => {
+      await call('r', HOLD);
+      events.emit('raw');
+      await pause(100);
+      log.push('end');
+    });
+    expect(await finish(request)).toBe('+r -r end +l -l');
+  });
+
+  test('leaves a single attempt single if no locked call surrounds the emitter', async () => {
+    const { locks, events, log, pause, call, finish } = await start();
+    const listener = () => call('l', { ...HOLD, wait: 0 }).catch((error: Error) => log.push(error.name));
+    const emit = async (ms: number) => pause(ms).then(() => events.emitAsync('run', listener));
+    expect(await finish(locks.scope(() => Promise.all([emit(1), emit(5)])))).toBe('+l LockTimeoutError -l');
   });
 
   test("is refused in work that outlasts both the listener and the emitter's request", async () => {

@@ -1,6 +1,8 @@
 /** Recognizes the transactions that one TypeORM method both begins and ends, such as that of `save()`. */
+import { isPromise } from 'node:util/types';
 import { privateSlot } from '../../../common/async/async-storage.js';
 import { onSettled } from '../../../common/async/on-settled.js';
+import { fieldOf, isObject } from '../../../common/reflection.js';
 import { callerContext, contextStorage, copyOfContext } from '../../../core/boundaries/caller-context.js';
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { PATCHES } from '../../../nest/patching/patches.js';
@@ -30,8 +32,10 @@ const OPERATIONS = {
 
 /** By query runner. */
 export const transactions = new WeakMap<object, SqlTransaction>();
-/** Set inside `save()` and its like, to their runner. */
-const persisting = privateSlot<object>('persisting');
+/** The transaction in which a locking read has returned an entity. */
+const lockedIn = new WeakMap<object, SqlTransaction>();
+/** Set inside a `save()` or `remove()` of such entities. */
+const savingLocked = privateSlot<SqlTransaction>('saving-locked');
 
 export const CLASS_NAMES = Object.keys(OPERATIONS);
 
@@ -88,7 +92,8 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
   return function (...args) {
     const runner = this.isTransactionActive === undefined ? this.queryRunner : this;
     const mayBegin = !runner?.isTransactionActive && this.expressionMap?.useTransaction !== false;
-    if (!mayBegin) return runInOpen(this, runner, () => original.apply(this, args));
+    if (!mayBegin)
+      return runInOpen(this, runner && transactions.get(runner), args, () => original.apply(this, args));
     const operation: Operation = { runner, isRunning: true };
     return onSettled(
       () => contextStorage.run({ ...copyOfContext(), operation }, () => original.apply(this, args)),
@@ -102,14 +107,30 @@ function trackOperation(original: Method<Receiver>): Method<Receiver> {
 }
 
 /**
- * Runs a method that begins no transaction. `save()` compares an entity with its row, and skips the columns that seem
- * unchanged, so under a late lock on MySQL it has to read the current row.
+ * Runs a method that begins no transaction. `save()` selects the row of an entity, and writes the columns that differ. On
+ * MySQL, that statement must see what the entity's own read saw: the current row after a locking read, else the snapshot.
  */
-function runInOpen(receiver: Receiver, runner: Runner | undefined, run: () => unknown): unknown {
+function runInOpen(
+  receiver: Receiver,
+  transaction: SqlTransaction | undefined,
+  args: readonly unknown[],
+  run: () => unknown,
+): unknown {
   const { expressionMap } = receiver;
-  if (expressionMap && expressionMap.queryType !== 'select') return runWrite(run);
-  if (!runner || !transactions.get(runner)?.staleReads?.wantsLockingRead) return run();
-  if (!expressionMap) return persisting.run(runner, run);
-  if (persisting.getStore() === runner && !expressionMap.lockMode) receiver.setLock?.('pessimistic_write');
-  return run();
+  if (!transaction?.staleReads) return run();
+  if (expressionMap?.queryType !== 'select') {
+    const isLocked = (entity: unknown): boolean => isObject(entity) && lockedIn.get(entity) === transaction;
+    const hasLockedEntities = args.some((arg) => [arg].flat().every(isLocked));
+    const isLate = transaction.tracked.locksAfterSnapshot?.keyAroundCaller !== undefined;
+    return runWrite(hasLockedEntities && isLate ? () => savingLocked.run(transaction, run) : run);
+  }
+  if (savingLocked.getStore() === transaction && !expressionMap.lockMode)
+    receiver.setLock?.('pessimistic_write');
+  const result = run();
+  if (!expressionMap.lockMode?.startsWith('pessimistic') || !isPromise(result)) return result;
+  return result.then((rows) => {
+    for (const entity of [fieldOf(rows, 'entities')].flat())
+      if (isObject(entity)) lockedIn.set(entity, transaction);
+    return rows;
+  });
 }

@@ -58,6 +58,8 @@ interface QueryRunner extends Member {
   rollbackTransaction(): Promise<void>;
 }
 
+const SET_STATEMENT = /^\s*set (?:transaction isolation level ([a-z ]+))?/i;
+
 /** By query runner, the level that `SET TRANSACTION` has given its next transaction on MySQL. */
 const nextLevels = new WeakMap<object, string>();
 /** The transactions that the application ends with calls of its own. */
@@ -176,18 +178,16 @@ function trackStatement(original: Method<QueryRunner>): Method<QueryRunner> {
   return function (...args) {
     const send = (): unknown => original.apply(this, args);
     const transaction = transactions.get(this);
-    const level = transaction?.tracked.isOpen ? undefined : nextLevelOf(args[0]);
-    // Any other statement outside a transaction is one itself, and uses the level up.
-    if (level) nextLevels.set(this, level);
-    else nextLevels.delete(this);
+    noteNextLevel(this, args[0], transaction?.tracked.isOpen === true);
     return transaction ? transaction.observe(args[0], send) : send();
   };
 }
 
-function nextLevelOf(sql: unknown): string | undefined {
-  return typeof sql === 'string'
-    ? /^\s*set transaction isolation level ([a-z ]+)/i.exec(sql)?.[1]
-    : undefined;
+/** A statement other than `SET` is part of a transaction, and so uses the level up. */
+function noteNextLevel(runner: QueryRunner, sql: unknown, isInTransaction: boolean): void {
+  const set = typeof sql === 'string' && !isInTransaction ? SET_STATEMENT.exec(sql) : null;
+  if (!set) nextLevels.delete(runner);
+  else if (set[1]) nextLevels.set(runner, set[1]);
 }
 
 /** Some drivers, such as SQL Server's, end a transaction without a statement. */

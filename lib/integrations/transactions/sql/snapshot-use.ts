@@ -20,10 +20,6 @@ export function snapshotUseOf(sql: unknown): SnapshotUse {
   return uses.includes('read') ? 'read' : uses.includes('incidental') ? 'incidental' : 'none';
 }
 
-export function isLockingRead(sql: unknown): boolean {
-  return typeof sql === 'string' && LOCKING_CLAUSE.test(`${sql.toLowerCase()} `.replaceAll(/[\s;]+/g, ' '));
-}
-
 function useOfStatement(tokens: readonly string[]): SnapshotUse {
   // A quoted token may contain any words.
   const text = ` ${tokens.map((token) => (/^['"`]/.test(token) ? '?' : token)).join(' ')} `;

@@ -8,7 +8,7 @@ import { LocksAfterSnapshot } from '../../../core/boundaries/locks-after-snapsho
 import type { Transaction } from '../../../core/boundaries/transaction.js';
 import { currentScope, type Scope } from '../../../core/context/context.js';
 import { levelOf } from './dialects.js';
-import { isLockingRead, snapshotUseOf, type SnapshotUse } from './snapshot-use.js';
+import { snapshotUseOf, type SnapshotUse } from './snapshot-use.js';
 
 /** Runs a statement on the transaction's connection, and resolves with its rows. */
 export type RowQuery = (sql: string) => PromiseLike<readonly unknown[]>;
@@ -28,8 +28,6 @@ export function runWrite<R>(write: () => R): R {
 export class StaleReadGuard {
   /** Set by the adapter. Without it, a transaction that names no isolation level has the factory default. */
   query: RowQuery | undefined;
-  /** Whether the application has made a locking read under a lock that is newer than the snapshot. */
-  private hasReadCurrentRows = false;
   private isRepeatableByDefault: boolean | undefined;
   /** The query for the session's isolation level, while it is in flight. */
   private lookup: Promise<void> | undefined;
@@ -54,7 +52,6 @@ export class StaleReadGuard {
       return undefined;
     }
     const key = isReadingBack() ? undefined : locks.keyAroundCaller;
-    if (key !== undefined) this.hasReadCurrentRows ||= isLockingRead(sql);
     // Other statements also wait for the lookup, so that none overtakes the read that has caused it.
     if (key === undefined || (knownUse ?? snapshotUseOf(sql)) !== 'read')
       return this.lookup?.then(ignore, ignore);
@@ -67,14 +64,6 @@ export class StaleReadGuard {
   /** A write under a later lock may depend on a read before or after the locked call, which cannot be refused. */
   get mayHaveSnapshot(): boolean {
     return this.tracked.locksAfterSnapshot !== undefined && this.readsSnapshot !== false;
-  }
-
-  /**
-   * Whether a library's own read before a write should lock its rows, instead of being refused. Without an earlier
-   * locking read, the application has probably taken the written values from the snapshot.
-   */
-  get wantsLockingRead(): boolean {
-    return this.hasReadCurrentRows && this.tracked.locksAfterSnapshot?.keyAroundCaller !== undefined;
   }
 
   noteSnapshot(): void {

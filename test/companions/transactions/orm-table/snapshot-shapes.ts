@@ -87,19 +87,25 @@ export const SNAPSHOT_SHAPES = {
     const manager = (tx: Tx) => tx.object as EntityManager;
     const lockRow = (tx: Tx) =>
       manager(tx).findOneOrFail<Ticket>('ticket', { where: { id }, lock: { mode: 'pessimistic_write' } });
-    await admin(`INSERT INTO ticket (id, n) VALUES ('${id}', 1)`);
+    const [earlier, added] = [randomUUID(), randomUUID()];
+    const valueOf = async (one: string) =>
+      (await admin(`SELECT n FROM ticket WHERE id = '${one}'`))[0]?.['n'];
+    await admin(`INSERT INTO ticket (id, n) VALUES ('${id}', 1), ('${earlier}', 1)`);
     await afterRead(async (tx, { locked }) => {
-      await admin(`UPDATE ticket SET n = 2 WHERE id = '${id}'`);
+      const stale = await manager(tx).findOneByOrFail<Ticket>('ticket', { id: earlier });
+      await admin(`UPDATE ticket SET n = 2 WHERE id IN ('${id}', '${earlier}')`);
       await locked(async () => {
-        await assert.rejects(manager(tx).save('ticket', { id, n: 3 }), REFUSED);
         // The snapshot has this value, so a comparison with it would skip the update.
-        await manager(tx).save('ticket', { ...(await lockRow(tx)), n: 1 });
+        await manager(tx).save('ticket', Object.assign(await lockRow(tx), { n: 1 }));
         assert.equal((await lockRow(tx)).n, 1);
+        // A comparison with the current row would write back a column that the application has not changed.
+        await manager(tx).save('ticket', stale);
+        await manager(tx).save('ticket', { id: added, n: 3 });
         await assert.rejects(tx.readCustomer, REFUSED);
         await manager(tx).remove('ticket', await lockRow(tx));
       });
     })(tools);
-    assert.deepEqual(await admin(`SELECT n FROM ticket WHERE id = '${id}'`), []);
+    assert.deepEqual(await Promise.all([id, earlier, added].map(valueOf)), [undefined, 2, 3]);
   },
   'read committed, set before the transaction': async (tools) => {
     const { connection } = await new Promise<EntityManager>((resolve) => {
@@ -114,6 +120,7 @@ export const SNAPSHOT_SHAPES = {
         .finally(() => runner.rollbackTransaction());
     };
     await runner.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+    await runner.query('SET @tenant = 1');
     await readUnderLock();
     // The level applies to one transaction.
     await assert.rejects(readUnderLock, REFUSED).finally(() => runner.release());
