@@ -6,7 +6,7 @@ import {
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
-import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider } from '@opentelemetry/sdk-trace';
 import { LockService, memory } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { median } from '../meters/stats.js';
@@ -43,7 +43,7 @@ export const telemetry: Scenario = {
 function instrument(locks: LockService): () => Promise<void> {
   const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
   const meterProvider = new MeterProvider({ readers: [new PeriodicExportingMetricReader({ exporter })] });
-  const tracerProvider = new BasicTracerProvider();
+  const tracerProvider = new TracerProvider();
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   const stop = instrumentLocks(locks, { meterProvider, tracerProvider });
   return async () => {

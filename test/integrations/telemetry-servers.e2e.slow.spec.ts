@@ -1,10 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { mysql } from 'nestjs-interlock/mysql';
@@ -25,7 +21,7 @@ async function telemetryOf(backend: LockBackend) {
   const locks = new LockService(backend, { prefix: 'interlock', startTimeout: '2s' });
   instrumentLocks(locks, {
     meterProvider: new MeterProvider({ readers: [reader] }),
-    tracerProvider: new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }),
+    tracerProvider: new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }),
   });
   await locks.start().catch(() => undefined);
   const failure: unknown = await locks.using('seat:12', () => undefined).catch((error: unknown) => error);

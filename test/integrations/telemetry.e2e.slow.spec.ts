@@ -3,11 +3,11 @@ import { context, trace, type Attributes } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { DataPointType, MeterProvider, type Histogram, type MetricData } from '@opentelemetry/sdk-metrics';
 import {
-  BasicTracerProvider,
+  TracerProvider,
   InMemorySpanExporter,
   SimpleSpanProcessor,
   type ReadableSpan,
-} from '@opentelemetry/sdk-trace-base';
+} from '@opentelemetry/sdk-trace';
 import { createRequire } from 'node:module';
 import { Injectable, Logger } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -27,7 +27,7 @@ import { Reader } from '../support/apps/telemetry-ledger.js';
 const reader = new Reader();
 const meterProvider = new MeterProvider({ readers: [reader] });
 const exporter = new InMemorySpanExporter();
-const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
 const tracer = tracerProvider.getTracer('test');
 const providers = { meterProvider, tracerProvider };
 

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, Logger, UseInterceptors, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider } from '@opentelemetry/sdk-trace';
 import {
   Locked,
   LockInterceptor,
@@ -370,7 +370,7 @@ describe('a span processor', () => {
     const idle = async (): Promise<void> => undefined;
     const processor = { onStart: idle, onEnd: idle, forceFlush: idle, shutdown: idle, ...hooks };
     instrumentLocks(instance.locks, {
-      tracerProvider: new BasicTracerProvider({ spanProcessors: [processor] }),
+      tracerProvider: new TracerProvider({ spanProcessors: [processor] }),
     });
 
     expect(await instance.locks.using('k', () => 'ran')).toBe('ran');

@@ -3,11 +3,7 @@ import { Injectable, Logger } from '@nestjs/common';
 import { context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
@@ -358,7 +354,7 @@ describe('telemetry', () => {
     }
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     const [reader, exporter] = [new Reader(), new InMemorySpanExporter()];
-    const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+    const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
     const producer = await apps.start();
     const { locks } = await apps.start([Worker], { queues: { maxDeliveries: 1 } });
     instrumentLocks(producer.locks, { tracerProvider, metrics: false });

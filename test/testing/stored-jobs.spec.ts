@@ -1,10 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace';
 import { JobHandler, JobService, LockModule, LockService, type JobContext } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { LockTestingModule, runStoredJob } from 'nestjs-interlock/testing';
@@ -51,7 +47,7 @@ it('a run of a stored job has a span that names it', async () => {
     providers: [Reports],
   }).compile();
   const exporter = new InMemorySpanExporter();
-  const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   instrumentLocks(app.get(LockService), { tracerProvider });
   await app.init();
   await app.get(JobService).schedule('report:4', { handler: 'report', at: new Date() });

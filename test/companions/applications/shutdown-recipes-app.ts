@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Post, type INestApplication, type Provider, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locked, LockModule } from '../../../lib/index.js';
 import { Gate } from '../../support/gate.js';
@@ -28,8 +28,8 @@ const exporter: SpanExporter = {
   },
   shutdown: async () => undefined,
 };
-const processor = new BatchSpanProcessor(exporter, { scheduledDelayMillis: 3_600_000 });
-const sdk = new BasicTracerProvider({ spanProcessors: [processor] });
+const processor = new BatchSpanProcessor({ exporter, scheduledDelayMillis: 3_600_000 });
+const sdk = new TracerProvider({ spanProcessors: [processor] });
 
 async function work(name: string, end: Promise<unknown>): Promise<void> {
   const span = sdk.getTracer('shop').startSpan(name);

@@ -170,17 +170,17 @@ function samplingProgram({ sentry }: Tracker): string {
       Object.assign(Sentry.getClient().getOptions(), { tracesSampler: undefined, tracesSampleRate: 0.1 });
       process.stdout.write(JSON.stringify([printed, shares()]), () => process.exit());`;
   return `import { ROOT_CONTEXT, trace } from '@opentelemetry/api';
-    import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+    import { TracerProvider } from '@opentelemetry/sdk-trace';
     Object.assign(process.env, { OTEL_TRACES_SAMPLER: 'parentbased_traceidratio', OTEL_TRACES_SAMPLER_ARG: '0.1' });
     ${samplerCode}
     const parentOf = (traceFlags) => traceFlags === undefined
       ? ROOT_CONTEXT
       : trace.setSpanContext(ROOT_CONTEXT, { traceId: '${traceId}', spanId: '${spanId}', traceFlags, isRemote: true });
-    let tracer = new BasicTracerProvider({ sampler }).getTracer('shop');
+    let tracer = new TracerProvider({ sampler }).getTracer('shop');
     const isTraced = (flag) => tracer.startSpan('GET /', {}, parentOf(flag)).isRecording();
     ${shares}
     const printed = shares();
-    tracer = new BasicTracerProvider().getTracer('shop');
+    tracer = new TracerProvider().getTracer('shop');
     process.stdout.write(JSON.stringify([printed, shares()]));`;
 }
 

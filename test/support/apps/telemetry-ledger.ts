@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { MeterProvider, MetricReader, type DataPoint, type Histogram } from '@opentelemetry/sdk-metrics';
-import { BasicTracerProvider, type Span, type SpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, type Span, type SpanProcessor } from '@opentelemetry/sdk-trace';
 import type { LockEvent } from '../../../lib/core/telemetry/events.js';
 import type { LockService } from '../../../lib/locks/lock.service.js';
 import { instrumentLocks } from '../../../lib/integrations/opentelemetry/index.js';
@@ -42,7 +42,7 @@ export class TelemetryLedger {
     locks.events$.subscribe((event) => this.enter(event));
     instrumentLocks(locks, {
       meterProvider: new MeterProvider({ readers: [this.reader] }),
-      tracerProvider: new BasicTracerProvider({ spanProcessors: [this.spans] }),
+      tracerProvider: new TracerProvider({ spanProcessors: [this.spans] }),
       nodes: false,
     });
   }

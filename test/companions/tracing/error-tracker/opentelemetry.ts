@@ -7,7 +7,7 @@ import { HttpInstrumentation } from '@opentelemetry/instrumentation-http';
 import { IORedisInstrumentation } from '@opentelemetry/instrumentation-ioredis';
 import { NestInstrumentation } from '@opentelemetry/instrumentation-nestjs-core';
 import { PgInstrumentation } from '@opentelemetry/instrumentation-pg';
-import { BasicTracerProvider, type ReadableSpan, type Sampler } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, type ReadableSpan, type Sampler } from '@opentelemetry/sdk-trace';
 import { flushOnRequest, isDatabase, report } from './reports.js';
 
 function onEnd(span: ReadableSpan): void {
@@ -26,7 +26,7 @@ export function instrument(sampler: Sampler): void {
   const nothing = async () => undefined;
   const processor = { onStart: () => undefined, onEnd, forceFlush: nothing, shutdown: nothing };
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ sampler, spanProcessors: [processor] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ sampler, spanProcessors: [processor] }));
   // By default, the commands of ioredis get a span only inside another one, which would leave the sampler untested.
   const redis = new IORedisInstrumentation({ requireParentSpan: false });
   const drivers = [redis, new PgInstrumentation(), new GrpcInstrumentation(), new HttpInstrumentation()];
