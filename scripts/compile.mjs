@@ -14,7 +14,7 @@ const OPTIONS = {
   swcrc: false,
   sourceMaps: 'inline',
   jsc: {
-    target: 'es2022',
+    target: 'es2024',
     parser: { syntax: 'typescript', decorators: true },
     transform: { decoratorMetadata: true, legacyDecorator: true },
   },

@@ -16,17 +16,11 @@ function isInstalled() {
   return names.every((name) => existsSync(join(root, 'node_modules', name)));
 }
 
-/**
- * Hides npm's warnings, because on Node 20 it warns about the `engines` of packages that Nest 12 pins, although they
- * work there.
- * @param {string} command
- */
-const succeeds = (command) =>
-  spawnSync(`${command} --loglevel=error`, { cwd: root, stdio: 'inherit', shell: true }).status === 0;
+/** @param {string} command */
+const succeeds = (command) => spawnSync(command, { cwd: root, stdio: 'inherit', shell: true }).status === 0;
 
-// The versions in our own `engines` are those that can require an ES module.
-if (!process.features.require_module)
-  console.error(`This project needs Node 20.19+ or 22.12+, and may fail on ${process.version}.`);
+if (Number.parseInt(process.versions.node, 10) < 26)
+  console.error(`This project needs Node 26 or later, and may fail on ${process.version}.`);
 
 await script(async () => {
   if (isInstalled()) return;

@@ -15,7 +15,7 @@ const sources = new Map(
   ]),
 );
 
-/** @type {import('node:module').ResolveHook} */
+/** @type {import('node:module').ResolveHookSync} */
 export function resolve(specifier, context, nextResolve) {
   const entry = sources.get(specifier);
   if (entry) return { url: entry, shortCircuit: true };
@@ -26,7 +26,7 @@ export function resolve(specifier, context, nextResolve) {
   return nextResolve(specifier, context);
 }
 
-/** @type {import('node:module').LoadHook} */
+/** @type {import('node:module').LoadHookSync} */
 export function load(url, context, nextLoad) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return nextLoad(url, context);
   const source = compile(url, readFileSync(fileURLToPath(url), 'utf8'));

@@ -17,7 +17,7 @@ concurrency:
 
 jobs:
   ci:
-    name: ${{ matrix.step }} on Node ${{ matrix.node }}
+    name: ${{ matrix.step }}
     strategy:
       fail-fast: false
       matrix:
@@ -26,15 +26,10 @@ jobs:
           ${{ fromJSON(github.event_name == 'schedule'
             && '["exhaustive"]'
             || '["check", "test", "servers-1", "servers-2", "servers-3", "compat", "simulate", "package"]') }}
-        node: [24]
-        include:
-          - { step: test, node: 20 }
-          - { step: test, node: 22 }
-          - { step: test, node: 26 }
     runs-on: ubuntu-24.04
     # The tests are developed against the servers of Debian 12.
     container:
-      image: node:${{ matrix.node }}-bookworm
+      image: node:26-bookworm
       options: --init --shm-size=1g
     timeout-minutes: ${{ matrix.step == 'exhaustive' && 300 || 45 }}
     steps:
@@ -57,7 +52,7 @@ jobs:
             .tmp/conda
           # GitHub computes the key again after the tests, not as root. A leading wildcard would then fail on the
           # servers' private folders in .tmp.
-          key: ${{ matrix.step }}-${{ matrix.node }}-${{ hashFiles('.ci/run', 'scripts/servers/*', 'package-lock.json', 'bench/package-lock.json', 'site/package-lock.json', 'bench/*/package-lock.json', 'test/*/package-lock.json') }}
+          key: ${{ matrix.step }}-${{ hashFiles('.ci/run', 'scripts/servers/*', 'package-lock.json', 'bench/package-lock.json', 'site/package-lock.json', 'bench/*/package-lock.json', 'test/*/package-lock.json') }}
       - run: .ci/run install ${{ matrix.step }}
 
   # Not a merge check, because another project's release can fail it at any time.
@@ -95,7 +90,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       # Installs and builds first.
       - run: npm start

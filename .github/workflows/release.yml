@@ -11,7 +11,7 @@ jobs:
   pack:
     runs-on: ubuntu-24.04
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --shm-size=1g
     timeout-minutes: 30
     steps:

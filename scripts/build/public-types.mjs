@@ -145,14 +145,12 @@ async function describe(types, entry) {
       if (imported) queue.push(await origin(imported));
     }
   }
-  return (
-    [...found.entries()]
-      // sorted without the path, so that moving a file changes nothing
-      .map(([key, text]) => [key.split(' ')[0] ?? '', text.join('\n')])
-      .sort((a, b) => (a.join(' ') < b.join(' ') ? -1 : 1))
-      .map(([, text]) => text)
-      .join('\n\n')
-  );
+  return [...found.entries()]
+    // sorted without the path, so that moving a file changes nothing
+    .map(([key, text]) => [key.split(' ')[0] ?? '', text.join('\n')])
+    .sort((a, b) => (a.join(' ') < b.join(' ') ? -1 : 1))
+    .map(([, text]) => text)
+    .join('\n\n');
 }
 
 await script(async () => {

@@ -100,8 +100,6 @@ function describeLeftOut({ features, specs, leftOut }) {
 await script(async () => {
   const targets = process.argv.slice(2).map(targetOf);
   if (targets.length === 0) throw new Error(USAGE);
-  if (Number.parseInt(process.versions.node, 10) < 22)
-    throw new Error(`StrykerJS needs Node.js 22 or later, but this is ${process.version}.`);
   await ensure(['mutation']);
   await embedScripts();
   const selection = selectSpecs(targets);

@@ -7,16 +7,14 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
 /** The library's source, with string literals joined and unescaped as they would be printed. */
 function sources(): string {
-  return (
-    readdirSync(join(root, 'lib'), { recursive: true, encoding: 'utf8' })
-      .filter((file) => file.endsWith('.ts') && !file.endsWith('.spec.ts'))
-      .map((file) => readFileSync(join(root, 'lib', file), 'utf8'))
-      .join('\n')
-      .replace(/['`"] \+\s+['`"]/g, '')
-      // `quote` puts the quotes around it
-      .replace(/\$\{quote\([\w.]+\)\}/g, '"…"')
-      .replaceAll('\\', '')
-  );
+  return readdirSync(join(root, 'lib'), { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.ts') && !file.endsWith('.spec.ts'))
+    .map((file) => readFileSync(join(root, 'lib', file), 'utf8'))
+    .join('\n')
+    .replace(/['`"] \+\s+['`"]/g, '')
+    // `quote` puts the quotes around it
+    .replace(/\$\{quote\([\w.]+\)\}/g, '"…"')
+    .replaceAll('\\', '');
 }
 
 const page = readFileSync(join(root, 'docs/operations/troubleshooting.md'), 'utf8');

@@ -3,19 +3,16 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { compile } from '../../scripts/ts-hooks.mjs';
 
-/** @type {import('./patching.js').Patch[]} */
-let patches = [];
-
-/** @param {import('./patching.js').Patch[]} data */
-export function initialize(data) {
-  patches = data;
-}
-
-/** @type {import('node:module').LoadHook} */
-export function load(url, context, nextLoad) {
-  if (!patches.some(({ file }) => url.endsWith(`/lib/${file}`))) return nextLoad(url, context);
-  const source = patched(url, readFileSync(fileURLToPath(url), 'utf8'), patches);
-  return { format: 'module', source: compile(url, source), shortCircuit: true };
+/**
+ * @param {readonly import('./patching.js').Patch[]} patches
+ * @returns {import('node:module').LoadHookSync}
+ */
+export function loadPatched(patches) {
+  return (url, context, nextLoad) => {
+    if (!patches.some(({ file }) => url.endsWith(`/lib/${file}`))) return nextLoad(url, context);
+    const source = patched(url, readFileSync(fileURLToPath(url), 'utf8'), patches);
+    return { format: 'module', source: compile(url, source), shortCircuit: true };
+  };
 }
 
 /**

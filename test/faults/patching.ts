@@ -1,4 +1,5 @@
-import { registerHooks } from '../../scripts/register-hooks.mjs';
+import { registerHooks } from 'node:module';
+import { loadPatched } from './patching-hooks.mjs';
 
 /** A text replacement in one file of the library. */
 export interface Patch {
@@ -10,5 +11,5 @@ export interface Patch {
 
 /** Applies to modules that are loaded afterwards. */
 export function plantPatches(patches: readonly Patch[]): void {
-  registerHooks(new URL('patching-hooks.mjs', import.meta.url), patches);
+  registerHooks({ load: loadPatched(patches) });
 }

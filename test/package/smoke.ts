@@ -61,7 +61,7 @@ interface Versions {
   readonly nest: 11 | 12;
   /** The major version of both Redis clients. The package uses the application's ioredis. */
   readonly redis: 5 | 6;
-  readonly mongodb: 6 | 7;
+  readonly mongodb: 6 | 8;
 }
 
 const startedAt = performance.now();
@@ -98,7 +98,7 @@ async function installBundlers(scratch: string): Promise<void> {
     '@nestjs/cli@12',
     // The Nest CLI cannot use TypeScript 7, which ts-loader 10 requires.
     'typescript@6',
-    '@types/node@20',
+    '@types/node@26',
     'fork-ts-checker-webpack-plugin',
     ...forWebpack,
   ];
@@ -333,7 +333,7 @@ await script(async () => {
     const fromGit = `git+file://${root}#${head}`;
     const fromTarball = pack(scratch);
     const onNewest = (source: string) =>
-      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6, mongodb: 7 }, source, prepared);
+      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6, mongodb: 8 }, source, prepared);
     const onOlderVersions = [
       (tarball: string) =>
         checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5, mongodb: 6 }, tarball, prepared),

@@ -19,8 +19,8 @@ const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) 
 };
 
 const PROBE_LIMIT_MS = 60_000;
-/** The current and upcoming major versions of Node.js, installed from npm. */
-const NODES = [22, 24, 26];
+/** The supported major versions of Node.js, installed from npm. */
+const NODES = [26];
 
 type Packages = Readonly<Record<string, string>>;
 

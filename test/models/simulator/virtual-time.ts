@@ -37,7 +37,7 @@ export class VirtualTime {
 
   /** Runs until `isDone`. Resolves with false if the events run out or `maxSteps` is reached first. */
   run(isDone: () => boolean, maxSteps: number): Promise<boolean> {
-    const { promise, resolve, reject } = withResolvers<boolean>();
+    const { promise, resolve, reject } = Promise.withResolvers<boolean>();
     const last = this.steps + maxSteps;
     const step = (): void => {
       try {
@@ -99,19 +99,4 @@ export class VirtualTime {
 
 function isBefore(one: ScheduledEvent, other: ScheduledEvent): boolean {
   return one.atMs < other.atMs || (one.atMs === other.atMs && one.order < other.order);
-}
-
-/** `Promise.withResolvers`, which Node 20 lacks. */
-function withResolvers<T>(): {
-  promise: Promise<T>;
-  resolve: (value: T) => void;
-  reject: (error: Error) => void;
-} {
-  let resolve!: (value: T) => void;
-  let reject!: (error: Error) => void;
-  const promise = new Promise<T>((onResolve, onReject) => {
-    resolve = onResolve;
-    reject = onReject;
-  });
-  return { promise, resolve, reject };
 }
