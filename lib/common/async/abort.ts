@@ -3,8 +3,8 @@
 const listenersBySignal = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
- * Calls `listener` when the signal aborts. All listeners of a signal share one event listener, because Node warns of a
- * leak from eleven on. They run in reverse order, so that no waiter advances in a queue only to leave it.
+ * Calls `listener` when the signal aborts. All listeners of a signal share one event listener, which runs them in
+ * reverse order, so that no waiter advances in a queue only to leave it.
  */
 export function onceAborted(signal: AbortSignal, listener: () => void): void {
   const listeners = listenersBySignal.get(signal);
@@ -38,8 +38,8 @@ export function isAbortOf({ aborted, reason }: AbortSignal, thrown: unknown): bo
 }
 
 /**
- * A signal that aborts when any source does, until `end`. `AbortSignal.any` would leak: on Node 20, a long-lived signal
- * retains every signal derived from it.
+ * A signal that aborts when any source does, until `end`. `AbortSignal.any` would leak: a long-lived source retains
+ * every derived signal that still has a listener.
  */
 export class CombinedSignal {
   private readonly controller = new AbortController();

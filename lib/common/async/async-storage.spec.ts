@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { privateSlot, type AsyncSlot } from './async-storage.js';
 
 type Copy = typeof import('./async-storage.js');
@@ -8,19 +8,6 @@ function loadCopy(): Promise<Copy> {
   jest.resetModules();
   return import('./async-storage.js');
 }
-
-/** Jest gives each test file new globals. */
-function startNextFile(): void {
-  Reflect.deleteProperty(globalThis, Symbol.for('nestjs-interlock.versions'));
-}
-afterEach(startNextFile);
-
-it.each(['sharedStorage', 'privateStorage'] as const)('the next test file reuses a %s', async (create) => {
-  startNextFile();
-  const first = (await loadCopy())[create]('sample');
-  startNextFile();
-  expect((await loadCopy())[create]('sample')).toBe(first);
-});
 
 describe('two loaded copies', () => {
   it.each([

@@ -1,12 +1,11 @@
-/**
- * Creates the package's AsyncLocalStorage instances once per process. Jest loads the package with new globals for each
- * test file, and before Node.js 24 every instance that was ever used slows down all promises. The instances are
- * therefore kept under symbols of their class, which all test files share.
- */
+/** Creates the package's async contexts. Those that its loaded copies share are kept on `globalThis`. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { COPY_NUMBER } from '../loaded-copies.js';
 
-/** An async context that is only entered with `run`. All slots share one storage, so a further slot costs nothing. */
+/**
+ * An async context that is only entered with `run`. All slots share one storage, because Node.js copies the stores of
+ * all storages whenever one is entered.
+ */
 export interface AsyncSlot<T> {
   getStore(): T | undefined;
   run<R, Args extends unknown[]>(store: T, body: (...args: Args) => R, ...args: Args): R;
@@ -16,7 +15,7 @@ export interface AsyncSlot<T> {
 export const ownStorages = new Set<AsyncLocalStorage<unknown>>();
 
 /** The values of all slots. An array is never changed once it has been entered. */
-const slots = storageOfProcess<readonly unknown[]>(keyOf('slots'));
+const slots = sharedStorage<readonly unknown[]>('slots');
 /** The keys of the slots, in the order of their values. */
 const slotKeys = ofProcess<symbol[]>(keyOf('slot-keys'), () => []);
 
@@ -46,35 +45,28 @@ export function sharedSlot<T>(name: string): AsyncSlot<T> {
 
 /** A slot for this copy of the package alone. Call once per name, when the module loads. */
 export function privateSlot<T>(name: string): AsyncSlot<T> {
-  return new Slot<T>(privateKeyOf(name));
+  return sharedSlot(`${name}#${COPY_NUMBER}`);
 }
 
 /** Like {@link sharedSlot}, for a context that needs `enterWith`. */
 export function sharedStorage<T>(name: string): AsyncLocalStorage<T> {
-  return storageOfProcess(keyOf(name));
+  return own(ofProcess(keyOf(name), () => new AsyncLocalStorage<T>()));
 }
 
 /** Like {@link privateSlot}, for a context that needs `enterWith`. */
-export function privateStorage<T>(name: string): AsyncLocalStorage<T> {
-  return storageOfProcess(privateKeyOf(name));
+export function privateStorage<T>(): AsyncLocalStorage<T> {
+  return own(new AsyncLocalStorage<T>());
 }
 
 function keyOf(name: string): symbol {
   return Symbol.for(`nestjs-interlock.${name}`);
 }
 
-function privateKeyOf(name: string): symbol {
-  return keyOf(`${name}#${COPY_NUMBER}`);
-}
-
-function storageOfProcess<T>(key: symbol): AsyncLocalStorage<T> {
-  const storage = ofProcess(key, () => new AsyncLocalStorage<T>());
+function own<T>(storage: AsyncLocalStorage<T>): AsyncLocalStorage<T> {
   ownStorages.add(storage);
   return storage;
 }
 
 function ofProcess<T>(key: symbol, create: () => T): T {
-  const value = (Reflect.get(AsyncLocalStorage, key) as T | undefined) ?? create();
-  Reflect.defineProperty(AsyncLocalStorage, key, { value, configurable: true });
-  return value;
+  return ((globalThis as Record<symbol, T | undefined>)[key] ??= create());
 }

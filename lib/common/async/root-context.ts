@@ -19,12 +19,9 @@ export class RootContext {
     this.resource = new AsyncResource(RESOURCE_TYPE);
   }
 
-  /**
-   * Before Node.js 24, `enterWith` changes the current resource for good. Each call therefore gets a resource of its
-   * own, so that a store which one handler enters does not reach the others.
-   */
+  /** A store that `fn` enters with `enterWith` does not reach later calls. */
   run<T>(fn: () => T): T {
-    return this.resource.runInAsyncScope(() => new AsyncResource(RESOURCE_TYPE).runInAsyncScope(fn));
+    return this.resource.runInAsyncScope(fn);
   }
 }
 

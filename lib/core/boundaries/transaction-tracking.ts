@@ -6,7 +6,6 @@
  * A "manual" transaction has separate begin and commit calls instead of a callback. A "helper" is an application
  * function that awaits something, begins one and returns it, so the helper's caller lacks it in its async context.
  */
-import { enterStore } from '../../common/async/enter-store.js';
 import { isThenable, onSettled } from '../../common/async/on-settled.js';
 import {
   callerContext,
@@ -138,7 +137,7 @@ export function beginLibraryTransaction(source: TransactionSource): Transaction 
 /** Puts the rest of the running code, and its continuations, inside the transaction. */
 function enter(transaction: Transaction, outer: CallerContext): Transaction {
   const context = contextInside(transaction, outer);
-  enterStore(contextStorage, context);
+  contextStorage.enterWith(context);
   transaction.onOutcome(() => {
     // The continuations keep this context object, so it is changed in place to resume the suspended transactions.
     Object.assign(context, {

@@ -1,7 +1,5 @@
-import { executionAsyncResource } from 'node:async_hooks';
 import type { Grant } from '../../spi/lock-backend.js';
 import { privateStorage } from '../../common/async/async-storage.js';
-import { enterStore } from '../../common/async/enter-store.js';
 import type { LockSource } from './lock-source.js';
 
 /** The members of a `HeldLock` that a call uses. */
@@ -19,10 +17,10 @@ const NONE: readonly CallHold[] = [];
 /**
  * The record of the latest `acquire` call in the current async context. After `await acquire('a')`, it lets a later
  * lock call, such as `acquire('b')`, report that its caller holds `a` while waiting. `using` needs no such record,
- * because its lock is known within its callback. All services share this storage, because before Node.js 24 each
- * storage in use adds to the cost of every promise.
+ * because its lock is known within its callback. All services share this storage, because each storage in use
+ * adds to the cost of entering any async context.
  */
-const lastAcquire = privateStorage<CallRecord>('acquire-chain');
+const lastAcquire = privateStorage<CallRecord>();
 
 /**
  * The record of one call: its source, and the locks that its caller keeps while it waits. It serves diagnostics
@@ -45,10 +43,7 @@ export class CallRecord {
 
   /** Makes the later calls of the calling function see this call's locks as `earlier`. Call it before any `await`. */
   continueInCaller(): void {
-    // An interval or a socket would pass the record on to all its later callbacks, which `enterStore` prevents. A
-    // promise has no later callbacks, so plain `enterWith` is enough there.
-    if (executionAsyncResource() instanceof Promise) lastAcquire.enterWith(this);
-    else enterStore(lastAcquire, this);
+    lastAcquire.enterWith(this);
   }
 
   /** Notes a lock that this call was granted. */
