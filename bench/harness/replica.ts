@@ -23,11 +23,11 @@ const QUIETER = '--disable-warning=MaxListenersExceededWarning';
  */
 const AWAKE = '--no-memory-reducer';
 
-export function startWorker(url: string, execPath = process.execPath): ChildProcess {
+function startWorker(url: string): ChildProcess {
   const worker = fileURLToPath(new URL('./replica-worker.ts', import.meta.url));
   const execArgv = [...process.execArgv, QUIETER, AWAKE];
   // A worker's log goes to standard error, because standard output is for the report.
-  return fork(worker, [url], { execPath, execArgv, stdio: ['ignore', 2, 2, 'ipc'] });
+  return fork(worker, [url], { execArgv, stdio: ['ignore', 2, 2, 'ipc'] });
 }
 
 /** A worker process that represents an application instance. Runs one task at a time. */

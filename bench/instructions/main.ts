@@ -1,13 +1,12 @@
 /**
- * `npm run bench:instructions -- [decorator …]`: counts the instructions of an HTTP request on Node 24, which a busy
- * machine does not change. The method and the figures are in bench/results.md.
+ * `npm run bench:instructions -- [decorator …]`: counts the instructions of an HTTP request, which a busy machine
+ * does not change. The method and the figures are in bench/results.md.
  */
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { ensure } from '../../scripts/servers/prerequisites.mjs';
-import { findNode24 } from '../../scripts/servers/programs.mjs';
 import { RedisServer } from '../../test/support/servers/redis-server.js';
 import { DECORATORS } from '../libraries/decorators.js';
 import { median } from '../meters/stats.js';
@@ -29,7 +28,7 @@ async function request(url: string, agent: Agent): Promise<void> {
 
 async function measure(decorator: string, redisUrl: string): Promise<void> {
   const args = [...process.execArgv, SERVER, redisUrl, decorator];
-  await using server = await CountedProcess.start(findNode24() ?? 'node', args);
+  await using server = await CountedProcess.start(process.execPath, args);
   const url = String(await server.nextMessage());
   const agent = new Agent({ keepAlive: true });
   const sendBatch = (route: string): Promise<unknown> =>
@@ -56,6 +55,6 @@ const chosen = process.argv.length > 2 ? process.argv.slice(2) : names;
 const unknown = chosen.find((name) => !names.includes(name));
 if (unknown !== undefined) throw new Error(`There is no "${unknown}". Choose from "${names.join('", "')}".`);
 
-await ensure(['valgrind', 'node-24', 'redis', 'nest-peers']);
+await ensure(['valgrind', 'redis', 'nest-peers']);
 await using redis = await RedisServer.start();
 for (const decorator of chosen) await measure(decorator, redis.url);

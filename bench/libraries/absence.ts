@@ -1,15 +1,11 @@
 import type { Library } from './library.js';
 
 /** Returns why a library cannot run here, or undefined if it can. */
-export async function whyAbsent({
-  load,
-  needs,
-}: Pick<Library<unknown>, 'load' | 'needs'>): Promise<string | undefined> {
+export async function whyAbsent({ load }: Pick<Library<unknown>, 'load'>): Promise<string | undefined> {
   try {
     await load();
     return undefined;
   } catch (error) {
-    if (needs !== undefined) return `needs ${needs}`;
     return error instanceof Error ? (error.message.split('\n')[0] ?? error.name) : String(error);
   }
 }

@@ -36,7 +36,6 @@ export const libraries: readonly LockLibrary[] = [
     name: 'redlock-universal',
     server: 'redis',
     load: async () => (await import('./redlock-universal.js')).openRedlockUniversal,
-    needs: 'Node 22',
     renews: true,
   },
   {

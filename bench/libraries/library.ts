@@ -25,8 +25,6 @@ export interface Library<Open> {
   load(): Promise<Open>;
   /** Starts a worker in another runtime that speaks the same protocol. */
   start?(url: string): ChildProcess;
-  /** The prerequisite to report if it cannot be loaded. */
-  readonly needs?: string;
   /**
    * Whether it leaks timers that keep sending commands. If so, its workers are replaced after each contended sample.
    */

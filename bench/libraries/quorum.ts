@@ -12,13 +12,10 @@ export const onQuorum: LibraryGroup = {
     entry('interlock, unfenced', async () => (await import('./quorum/interlock.js')).openUnfenced),
     bare,
     entry('redlock', async () => (await import('./quorum/redlock.js')).openRedlock),
-    {
-      ...entry(
-        'redlock-universal',
-        async () => (await import('./quorum/redlock-universal.js')).openRedlockUniversal,
-      ),
-      needs: 'Node 22',
-    },
+    entry(
+      'redlock-universal',
+      async () => (await import('./quorum/redlock-universal.js')).openRedlockUniversal,
+    ),
     entry('redis-semaphore', async () => (await import('./quorum/redis-semaphore.js')).openRedlockMutex),
   ],
 };

@@ -51,24 +51,19 @@ function contended(heading: string, scenario: string): PageTable {
   };
 }
 
-function routes(heading: string, suffix: string): PageTable {
-  return {
-    heading,
-    columns: [
-      ['Free keys, requests/s', `route-free${suffix}`, 'requests/s'],
-      ['× better peer', `route-free${suffix}`, '× better peer'],
-      ['Busy keys, requests/s', `route-busy${suffix}`, 'requests/s'],
-      ['× better peer', `route-busy${suffix}`, '× better peer'],
-      ['p99, ms', `route-busy${suffix}`, 'p99 ms'],
-    ],
-    isRounded: true,
-  };
-}
-
 /** The tables of the generated pages, by their marker in the templates. */
 export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
-  routes: routes('Node 20', ''),
-  'routes-node-24': routes('Node 24', '-node-24'),
+  routes: {
+    heading: 'Library',
+    columns: [
+      ['Free keys, requests/s', 'route-free', 'requests/s'],
+      ['× better peer', 'route-free', '× better peer'],
+      ['Busy keys, requests/s', 'route-busy', 'requests/s'],
+      ['× better peer', 'route-busy', '× better peer'],
+      ['p99, ms', 'route-busy', 'p99 ms'],
+    ],
+    isRounded: true,
+  },
   redis: {
     heading: 'Library',
     columns: [

@@ -1,7 +1,5 @@
 /** HTTP routes of a Nest application on Redis, beside the other lock decorators. */
-import { findNode24 } from '../../scripts/servers/programs.mjs';
 import { ensure } from '../../scripts/servers/prerequisites.mjs';
-import { startWorker } from '../harness/replica.js';
 import { DECORATORS, type DecoratorName } from '../libraries/decorators.js';
 import { httpLoad } from '../meters/http-load.js';
 import { extraColumn, ratioTo, spreadColumns } from './columns.js';
@@ -21,21 +19,18 @@ const ROUTES = [
   { route: 'unlocked', title: 'no lock and 100 awaits', targets: [] },
 ];
 
-/** Also on Node 24, where async context has a different cost. */
-export const routes: readonly Scenario[] = [false, true].flatMap((onNode24) =>
-  ROUTES.map(({ route, title, targets }) => ({
-    name: `route-${route}${onNode24 ? '-node-24' : ''}`,
-    title: `An HTTP route with ${title}, ${CONNECTIONS} connections${onNode24 ? ', on Node 24' : ''}`,
-    columns: [
-      ...spreadColumns('requests/s', 0),
-      { title: '× better peer', digits: 2, figure: timesBetterPeer },
-      extraColumn(CPU, 0),
-      extraColumn(P99, 0),
-    ],
-    targets,
-    entries: (Object.keys(DECORATORS) as DecoratorName[]).map((name) => entry(name, route, onNode24)),
-  })),
-);
+export const routes: readonly Scenario[] = ROUTES.map(({ route, title, targets }) => ({
+  name: `route-${route}`,
+  title: `An HTTP route with ${title}, ${CONNECTIONS} connections`,
+  columns: [
+    ...spreadColumns('requests/s', 0),
+    { title: '× better peer', digits: 2, figure: timesBetterPeer },
+    extraColumn(CPU, 0),
+    extraColumn(P99, 0),
+  ],
+  targets,
+  entries: (Object.keys(DECORATORS) as DecoratorName[]).map((name) => entry(name, route)),
+}));
 
 function timesBetterPeer(name: string, results: Results): number {
   return Math.min(...PEERS.map((peer) => ratioTo(name, peer, results)));
@@ -46,18 +41,13 @@ function leadOf(limit: number): Target {
   return { title: 'requests/s, × the better peer', digits: 2, figure, side: 'at least', limit };
 }
 
-function entry(name: DecoratorName, route: string, onNode24: boolean): Entry {
+function entry(name: DecoratorName, route: string): Entry {
   return {
     name,
     async measure(rig) {
-      await ensure(onNode24 ? ['wrk', 'node-24'] : ['wrk']);
+      await ensure(['wrk']);
       if (PEERS.includes(name)) await ensure(['nest-peers']);
-      const node = onNode24 ? findNode24() : undefined;
-      const app = rig.replica({
-        name: `routes, ${name}, ${node}`,
-        server: 'redis',
-        start: (url) => startWorker(url, node),
-      });
+      const app = rig.replica({ name: `routes, ${name}`, server: 'redis' });
       const { url, served } = await app.run('serveRoutes', name);
       if (served === 0 && !rig.quick) await httpLoad(`${url}/free`, CONNECTIONS, WARM_UP_SECONDS);
       const before = await app.run('serveRoutes', name);

@@ -15,7 +15,6 @@ const PACKAGES = {
   'mongodb-8': 'mongodb=8',
   'rabbitmq-4': 'rabbitmq-server=4',
   'mosquitto-2': 'mosquitto=2',
-  'node-24': 'nodejs=24',
 };
 
 /** @typedef {keyof typeof PACKAGES} CondaServer */

@@ -106,11 +106,6 @@ const PREREQUISITES = {
     find: () => servers.findProgram('callgrind_control'),
     advice: 'Install Valgrind, which needs Linux (Debian, Ubuntu: apt-get install valgrind).',
   },
-  'node-24': {
-    find: servers.findNode24,
-    install: () => installCondaServer('node-24'),
-    advice: 'Install micromamba so that Node.js 24 can be downloaded from conda-forge.',
-  },
   bench: packagesOf('bench'),
   'nest-peers': packagesOf('bench/nest-peers'),
   'nest-10': packagesOf('test/nest-10'),

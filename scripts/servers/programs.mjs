@@ -195,11 +195,6 @@ export function findCurator() {
   return java && classPath && findProgram('javac') ? { java, classPath } : undefined;
 }
 
-export function findNode24() {
-  const prefix = findCondaServer('node-24');
-  return prefix && join(prefix, 'bin/node');
-}
-
 export function findValkey() {
   const prefix = findCondaServer('valkey-9');
   return prefix ? join(prefix, 'bin/valkey-server') : findProgram('valkey-server');

@@ -47,7 +47,6 @@ const LEFT_OUT = [
   'postgres-burst',
   'postgres-cost',
   'import',
-  ...['free', 'busy', 'unlocked'].map((route) => `route-${route}-node-24`),
   'durable-mariadb',
   'durable-mariadb-contended',
   'durable-redis',
@@ -65,7 +64,6 @@ async function bench(...options: string[]): Promise<string> {
 
 /** Whether a remark is an acceptable reason for a missing figure. */
 function mayRemark({ name }: Section, entry: string, remark: string): boolean {
-  if (entry === 'redlock-universal' && remark === 'not run: needs Node 22') return true;
   if (entry === 'Curator' && remark.startsWith('not run: needs Apache Curator')) return true;
   if (renewals.includes(name)) return ['bare', 'verrou'].includes(entry) && remark === 'does not renew';
   const isSlow = /^not finished within 1 s \(\d+ of \d+ had their turn\)$/.test(remark);

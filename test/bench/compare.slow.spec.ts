@@ -52,9 +52,8 @@ test('stops running an entry after a remark, and shows the remark in its row', a
   ]);
 });
 
-test('reports the prerequisite of a library that cannot be loaded', async () => {
+test('reports why a library cannot be loaded', async () => {
   const load = (): Promise<never> => Promise.reject(new Error('Cannot find package\nand more'));
 
-  expect(await whyAbsent({ load, needs: 'Node 22' })).toBe('needs Node 22');
   expect(await whyAbsent({ load })).toBe('Cannot find package');
 });

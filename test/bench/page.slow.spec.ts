@@ -27,9 +27,8 @@ test('the README quotes the stored results', () => {
   const [libraries = [], ...rows] = tableOf('README.md', 'Performance').map((row) => row.slice(1));
   const quoted = [
     ['route-free', 'requests/s'],
-    ['route-free-node-24', 'requests/s'],
-    ['route-busy-node-24', 'requests/s'],
-    ['route-busy-node-24', 'p99 ms'],
+    ['route-busy', 'requests/s'],
+    ['route-busy', 'p99 ms'],
   ] as const;
   expect(rows).toEqual(
     quoted.map(([scenario, column]) =>
